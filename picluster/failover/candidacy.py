@@ -275,7 +275,8 @@ class Candidacy:
         if self.phase is Phase.ASKING:
             if refusal.reason is RefusalReason.HELD and refusal.holder != self._member.me.node:
                 self.last.cause = Cause.SILENCE
-                voter_heard_ns = free_ns - self.claims.timing.grant_ns
+                # The holder's term may be longer than the one that is known here.
+                voter_heard_ns = min(now_ns, free_ns - self.claims.timing.grant_ns)
                 self.last.was_seen(refusal.holder, max(self.last.heard_ns, voter_heard_ns))
             self.wake_ns = min(self.wake_ns, free_ns + self._others_first_ns)
         self._reconsider(now_ns)
