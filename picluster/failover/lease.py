@@ -37,6 +37,8 @@ class Lease:
         self._renew_ns = 0
         self._retry_ns = 0
         """When voters that have not answered are asked again."""
+        self._retry_pause_ns = 0
+        """That of the timers under which the present lease was granted. Newer ones may wait for longer than it lasts."""
         self._previous = ""
         self._outage_ns = 0
         self._conflict_ns = 0
@@ -60,6 +62,7 @@ class Lease:
         last.holder = None
         self._outage_ns = now_ns - last.heard_ns if self._previous else 0
         self._renew_ns = member.pulse.next_ns(now_ns, self._claims.timing.renewal_ns)
+        self._retry_pause_ns = self._claims.timing.retry_ns
         self.announcements.begin(now_ns)
         member.do(Hold(self.floating.name, end_ns))
         self._announce(now_ns)
@@ -77,7 +80,7 @@ class Lease:
         if now_ns >= self._renew_ns:
             self._renew(now_ns)
         elif now_ns >= self._retry_ns:
-            self._retry_ns = now_ns + self._claims.timing.retry_ns
+            self._plan_retry(now_ns)
             self._claims.send(now_ns, self._claims.with_gateway(self._claims.laggards()))
         if now_ns >= self.announcements.due_ns:
             self._announce(now_ns)
@@ -101,7 +104,7 @@ class Lease:
         timing, pulse = self._claims.timing, self._member.pulse
         self._claims.round_ns = now_ns
         self._renew_ns = pulse.next_ns(now_ns, timing.renewal_ns)
-        self._retry_ns = now_ns + timing.retry_ns
+        self._plan_retry(now_ns)
         self._claims.send(now_ns, self._whose_turn(now_ns, pulse.beat(now_ns, timing.renewal_ns)))
 
     def _whose_turn(self, now_ns: int, beat: int) -> list[str]:
@@ -113,10 +116,14 @@ class Lease:
             asked += [name for name in self._claims.everybody() if name not in standing and name not in asked]
         return asked
 
+    def _plan_retry(self, now_ns: int) -> None:
+        """A voter refuses the first claim for a longer term, which it has to write down first."""
+        self._retry_ns = now_ns + min(self._retry_pause_ns, self._claims.timing.retry_ns)
+
     def _end_retries(self) -> None:
         """If a majority has granted a claim of this round."""
         if self.end_ns >= self._claims.round_ns + self._claims.term_ns:
-            self._retry_ns = NEVER_NS
+            self._retry_ns, self._retry_pause_ns = NEVER_NS, self._claims.timing.retry_ns
 
     def _adapt_term(self, now_ns: int, left_ns: int) -> None:
         """A renewal has come, with so much left of the lease."""
