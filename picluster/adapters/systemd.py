@@ -76,8 +76,9 @@ class Systemd:
         return self._states.get(unit, "")
 
     def forget(self, unit: str) -> None:
-        """The last known state has become old, for example by `stop`."""
+        """The last known state has become old, for example by `stop`; so has an answer that is under way."""
         self._states.pop(unit, None)
+        self._asked = {serial: asked for serial, asked in self._asked.items() if asked != unit}
 
     def read(self) -> bool:
         """Read the answers; returns whether any unit's state has changed."""

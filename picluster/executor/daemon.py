@@ -28,7 +28,7 @@ from picluster.model.executor_messages import (
     Task,
 )
 from picluster.model.services import ServiceReport, ServiceState
-from picluster.services.lifecycle import Effect, Kill, Permit, Reset, Start, Stop, Tenancies, UnitView
+from picluster.services.lifecycle import GONE, Effect, Kill, Permit, Reset, Start, Stop, Tenancies, UnitView
 
 __all__ = ["Executor", "World"]
 
@@ -36,6 +36,8 @@ ASK_NS = 40_000_000
 """Shortest time between two queries to systemd: its answers wake the executor up, too."""
 STATUS_NS = 2_000_000_000
 """Interval of status reports to the agent while nothing changes."""
+UNKNOWN = "unknown"
+"""The state of a unit until systemd has answered."""
 
 
 class Systemd(Protocol):
@@ -113,7 +115,12 @@ class Executor:
         views = self._look()
         now_ns = world.now_ns()
         guarded = [task for task in self._tasks.values() if task.once]
-        self._obey(self._tenancies.tick(now_ns, guarded, views))
+        effects = self._tenancies.tick(now_ns, guarded, views)
+        self._obey(effects)
+        for started in (effect.task for effect in effects if isinstance(effect, Start)):
+            # After a kill it has been `failed`: that is not the result of this start.
+            world.systemd.forget(started.unit)
+            views[started.name] = replace(views.get(started.name, GONE), state=UNKNOWN)
         self._end_draining()
         self._report(now_ns, list(self._tasks.values()), views)
         # systemd alone looks after services that run on every node, so they need no polling.
@@ -187,7 +194,7 @@ class Executor:
             draining = (drain.unit for drain in self._draining.values())
             systemd.look([*(task.unit for task in self._tasks.values()), *draining])
         return {
-            name: UnitView(systemd.state(task.unit) or "unknown", processes.pids(name)) for name, task in self._tasks.items()
+            name: UnitView(systemd.state(task.unit) or UNKNOWN, processes.pids(name)) for name, task in self._tasks.items()
         }
 
     def _obey(self, effects: Collection[Effect]) -> None:

@@ -22,6 +22,7 @@ from picluster.model.executor_messages import Left, Task
 from picluster.model.services import ServiceReport, ServiceState
 
 __all__ = [
+    "GONE",
     "KILL_NS",
     "RESET_NS",
     "Effect",

@@ -77,6 +77,18 @@ def test_states_are_asked_for_and_taken_in_when_they_come(tmp_path, slow):
     assert len(manager.heard) == 2
 
 
+def test_an_answer_that_is_under_way_is_forgotten_too(tmp_path):
+    manager, systemd = Manager(tmp_path / "private", ["failed", "activating"]), Systemd(tmp_path / "private")
+    systemd.look(["a.service"])
+    until(lambda: manager.heard, "the question")
+    systemd.forget("a.service")
+    systemd.look(["a.service"])
+    until(systemd.read, "an answer that counts")
+    assert systemd.state("a.service") == "activating"
+    systemd.close()
+    manager.close()
+
+
 @pytest.mark.parametrize("what", ["start", "restart"])
 def test_a_start_forgets_earlier_failures_first(tmp_path, what):
     manager, systemd = Manager(tmp_path / "private", []), Systemd(tmp_path / "private")

@@ -117,6 +117,17 @@ def test_a_start_without_its_data_does_not_count_as_a_failure_once_that_is_there
     assert board.told() == {"home": then}
 
 
+def test_a_service_that_was_killed_earlier_has_not_failed_while_it_starts_again(board):
+    """systemd's last word is `failed`, and the next one comes a turn later."""
+    board.systemd.states[HOME.unit] = "failed"
+    board.systemd.start = lambda _unit: None
+    board.systemd.forget = lambda unit: board.systemd.states.update({unit: ""})
+    board.hears(Hold("home", 99 * S, (HOME,)))
+    board.systemd.states[HOME.unit] = "activating"
+    board.hears()
+    assert {one.reports[0].state for one in board.said} == {ServiceState.STARTING}
+
+
 def test_requests_have_ended_when_their_unit_has_stopped(board):
     unit = "picluster-drain-front-door.service"
     board.systemd.stop = lambda unit: board.systemd.states.update({unit: "deactivating"})
