@@ -6,6 +6,8 @@
     /var/lib/picluster-volumes/home.accepted  a user chose the data here, though the other node had newer
     /run/picluster-volumes/home.conf          the part of the configuration that DRBD's programs need
 
+A mark that a power cut brought back would have the data formatted, so each change of one is synced.
+
 When the other node falls silent, the kernel calls `drbdadm fence-peer`, and that the handler: `picluster.replicator.client`.
 Writes wait until it has returned 7.
 """
@@ -23,6 +25,7 @@ from pathlib import Path
 from picluster.adapters import drbd_kernel
 from picluster.adapters.disk_commands import device_of, end_users, find_disk, run, unmount
 from picluster.adapters.drbd_kernel import End
+from picluster.adapters.files import force_names
 from picluster.errors import VolumeError, VolumeWaitsError
 from picluster.model.containers import VOLUME_CLIENT, Volume, mirror_number
 from picluster.replication.mirror import Mirror
@@ -92,6 +95,8 @@ class DrbdDisks:
     def connect(self, volume: Volume, *, gives_way: bool) -> None:
         """`gives_way`: if both have other data, that of this node is replaced."""
         ends = self._ends(volume)
+        if gives_way:
+            self._set_mark(volume, "first", on=False)  # the other node has gone on with what was there
         secret = hashlib.sha256(self._key.read_bytes() + volume.name.encode()).hexdigest()[:40]
         if volume.name in self._connected:  # it has the link still, though it gave up
             with suppress(VolumeError):
@@ -103,7 +108,7 @@ class DrbdDisks:
 
     def begin(self, volume: Volume) -> None:
         """Neither disk has had any data, so nothing has to be copied."""
-        self._mark(volume, "first").touch()
+        self._set_mark(volume, "first", on=True)
         drbd_kernel.new_data(mirror_number(volume.name))
 
     def open(self, volume: Volume) -> str:
@@ -154,14 +159,14 @@ class DrbdDisks:
     # ── what a user has accepted ────────────────────────────────────────────────────────────────────────────────────
 
     def accept(self, volume: Volume) -> None:
-        self._mark(volume, "accepted").touch()
+        self._set_mark(volume, "accepted", on=True)
 
     def was_accepted(self, volume: Volume) -> bool:
         return self._mark(volume, "accepted").exists()
 
     def forget(self, volume: Volume) -> None:
         """The data that the other node had is given up, or both are equal."""
-        self._mark(volume, "accepted").unlink(missing_ok=True)
+        self._set_mark(volume, "accepted", on=False)
 
     # ── inside ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -199,6 +204,17 @@ class DrbdDisks:
     def _mark(self, volume: Volume, what: str) -> Path:
         return self._place / f"{volume.name}.{what}"
 
+    def _set_mark(self, volume: Volume, what: str, *, on: bool) -> None:
+        mark = self._mark(volume, what)
+        try:
+            if on:
+                mark.touch()
+            else:
+                mark.unlink(missing_ok=True)
+            force_names(self._place)
+        except OSError as error:
+            raise VolumeError(f"{mark} cannot be written: {error.strerror}") from error
+
     def _configure(self, volume: Volume, disk: str) -> None:
         text = CONFIGURATION.format(
             name=volume.name, number=mirror_number(volume.name), disk=disk, handler=HANDLER, host=os.uname().nodename
@@ -235,6 +251,7 @@ class DrbdDisks:
         finally:
             run("losetup", "--detach", loop)
         beside.replace(file)
+        force_names(file.parent)
 
     def _fill(self, volume: Volume, device: str) -> str:
         """Make the file system, with what the directory has had so far."""
@@ -250,8 +267,8 @@ class DrbdDisks:
                 shutil.copystat(path, place)
                 os.chown(place, path.stat().st_uid, path.stat().st_gid)
         finally:
-            unmount(place)
-        self._mark(volume, "first").unlink()
+            unmount(place, lazily=False)
+        self._set_mark(volume, "first", on=False)
         return f"what {path} had so far" if found else "new"
 
 

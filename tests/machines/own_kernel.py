@@ -7,6 +7,7 @@ Where such a kernel alone is killed, its processes go on as processes of this ma
 which ends with its first process, and none of its programs has rights here.
 """
 
+import json
 import os
 import shutil
 import signal
@@ -21,7 +22,7 @@ from picluster.lab.processes import start
 from picluster.lab.root_system import place
 from tests.own_network import outside
 
-__all__ = ["Board", "kernel"]
+__all__ = ["Board", "complete", "kernel"]
 
 PACKAGES = ("user-mode-linux", "kmod")
 MODULES = ("crypto", "drivers/block", "fs/fscache", "fs/lockd", "fs/netfs", "fs/nfs", "fs/nfs_common", "lib", "net")
@@ -96,6 +97,12 @@ def _unpack(target: Path) -> None:
     (target / "all/usr/bin/linux.uml").rename(target / "kernel")
 
 
+def complete(stage, volume):
+    """Until both copies are current, as pi3 knows, which only votes."""
+    records = stage.pi("pi3").inside("/var/lib/picluster-volumes/records.json")
+    stage.until(lambda: len(json.loads(records.read_text())[volume][-1]) == 2, "both nodes have all data", 240.0)
+
+
 class Board:
     """One Pi of the play, which has no power there any more."""
 
@@ -143,8 +150,14 @@ class Board:
             for number, file in enumerate(opened):
                 os.fchown(file, NOBODY, NOBODY)
                 words.append(f"ubd{number}=/proc/self/fd/{file}")
-            command = [*START, str(kernel() / "kernel"), *words]
+            command = ["taskset", "--cpu-list", str(self._processor()), *START, str(kernel() / "kernel"), *words]
             self._process = start(command, self._place / "console", keep=[*opened, running])
+
+    def _processor(self):
+        """Each system call goes from a program to its kernel and back. Between two processors that takes several times as
+        long."""
+        processors = sorted(os.sched_getaffinity(0))
+        return processors[int(self.name[2:]) % len(processors)]
 
     def cut(self):
         """Its power goes: what was not written to the card is lost."""

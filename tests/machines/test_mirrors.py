@@ -1,6 +1,5 @@
 """No write that a program was told is done gets lost, on Pis that mirror their data by DRBD and lose their power."""
 
-import json
 import os
 import subprocess
 import sys
@@ -12,7 +11,7 @@ import pytest
 from picluster.model.containers import mirror_number
 from tests.loops import loop_device, write_lsblk
 from tests.machines.fresh import WEB, fresh, new, put_cards_in
-from tests.machines.own_kernel import Board, kernel
+from tests.machines.own_kernel import Board, complete, kernel
 
 CUTS = int(os.environ.get("CUTS", "1"))
 SERVICES = """
@@ -32,6 +31,7 @@ stop_s = 60
 """
 UNIT = "[Service]\nExecStart=/usr/local/bin/diary\n"
 PORT, DATA = 7000, "/srv/diary"
+FIRST = "/var/lib/picluster-volumes/diary.first"
 DIARY = f"""#!/usr/bin/python3
 # Writes each number that it is sent, and answers when that is on the disk.
 import os, socketserver
@@ -134,12 +134,6 @@ def found(stage):
     return boards
 
 
-def complete(stage):
-    """Until both copies are current, as the third node knows."""
-    records = stage.pi("pi3").inside("/var/lib/picluster-volumes/records.json")
-    stage.until(lambda: len(json.loads(records.read_text())["diary"][-1]) == 2, "both nodes have all data", 240.0)
-
-
 def checked(client, writer, what):
     """Every number that was confirmed is there, once and in its place."""
     confirmed = client.confirmed
@@ -155,9 +149,14 @@ def moved(stage, client, writer, other, what):
 
 
 def loses_power(stage, client, writer, other):
+    """With the mark of a disk that is still to be formatted, as if that were during its first start."""
+    writer.run("sh", "-c", f"'touch {FIRST}; sync {FIRST}'")
     writer.cut()
     moved(stage, client, writer, other, "lost its power")
     writer.plug()
+    writer.wait()
+    complete(stage, "diary")
+    writer.run("test", "!", "-e", FIRST)
     return other, writer
 
 
@@ -216,6 +215,6 @@ def test_no_confirmed_write_is_lost(stage):
     with writing(stage) as client:
         goes_on(stage, client, "it is written", 180.0)
         for fault in islice(cycle(FAULTS), CUTS):
-            complete(stage)
+            complete(stage, "diary")
             writer, other = fault(stage, client, writer, other)
-        complete(stage)
+        complete(stage, "diary")

@@ -1,11 +1,12 @@
 """Who writes to the shared folder by NFS only waits while a Pi dies. Its data is mirrored; the client is that of Linux."""
 
+import time
 from itertools import pairwise
 
 import pytest
 
 from tests.machines.fresh import fresh, new, put_cards_in
-from tests.machines.own_kernel import Board, kernel
+from tests.machines.own_kernel import Board, complete, kernel
 
 FOLDER = "10.77.0.74"
 FILE = "/srv/files/shared/lines"
@@ -19,6 +20,7 @@ with open("{FILE}", "a") as lines, open("/run/written", "w") as written:
         print(time.monotonic(), file=written, flush=True)
         time.sleep(0.05)
 """
+CUTS = 10
 MOST_S = 14.0
 """It takes longer where the new server waits for the locks of Pis that cannot ask for them."""
 
@@ -28,8 +30,14 @@ def _kernel():
     kernel()
 
 
+def rest(stage, seconds):
+    """A question to a board takes a whole processor of this machine, which the takeover would lack."""
+    end = time.monotonic() + seconds
+    stage.until(lambda: time.monotonic() >= end, "the time has passed", 2 * seconds)
+
+
 @pytest.mark.rare
-@fresh(4, powered=False, most_s=540.0)
+@fresh(4, powered=False, most_s=420.0 + 120.0 * CUTS)
 def test_who_writes_to_the_shared_folder_only_waits(stage):
     new(stage)
     put_cards_in(stage, *stage.names)
@@ -56,12 +64,21 @@ def test_who_writes_to_the_shared_folder_only_waits(stage):
         return [float(line) for line in client.run("cat", "/run/written", code=None).split()]
 
     stage.until(lambda: len(written()) > 20, "it is written", 60.0)
-    serving = next(board for board in (first, second) if f" {FOLDER}/" in board.run("ip", "address"))
-    serving.cut()
-    before = len(written())
-    stage.until(lambda: len(written()) > before + 40, "it is written again", 120.0)
-    times = written()
-    longest = max(later - earlier for earlier, later in pairwise(times))
-    assert client.run("cat", FILE).split()[: len(times)] == [str(number) for number in range(len(times))]
-    print(f"longest write: {longest:.1f} s")
-    assert longest <= MOST_S
+    serving, other = (first, second) if f" {FOLDER}/" in first.run("ip", "address") else (second, first)
+    for _ in range(CUTS):
+        complete(stage, "file-server")
+        began = len(written())
+        serving.cut()
+        rest(stage, MOST_S)
+        before = len(written())
+        stage.until(lambda before=before: len(written()) > before + 40, "it is written again", 120.0)
+        times = written()
+        assert client.run("cat", FILE).split()[: len(times)] == [str(number) for number in range(len(times))]
+        longest = max(later - earlier for earlier, later in pairwise(times[began - 1 :]))
+        print(
+            f"{serving.name} lost its power: {len(times)} confirmed writes, none lost; longest {longest:.1f} s", flush=True
+        )
+        assert longest <= MOST_S
+        serving.plug()
+        serving.wait()
+        serving, other = other, serving
