@@ -8,7 +8,8 @@
         turn         the turn in which `live` was used last
         kept/        data that this node had beyond the others, for a week
 
-A power cut leaves the last state that was synced.
+A power cut leaves the last state that was synced. So whatever a service or another node relies on is synced before a method
+returns, and data before the name that calls it complete.
 """
 
 from __future__ import annotations
@@ -17,12 +18,13 @@ import os
 import re
 import shutil
 import subprocess
-import time
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from picluster.adapters.disk_commands import device_of, find_disk, run, unmount
+from picluster.adapters.disk_commands import COMMAND_S, device_of, find_disk, run, unmount
+from picluster.adapters.files import force_names
+from picluster.adapters.kept_data import KeptData
 from picluster.errors import DiskMissingError, VolumeError
 from picluster.model.containers import Volume
 from picluster.replication.snapshots import next_name, sorted_names, turn_of
@@ -33,7 +35,6 @@ PLACE = Path("/var/lib/picluster-volumes")
 MIXED_MB = 1_000
 """Smaller file systems have data and metadata in the same blocks (man 8 mkfs.btrfs, --mixed)."""
 LONGEST_COPY_S = 86_400.0
-KEPT_S = 7 * 86_400
 PIECE_BYTES = 1 << 18
 GENERATION = re.compile(r"^\s*Generation:\s*(\d+)", re.MULTILINE)
 
@@ -41,9 +42,9 @@ GENERATION = re.compile(r"^\s*Generation:\s*(\d+)", re.MULTILINE)
 class VolumeFiles:
     """All volumes of this node. Every method raises VolumeError."""
 
-    def __init__(self, place: Path = PLACE, node: str = "") -> None:
+    def __init__(self, place: Path = PLACE, node: str = "", kept: KeptData | None = None) -> None:
         """`node` is the name of this node."""
-        self._place, self._node = place, node
+        self._place, self._node, self._kept = place, node, kept or KeptData()
         self._generations: dict[str, int] = {}
         """By volume, that of the data at the last snapshot."""
 
@@ -133,13 +134,23 @@ class VolumeFiles:
             if (card / newest).exists():
                 self._copy(card / newest, top / "live")
                 _note_turn(top, turn)
-            run("btrfs", "filesystem", "sync", str(top))
         except VolumeError:
             unmount(top)  # the card has the data still
             raise
         finally:
             unmount(card)
         file.unlink()
+        force_names(self._place)  # or the old data on the card would count again after a power cut
+
+    def has_more_than(self, volume: Volume, name: str) -> bool:
+        """Whether a service has written here what this snapshot lacks; without a name, whether it has ever written here."""
+        top = self._top(volume)
+        if not (top / "live").exists():
+            return False
+        if name not in self.snapshots(volume) or turn_of(name) != self._live_turn(volume):
+            return True
+        _sync(top)
+        return self._generation(top / "live") > self._generation(top / name)
 
     def set_aside(self, volume: Volume) -> str:
         """Another node has written since: keep what this one had beyond it for a week. Returns where; empty: nothing."""
@@ -147,20 +158,21 @@ class VolumeFiles:
         if not (top / "live").exists():
             return ""
         self.close(volume)
-        kept = top / "kept" / time.strftime("%Y-%m-%d-%H%M%S")
-        (top / "live").rename(kept)
+        kept = self._kept.keep(top / "live", top / "kept")
         (top / "turn").unlink(missing_ok=True)
-        for old in (top / "kept").iterdir():
-            if old.stat().st_ctime < time.time() - KEPT_S:
-                run("btrfs", "subvolume", "delete", str(old))
         return str(kept)
+
+    def tidy(self, volume: Volume) -> None:
+        """Delete what was set aside a week ago. What cannot be deleted stays, and harms no service."""
+        with suppress(OSError, VolumeError):
+            self._kept.delete_old(self._top(volume) / "kept")
 
     # ── copies ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def snapshot(self, volume: Volume, turn: int) -> str:
         """The name of a snapshot with the present data. There is a new one only if something has changed."""
         top, names = self._top(volume), self.snapshots(volume)
-        run("btrfs", "filesystem", "sync", str(top))
+        _sync(top)
         generation = self._generation(top / "live")
         if names and turn_of(names[-1]) == turn and self._generations.get(volume.name) == generation:
             return names[-1]
@@ -192,21 +204,15 @@ class VolumeFiles:
         top = self._top(volume)
         if (top / name).exists():
             self._delete(top, name)
-        command = ["btrfs", "receive", "--quiet", str(top)]
-        with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as process:
-            assert process.stdin is not None
-            assert process.stderr is not None
-            try:
-                for piece in pieces:
-                    process.stdin.write(piece)
-                process.stdin.close()
-            except BaseException:
-                process.kill()
-                raise
-            said = process.stderr.read().decode(errors="replace").strip()
-        if process.returncode != 0:
-            raise VolumeError(f"btrfs cannot receive {name}: {said}")
+        try:
+            _receive(top, name, pieces)
+        except BaseException:
+            with suppress(VolumeError):  # the next attempt has another name, and each would keep its part
+                self._delete(top, name)
+            raise
+        _sync(top, LONGEST_COPY_S)
         (top / f"{name}.done").touch()
+        force_names(top)
 
     def delete(self, volume: Volume, names: Iterable[str]) -> None:
         for name in names:
@@ -229,6 +235,7 @@ class VolumeFiles:
         mixed = ["--mixed"] if volume.size_mb < MIXED_MB else []
         run("mkfs.btrfs", "--quiet", *mixed, f"--label={volume.name}", str(beside))
         beside.rename(file)
+        force_names(self._place)
 
     def _mount_disk(self, volume: Volume, serial: str) -> None:
         """Mount the volume's part of the disk, and make it if there is none."""
@@ -260,6 +267,7 @@ class VolumeFiles:
             shutil.copystat(source, part)
             os.chown(part, source.stat().st_uid, source.stat().st_gid)
             run("cp", "--archive", f"{source}/.", str(part), most_s=LONGEST_COPY_S)
+        _sync(part, LONGEST_COPY_S)
         part.rename(target)
 
     def _generation(self, subvolume: Path) -> int:
@@ -289,3 +297,26 @@ def _note_turn(top: Path, turn: int) -> None:
     beside = top / "turn.new"
     beside.write_text(str(turn), encoding="ascii")
     beside.replace(top / "turn")
+    _sync(top)
+
+
+def _receive(top: Path, name: str, pieces: Iterable[bytes]) -> None:
+    command = ["btrfs", "receive", "--quiet", str(top)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+        assert process.stdin is not None
+        try:
+            with suppress(BrokenPipeError):  # it has ended, and says why
+                for piece in pieces:
+                    process.stdin.write(piece)
+        except BaseException:
+            process.kill()
+            raise
+        finally:
+            said = process.communicate()[1].decode(errors="replace").strip()
+    if process.returncode != 0:
+        raise VolumeError(f"btrfs cannot receive {name}: {said}")
+
+
+def _sync(place: Path, most_s: float = COMMAND_S) -> None:
+    """All of the file system."""
+    run("btrfs", "filesystem", "sync", str(place), most_s=most_s)

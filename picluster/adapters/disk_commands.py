@@ -13,7 +13,7 @@ from pathlib import Path
 from picluster.errors import DiskMissingError, PiclusterError, VolumeError
 from picluster.model.containers import disk_label
 
-__all__ = ["device_of", "end_users", "find_disk", "run", "unmount"]
+__all__ = ["COMMAND_S", "device_of", "end_users", "find_disk", "run", "unmount"]
 
 COMMAND_S = 60.0
 UNMOUNT_TRIES = 20

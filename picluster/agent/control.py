@@ -10,6 +10,7 @@
     {"do": "self"}                                → {"ok": true, "node": {…}}: only this node's part of the status
     {"do": "feel", "vitals": "{…}"}               → {"ok": true}: the board's sensor readings, for the next heartbeats
     {"do": "power-is-off", "node": "pi1"}         → {"ok": true}: answers the event `fencing`; with "problem": it failed
+    {"do": "data-kept", "volume": "home", "place": "…"}  → {"ok": true}: becomes the event `data-kept`
     {"do": "identify", "seconds": 30}             → {"ok": true}: the board's LEDs blink
     {"do": "checked", "service": "dns", "problem": "…"}  → {"ok": true}: the result of a check; an empty problem: healthy
     {"do": "checked", …, "passed": "no"}          → {"ok": true}: the same, but the last check has failed
@@ -32,7 +33,7 @@ from contextlib import suppress
 from picluster import __version__
 from picluster.agent.daemon import Agent
 from picluster.errors import PiclusterError
-from picluster.model.events import Logged
+from picluster.model.events import Event, EventKind, Logged, Severity
 from picluster.model.serialization import Plain, plain, rebuilt
 from picluster.model.vitals import Vitals
 from picluster.ports import Callers
@@ -78,8 +79,8 @@ class Control:
                 agent.measure(seconds_of(request), lambda words: self._say(caller, words))
             case "self":
                 return {"node": plain(agent.view())}
-            case "feel" | "checked" | "power-is-off" as what:
-                self._hear_companion(what, request)
+            case "feel" | "checked" | "power-is-off" | "data-kept" as what:
+                self._hear_daemon(what, request)
             case "stop-service" | "start-service" | "restart-service" | "maintenance" as deed:
                 self._do_to_services(deed, request)
             case "identify":
@@ -88,7 +89,7 @@ class Control:
                 self._reload()
             case unknown:
                 known = "status, events, standby, active, move, measure, self, feel, checked, power-is-off, identify, "
-                known += "stop-service, start-service, restart-service, maintenance, reload"
+                known += "stop-service, start-service, restart-service, maintenance, data-kept, reload"
                 raise ValueError(f"cannot do {unknown!r}; there are: {known}")
         return {}
 
@@ -101,13 +102,16 @@ class Control:
         else:
             services.order(service, stopped=deed == "stop-service")
 
-    def _hear_companion(self, what: str, request: Mapping[str, str]) -> None:
+    def _hear_daemon(self, what: str, request: Mapping[str, str]) -> None:
+        """A report of the companion or the replicator."""
         agent, now_ns = self._agent, self._agent.ports.clock.now_ns()
         if what == "feel":
             agent.condition.feel(now_ns, vitals_of(request))
         elif what == "checked":
             passed = request.get("passed") != "no"
             agent.services.checked(now_ns, request.get("service", ""), request.get("problem", ""), passed=passed)
+        elif what == "data-kept":
+            agent.tell(_data_kept(request))
         else:
             agent.power_is_off(request.get("node", ""), request.get("problem", ""))
 
@@ -128,6 +132,14 @@ class Control:
     def _say(self, caller: int, words: dict[str, Plain]) -> bool:
         # Escaped to ASCII: an answer may quote the request, and JSON allows unpaired surrogates, which UTF-8 cannot encode.
         return self.callers.say(caller, json.dumps(words).encode())
+
+
+def _data_kept(request: Mapping[str, str]) -> Event:
+    volume, place = request.get("volume"), request.get("place")
+    if not volume or not place:
+        raise ValueError("data-kept needs a volume and a place")
+    text = f"{volume} continued elsewhere without its last changes here; the data of this node is in {place} for a week"
+    return Event(EventKind.DATA_KEPT, Severity.WARNING, text)
 
 
 def _past(agent: Agent, request: Mapping[str, str]) -> dict[str, Plain]:

@@ -31,6 +31,8 @@ class EventKind(enum.Enum):
     """A service has stopped here, has failed, or is no longer healthy; `reason` is its state."""
     MAINTENANCE = "maintenance"
     """A user has begun or ended maintenance of this node."""
+    DATA_KEPT = "data-kept"
+    """This node had data of a volume that the others lack, and has set it aside."""
     PEER_UP = "peer-up"
     PEER_DOWN = "peer-down"
     PEER_MOVED = "peer-moved"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import select
 import sys
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -48,19 +49,21 @@ def run_replicator(path: Path) -> None:
     RUN_DIR.mkdir(exist_ok=True)
     for old in RUN_DIR.glob(f"{copies_note('*')}.note"):
         old.unlink()
-    replicator = Replicator(node_of(place, key))
+    reports = Reports(place)
+    replicator = Replicator(node_of(place, key, reports))
     server = ReplicationServer(place.node.port + PORT_STEP, key, replicator.answer)
     local = serve_locally(partial(obey, replicator))
     supervisor.ready()
     resume(replicator, place)
     while not select.select([signals], [], [], LOOK_S)[0]:
         replicator.look()
+        reports.deliver()
     local.close()
     server.close()
     replicator.end()
 
 
-def node_of(place: Place, key: Path) -> Node:
+def node_of(place: Place, key: Path, reports: Reports) -> Node:
     clock, places = BootClock(), Endpoints(place)
     volumes = {volume.name: volume for service in place.inventory.services for volume in service.volumes if volume.is_copied}
     services = {
@@ -89,7 +92,26 @@ def node_of(place: Place, key: Path) -> Node:
         partial(fit, frozenset(in_containers)),
         reset,
         lambda volume: [service for service in services.get(volume, ()) if processes.pids(service)],
+        reports.kept,
     )
+
+
+class Reports:
+    """What belongs into the events of the agent. At a boot that starts later than the first copy may arrive."""
+
+    def __init__(self, place: Place) -> None:
+        self._run_dir = place.run_dir
+        self._waiting: list[dict[str, str]] = []
+
+    def kept(self, volume: str, place: str) -> None:
+        tell(f"{volume}: what this node had beyond the others is in {place} for a week")
+        self._waiting.append({"do": "data-kept", "volume": volume, "place": place})
+
+    def deliver(self) -> None:
+        with suppress(ControlError):
+            while self._waiting:
+                ask(self._run_dir, self._waiting[0])
+                del self._waiting[0]
 
 
 class Endpoints:

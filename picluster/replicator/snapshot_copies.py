@@ -221,8 +221,9 @@ class SnapshotCopies:
             parent = parent_of(latest, node.files.snapshots(volume), there)
             total_bytes = 0 if parent else node.files.size(volume, latest)
             work.sending[other] = progress = Progress(total_bytes, node.now_ns())
+            pieces = _counted(node.files.send(volume, latest, parent), progress)
             try:
-                node.call(other, {"do": "take", **request}, _counted(node.files.send(volume, latest, parent), progress))
+                node.call(other, {"do": "take", "parent": parent or "", **request}, pieces)
             finally:
                 work.sending.pop(other, None)
 
@@ -246,8 +247,9 @@ class SnapshotCopies:
                 del self._open[volume.name]
             if request["do"] == "take":
                 node.files.receive(volume, name, pieces)
-                if kept := node.files.set_aside(volume):
-                    node.tell(f"{volume.name}: what this node had beyond the others is in {kept} for a week")
+                had_more = node.files.has_more_than(volume, str(request.get("parent", "")))
+                if (kept := node.files.set_aside(volume)) and had_more:
+                    node.report_kept(volume.name, kept)
             have = node.files.snapshots(volume)
             if name in have:
                 node.files.delete(volume, obsolete(have, have[-2:]))
@@ -265,6 +267,7 @@ class SnapshotCopies:
         if self._lock.acquire(blocking=False):  # otherwise a copy arrives
             try:
                 self._node.files.prepare(volume)
+                self._node.files.tidy(volume)
             finally:
                 self._lock.release()
         age_ns = self._node.now_ns() - self._fed_ns.get(volume.name, -volume.copy_s * S)

@@ -16,6 +16,7 @@ from picluster.adapters.control import (
 )
 from picluster.agent.control import read_request
 from picluster.errors import ControlError, InventoryError, Mistake
+from picluster.model.events import EventKind
 from picluster.model.serialization import plain, rebuilt
 from picluster.model.snapshot import ClusterSnapshot, NodeView
 from picluster.model.vitals import Vitals
@@ -51,6 +52,14 @@ def test_a_companion_tells_how_the_board_feels_and_sees_this_node_alone(served: 
     view = rebuilt(NodeView, served.asked({"do": "self"})["node"])
     assert (view.name, view.vitals) == ("pi1", replace(vitals, lateness_ms=0.0))
     assert "vitals are a JSON object" in served.asked({"do": "feel", "vitals": "warm"})["error"]
+
+
+def test_data_that_was_set_aside_is_named_in_the_events(served):
+    assert served.asked({"do": "data-kept", "volume": "home", "place": "/kept/today"}) == {"ok": True}
+    [event] = served.bench.told(EventKind.DATA_KEPT)
+    assert "home continued elsewhere" in event.text
+    assert "/kept/today" in event.text
+    assert "needs a volume and a place" in served.asked({"do": "data-kept"})["error"]
 
 
 def test_a_board_is_asked_to_show_itself(served: ServedAgent) -> None:

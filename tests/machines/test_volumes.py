@@ -103,6 +103,7 @@ def follow(stage, ssd):
     stage.world.plug("pi1")
     stage.until(lambda: "pi1 takes over" in stage.picluster("services", code=None).text, "its copy is current", 60.0)
     assert [*stage.pi("pi1").inside("/var/lib/picluster-volumes/diary/kept").iterdir()], "what it had beyond is kept"
+    stage.until(lambda: "diary continued elsewhere" in stage.picluster("events", code=None).text, "the events name it")
 
     # A planned move loses nothing.
     stage.picluster("move", "web", "--to", "pi1")

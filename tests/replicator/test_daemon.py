@@ -44,7 +44,10 @@ class Disk:
     def close(self, _volume):
         pass
 
-    release = close
+    release = tidy = close
+
+    def has_more_than(self, _volume, name):
+        return self.live is not None and self.live != self.copies.get(name)
 
     def set_aside(self, _volume):
         if self.live is not None:
@@ -90,6 +93,8 @@ class House:
         self.disks = {name: Disk() for name in VOTERS}
         self.records = {name: Records() for name in VOTERS}
         self.notes, self.up, self.holder = {}, set(VOTERS), ""
+        self.kept = []
+        """The nodes that have told users of data that they have set aside."""
         self.running = set()
         """The services that have processes."""
         self.replicators = {name: self.replicator(name) for name in VOTERS}
@@ -111,6 +116,7 @@ class House:
                 lambda _volume: None,
                 pytest.fail,
                 lambda _volume: self.running,
+                lambda _volume, _place: self.kept.append(name),
             )
         )
 
@@ -168,8 +174,8 @@ def test_after_a_power_cut_the_other_goes_on_and_the_first_one_follows(house):
     house.start("pi1").append("a")
     until(lambda: ["a"] in house.disks["pi2"].copies.values())
     house.until_current("pi1", "pi2")
-    house.disks["pi1"].live.append("beyond")
     house.cut("pi1")
+    house.disks["pi1"].live.append("beyond")
     data = house.start("pi2")
     assert data[:1] == ["a"]
     data.append("b")
@@ -178,6 +184,7 @@ def test_after_a_power_cut_the_other_goes_on_and_the_first_one_follows(house):
     house.until_current("pi1", "pi2")
     assert house.disks["pi1"].live is None
     assert any("beyond" in kept for kept in house.disks["pi1"].kept)
+    until(lambda: house.kept == ["pi1"])
 
 
 def test_the_last_of_several_services_closes_their_volume(house):
@@ -232,6 +239,9 @@ def test_a_planned_move_loses_nothing(house):
     house.disks["pi1"].live.append("the last word")
     house.replicators["pi1"].close("diary")
     assert house.start("pi2") == ["a", "the last word"]
+    until(lambda: house.replicators["pi2"].state()["diary"]["copies_s"])
+    assert house.disks["pi1"].live is None
+    assert not house.kept, "so nobody is told to look for it"
 
 
 def test_who_was_away_waits_for_the_newest_data(house):

@@ -131,6 +131,7 @@ class ServiceData:
             if not new.is_dir():
                 raise BackupError(f"this version has no {path}. It is from before the volume got its name; see restore --to")
             about = new.stat()
+            _run("sync", "--file-system", path, most_s=DUMP_S)  # or a power cut would leave empty files under these names
             old.mkdir()
             for entry in sorted(top.iterdir()):
                 if entry != fetched:
