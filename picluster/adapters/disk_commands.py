@@ -29,7 +29,7 @@ def run(*words: str, most_s: float = COMMAND_S, kind: type[PiclusterError] = Vol
     except (OSError, subprocess.TimeoutExpired) as error:
         raise kind(f"{' '.join(words)} failed: {error}") from error
     if done.returncode != 0:
-        said = done.stderr.strip().splitlines()
+        said = [line for line in done.stderr.strip().splitlines() if line[:1].strip()]  # mount indents a general hint
         raise kind(f"{' '.join(words)} failed: {said[-1] if said else f'exit code {done.returncode}'}")
     return done.stdout
 

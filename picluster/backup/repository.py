@@ -14,7 +14,7 @@ from picluster.errors import BackupError, NoRepositoryError, RepositoryBusyError
 from picluster.model.backup import Backup
 from picluster.model.inventory import Inventory
 
-__all__ = ["TAG", "Repository", "error_of", "forgetting", "repository_of", "variables"]
+__all__ = ["FOLDER", "TAG", "Repository", "error_of", "forgetting", "repository_of", "variables"]
 
 TAG = "picluster"
 """All versions have it, since others may use the same repository."""

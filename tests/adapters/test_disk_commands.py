@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from picluster.adapters.disk_commands import end_users, run, unmount
+from picluster.errors import VolumeError
 from tests.adapters.isolation import isolated
 
 
@@ -31,3 +32,8 @@ def test_only_the_users_of_this_file_system_end():
         finally:
             user.kill()
             other.kill()
+
+
+def test_an_error_has_its_cause_and_not_the_hint_below():
+    with pytest.raises(VolumeError, match=r"failed: unknown type$"):
+        run("sh", "-c", "printf 'unknown type\\n    see dmesg\\n' >&2; exit 32")

@@ -25,7 +25,10 @@ from tests.own_network import outside
 __all__ = ["Board", "complete", "kernel"]
 
 PACKAGES = ("user-mode-linux", "kmod")
-MODULES = ("crypto", "drivers/block", "fs/fscache", "fs/lockd", "fs/netfs", "fs/nfs", "fs/nfs_common", "lib", "net")
+MODULES = (
+    *("crypto", "drivers/block", "lib", "net"),
+    *("fs/fscache", "fs/lockd", "fs/netfs", "fs/nfs", "fs/nfs_common", "fs/overlayfs"),
+)
 NETWORK = """[Unit]
 DefaultDependencies=no
 Before=network.target network-online.target ssh.service

@@ -1,5 +1,6 @@
 """No write that a program was told is done gets lost, on Pis that mirror their data by DRBD and lose their power."""
 
+import json
 import os
 import subprocess
 import sys
@@ -111,13 +112,13 @@ def goes_on(stage, client, what, most_s=90.0):
     stage.until(lambda: client.confirmed > before + 10, what, most_s)
 
 
-def found(stage):
+def found(stage, more=""):
     """Two nodes of a cluster with a mirrored volume, each with a kernel of its own; the third one votes. One has the data on
     a disk, the other one on its card."""
     new(stage)
     put_cards_in(stage, *stage.names)
     inventory = stage.desk / "home.toml"
-    inventory.write_text(inventory.read_text() + SERVICES)
+    inventory.write_text(inventory.read_text() + SERVICES + more)
     (stage.desk / "diary").mkdir()
     (stage.desk / "diary/unit").write_text(UNIT)
     (stage.desk / "diary/run").write_text(DIARY)
@@ -218,3 +219,28 @@ def test_no_confirmed_write_is_lost(stage):
             complete(stage, "diary")
             writer, other = fault(stage, client, writer, other)
         complete(stage, "diary")
+
+
+@pytest.mark.rare
+@fresh(3, powered=False, most_s=600.0)
+def test_what_is_written_all_the_time_is_backed_up_as_of_one_moment_and_comes_back(stage):
+    """These boards have control groups of version 2, by which a service is paused."""
+    writer, other = found(stage, '[backup]\nto = "pi3"\n')
+    with writing(stage) as client:
+        goes_on(stage, client, "it is written", 180.0)
+        complete(stage, "diary")
+        before = client.confirmed
+        said = stage.picluster("backup", "--json", most_s=180.0).text
+        [result] = json.loads(said[said.index("{") :])["results"]
+        assert (result["failure"], result["note"]) == ("", ""), "it was paused while its files were read again"
+        after = client.confirmed
+        goes_on(stage, client, "it goes on after its pause")
+        checked(client, writer, "paused for a backup")
+    stage.picluster("restore", "diary", "--yes", most_s=240.0)
+    restored = writer.run("cat", f"{DATA}/lines").split()
+    assert before <= len(restored) <= after + 1
+    assert restored == [str(number) for number in range(1, len(restored) + 1)]
+    stage.picluster("rehearse", "diary", most_s=240.0)
+    complete(stage, "diary")
+    writer.cut()
+    stage.until(lambda: other.run("cat", f"{DATA}/lines", code=None).split() == restored, "the other node has it too", 60.0)
