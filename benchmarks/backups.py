@@ -7,7 +7,7 @@
 Both back up one directory into a repository of their own, in turn; before each round one file changes. The goal is at most
 1.1 times the time of restic.
 
-    make bench-backups ARGS="--megabytes 1000 --files 5000 --rounds 7"
+    make bench-backups ARGS="--megabytes 1000 --files 5000 --rounds 31"
 
 It needs root, restic, and memory for both repositories. This machine stays as it is: /etc, /var, /srv and /mnt are changed
 in a mount namespace only.
@@ -19,6 +19,7 @@ import argparse
 import json
 import os
 import random
+import shutil
 import statistics
 import subprocess
 import sys
@@ -26,6 +27,8 @@ import tempfile
 import time
 from collections.abc import Sequence
 from pathlib import Path
+
+from picluster.backup.repository import FOLDER
 
 GOAL = 1.1
 MB = 1_000_000
@@ -56,7 +59,7 @@ def main() -> int:
     )
     parser.add_argument("--megabytes", type=int, default=1_000, metavar="MB", help="default: 1000")
     parser.add_argument("--files", type=int, default=5_000, metavar="N", help="default: 5000")
-    parser.add_argument("--rounds", type=int, default=7, metavar="N", help="default: 7")
+    parser.add_argument("--rounds", type=int, default=31, metavar="N", help="default: 31")
     arguments = parser.parse_args()
     if ISOLATED not in os.environ:
         command = ["unshare", "--mount", "--", sys.executable, "-m", "benchmarks.backups", *sys.argv[1:]]
@@ -64,8 +67,16 @@ def main() -> int:
     with tempfile.TemporaryDirectory(prefix="picluster-backups-") as directory:
         prepare(Path(directory))
         fill(arguments.megabytes * MB // arguments.files, arguments.files)
-        by_hand = ("restic", "--quiet", "--repo=/mnt/disk/by-hand", "--password-file=/etc/picluster/backup/password")
+        by_hand = (
+            "restic",
+            "--quiet",
+            "--cache-dir=/var/cache/by-hand",
+            "--repo=/mnt/disk/by-hand",
+            "--password-file=/etc/picluster/backup/password",
+        )
         run(*by_hand, "init")
+        # With the same key: restic chooses for each new one how long it takes to open, which is half of a small backup.
+        shutil.copytree(DISK / "by-hand", DISK / FOLDER)
         ways = {
             "restic": (*by_hand, "backup", str(DATA)),
             "picluster": (sys.executable, "-m", "picluster.cli.main", "backup", "--here", "--json", "home"),
@@ -81,7 +92,7 @@ def main() -> int:
                 times["inside"] += [one["took_s"] for one in json.loads(said)["results"]] if said else []
     medians = {way: statistics.median(found) for way, found in times.items()}
     for way, found in times.items():
-        each = " ".join(f"{took_s:.2f}" for took_s in found)
+        each = f"{min(found):.2f} to {max(found):.2f} s"
         print(f"{way:<10} {medians[way]:.2f} s, {medians[way] / medians['restic']:.2f} times restic   {each}")
     return 0 if medians["picluster"] / medians["restic"] <= GOAL else 1
 
