@@ -22,7 +22,8 @@ def run(agent: Agent, control: Control, orders: Orders, reload: Callable[[], Non
     """Run until a signal asks to stop, then until all addresses are handed over. `alive` is called after each turn with the
     time (ns)."""
     ports, clock, callers = agent.ports, agent.ports.clock, control.callers
-    always = (*ports.datagrams.filenos(), ports.beacon.fileno(), ports.executor.fileno(), orders.fileno())
+    signals = orders.fileno()
+    always = (*ports.datagrams.filenos(), ports.beacon.fileno(), ports.executor.fileno(), signals)
     give_up_ns: int | None = None
     while not agent.finished and (give_up_ns is None or clock.now_ns() < give_up_ns):
         now_ns = clock.now_ns()
@@ -34,9 +35,9 @@ def run(agent: Agent, control: Control, orders: Orders, reload: Callable[[], Non
         agent.condition.note_turn(clock.now_ns(), due_ns)
         agent.turn(readable)
         alive(clock.now_ns())
-        if callers.waiting() or (readable and any(fileno in readable for fileno in calling)):
+        if callers.waiting() or not set(readable).isdisjoint(calling):
             control.serve(readable)
-        if orders.fileno() not in readable:
+        if signals not in readable:
             continue
         for order in orders.given():
             if order is Order.RELOAD:

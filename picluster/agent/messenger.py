@@ -198,7 +198,7 @@ class Messenger:
             return "stranger"
         before, unable, place = link.heartbeat, link.services.unable, link.endpoint
         fault = link.accept(now_ns, source, envelope)
-        if link.services.unable != unable or link.endpoint != place:
+        if link.services.unable != unable or (link.endpoint is not place and link.endpoint != place):
             self.news = True
         if not fault and link.heartbeat is not None and link.heartbeat is not before:
             self._learn(now_ns, link, before, link.heartbeat)

@@ -8,7 +8,7 @@ latest of these.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from typing import NamedTuple
 
 NEVER_NS = 1 << 62
 GATEWAY = "the gateway"
@@ -19,8 +19,7 @@ CLAIMS_KEPT = 256
 """Answers to claims older than this many are too late to matter."""
 
 
-@dataclass(frozen=True, slots=True)
-class SentClaim:
+class SentClaim(NamedTuple):
     """When a claim was sent and the term that it asked for, in nanoseconds of this node's clock."""
 
     sent_ns: int
@@ -104,8 +103,8 @@ class Ballot:
 
     def majority_until_ns(self, voters: Sequence[str], majority: int) -> int:
         """Until when a majority of the voters stands by its grants; 0 while there is no majority."""
-        ends = sorted((until for voter in voters if (until := self._granted_until_ns.get(voter))), reverse=True)
-        return ends[majority - 1] if len(ends) >= majority else 0
+        ends = sorted(filter(None, map(self._granted_until_ns.get, voters)))
+        return ends[-majority] if len(ends) >= majority else 0
 
     def waits(self, voters: Sequence[str]) -> dict[str, int]:
         """From when on those that refused may say yes (ns), where that is known."""

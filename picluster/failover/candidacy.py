@@ -55,7 +55,8 @@ class Candidacy:
 
     def reconfigure(self, floating: FloatingAddress) -> None:
         """The inventory has changed what it says of this address."""
-        self.floating = self.claims.floating = self.lease.floating = floating
+        self.floating = self.lease.floating = floating
+        self.claims.reconfigure(floating)
         self.leaving.reconfigure(floating)
 
     # ── what the member asks ────────────────────────────────────────────────────────────────────────────────────────

@@ -14,7 +14,6 @@ from picluster.failover.lease_term import Term
 from picluster.failover.previous_holder import PreviousHolder
 from picluster.model.inventory import FloatingAddress
 from picluster.model.messages import Claim, Grant, Refusal
-from picluster.model.timing import Timing
 
 __all__ = ["Claims"]
 
@@ -31,6 +30,7 @@ class Claims:
         receive_own_vote: Callable[[int, Grant | Refusal | None], None],
     ) -> None:
         self.floating = floating
+        self.timing = floating.timing or member.configuration.timing
         self.ballot = ballot
         self.term = Term()
         self.number = 0
@@ -43,9 +43,9 @@ class Claims:
         self._last = last
         self._receive_own_vote = receive_own_vote
 
-    @property
-    def timing(self) -> Timing:
-        return self.floating.timing or self._member.configuration.timing
+    def reconfigure(self, floating: FloatingAddress) -> None:
+        """The member has a newer configuration, with this address."""
+        self.floating, self.timing = floating, floating.timing or self._member.configuration.timing
 
     @property
     def term_ns(self) -> int:
@@ -87,7 +87,7 @@ class Claims:
         claim = Claim(name, self.number, term_ns // 1_000, member.configuration.epoch, ask, self._last.cause)
         # Everybody else first: this node's own vote comes at once and may already complete a majority. And before all the
         # last holder: it may be waiting for this, to let go.
-        for receiver in sorted(to, key=lambda name: name != self._last.name):
+        for receiver in to if self.renewing else sorted(to, key=lambda name: name != self._last.name):
             if receiver == GATEWAY:
                 member.do(AskGateway(name, self.number))
             elif receiver != member.me.node:

@@ -72,6 +72,8 @@ class Leaving:
     @property
     def due_ns(self) -> int:
         """When `tick` has something to do next, while the address is held."""
+        if self.ending is None and self.offer is None:
+            return self._unfit_ns
         return min([self._unfit_ns, *(one.until_ns for one in (self.ending, self.offer) if one is not None)])
 
     def begin(self) -> None:

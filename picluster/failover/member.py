@@ -10,7 +10,8 @@ thread or a random generator of its own.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
+from operator import attrgetter
 from random import Random
 
 from picluster.failover import ranking
@@ -41,6 +42,7 @@ from picluster.model.timing import LONGEST_LEASE_MS, NANOSECONDS_PER_MS
 CALM_NS = 10_000 * NANOSECONDS_PER_MS
 """So long an address stays at least before it goes where its services are better."""
 _INCARNATION_BITS = (1 << 31) - 1
+_DEADLINE: Callable[[Candidacy], int] = attrgetter("deadline_ns")
 
 
 class Member:
@@ -468,7 +470,7 @@ class Member:
         return after is not None and after.priority_of(self.me.node) is not None and after.address == before.address
 
     def _next_deadline_ns(self) -> int:
-        return min((candidacy.deadline_ns for candidacy in self._candidacies.values()), default=NEVER_NS)
+        return min(map(_DEADLINE, self._candidacies.values()), default=NEVER_NS)
 
     def _settle_candidacies(self, now_ns: int) -> None:
         """A candidacy for each address that this node may hold; the ones that stay keep their state."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 from picluster.model.messages import Claim, Grant, Refusal, RefusalReason, Release
 from picluster.model.timing import LONGEST_LEASE_MS, grant_length_ns
@@ -39,16 +40,14 @@ class Remembered:
     """When all that an earlier run may have granted has run out."""
 
 
-@dataclass(frozen=True, slots=True)
-class Holder:
+class Holder(NamedTuple):
     """A candidate in one incarnation: who restarts is somebody else."""
 
     node: str
     incarnation: int
 
 
-@dataclass(frozen=True, slots=True)
-class LiveGrant:
+class LiveGrant(NamedTuple):
     holder: Holder
     number: int
     until_ns: int

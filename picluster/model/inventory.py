@@ -8,6 +8,7 @@ from __future__ import annotations
 import enum
 import ipaddress
 from dataclasses import dataclass
+from functools import cached_property
 from typing import TypeVar
 
 from picluster.model.backup import Backup
@@ -49,7 +50,7 @@ class Candidate:
     priority: int = 100
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class FloatingAddress:
     """An address that moves between nodes, with a lease of its own."""
 
@@ -71,7 +72,7 @@ class FloatingAddress:
     fence: bool = False
     """Whether the power of a silent holder is switched off, so that the takeover need not wait for the end of its lease."""
 
-    @property
+    @cached_property
     def candidate_names(self) -> tuple[str, ...]:
         return tuple(candidate.node for candidate in self.candidates)
 
@@ -122,7 +123,7 @@ class Node:
         return next((one for one in self.settings if isinstance(one, kind)), None)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Configuration:
     """The part of the inventory that the failover rules need; the same on every node of one epoch."""
 
@@ -133,7 +134,7 @@ class Configuration:
     tie_breaker: bool = False
     """Two voters only: the gateway's answer to ARP counts as a third vote while the other voter is silent."""
 
-    @property
+    @cached_property
     def majority(self) -> int:
         """How many votes a holder needs. The gateway counts as a voter where it breaks the tie."""
         return (len(self.voters) + self.tie_breaker) // 2 + 1

@@ -18,6 +18,7 @@ An unwanted takeover happens only if all attempts to renew fail until the lease 
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from functools import cached_property
 
 NANOSECONDS_PER_MS = 1_000_000
 LONGEST_LEASE_MS = 5_000
@@ -29,7 +30,7 @@ DRIFT_RATIO = 0.01
 """How much faster one clock may run than another. Crystal and NTP slewing together stay below 0.1 %."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Timing:
     """The timers of a cluster, in milliseconds. `picluster.model.timing` has the formulas."""
 
@@ -51,20 +52,20 @@ class Timing:
     probe_ms: int = 300
     """How long the network is probed for an address before its first use."""
 
-    @property
+    @cached_property
     def lease_ns(self) -> int:
         return self.lease_ms * NANOSECONDS_PER_MS
 
-    @property
+    @cached_property
     def grant_ns(self) -> int:
         """How long a voter counts a grant: the lease plus the drift margin."""
         return grant_length_ns(self.lease_ns)
 
-    @property
+    @cached_property
     def renewal_ns(self) -> int:
         return self.renewal_ms * NANOSECONDS_PER_MS
 
-    @property
+    @cached_property
     def retry_ns(self) -> int:
         return self.retry_ms * NANOSECONDS_PER_MS
 
