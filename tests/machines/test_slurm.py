@@ -11,7 +11,7 @@ TASKS = 8
 SAVED_S = 6.0
 """Slurm writes its queue to the disk five seconds after a change at the latest (SAVE_MAX_WAIT)."""
 RING = """
-import ctypes, socket
+import ctypes, os, socket
 mpi = ctypes.CDLL("libmpi.so.40", ctypes.RTLD_GLOBAL)
 def named(name):
     return ctypes.byref(ctypes.c_char.in_dll(mpi, "ompi_mpi_" + name))
@@ -22,7 +22,7 @@ mpi.MPI_Comm_rank(world, ctypes.byref(rank))
 mpi.MPI_Comm_size(world, ctypes.byref(size))
 mpi.MPI_Send(ctypes.byref(rank), 1, number, (rank.value + 1) % size.value, 0, world)
 mpi.MPI_Recv(ctypes.byref(got), 1, number, (rank.value - 1) % size.value, 0, world, None)
-print((rank.value - got.value) % size.value, socket.gethostname())
+os.write(1, f"{(rank.value - got.value) % size.value} {socket.gethostname()}\\n".encode())  # at once: all share one output
 mpi.MPI_Finalize()
 """
 """Each process sends its number to the next one, so each Pi has to reach another one by itself, also those with floating
