@@ -60,16 +60,14 @@ def serve_locally(handle: Callable[[Mapping[str, Any]], Mapping[str, Any]], run_
 def write_note(volume: str, text: str, run_dir: Path = RUN_DIR) -> None:
     """Why services cannot use this node's copy, for the executor; an empty text: they can."""
     path = run_dir / f"{volume}.note"
-    if not text:
-        path.unlink(missing_ok=True)
-    elif not path.exists() or path.read_text(encoding="utf-8") != text:
+    if not path.exists() or path.read_text(encoding="utf-8") != text:
         beside = path.with_suffix(".new")
         beside.write_text(text, encoding="utf-8")
         beside.replace(path)
 
 
-def read_note(volume: str, run_dir: Path = RUN_DIR) -> str:
-    """What `write_note` wrote last; empty where there is nothing."""
+def read_note(volume: str, run_dir: Path = RUN_DIR) -> str | None:
+    """What `write_note` wrote last; None where it has not since the boot."""
     with suppress(OSError):
         return (run_dir / f"{volume}.note").read_text(encoding="utf-8")
-    return ""
+    return None

@@ -36,6 +36,7 @@ ASK_NS = 40_000_000
 """Shortest time between two queries to systemd: its answers wake the executor up, too."""
 STATUS_NS = 2_000_000_000
 """Interval of status reports to the agent while nothing changes."""
+UNCHECKED = "its copy was not checked yet"
 UNKNOWN = "unknown"
 """The state of a unit until systemd has answered."""
 
@@ -78,8 +79,8 @@ class World:
     """Resets the board; the argument is the reason."""
     tell: Callable[[str], None]
     """Writes a line to the journal."""
-    volume_note: Callable[[str], str] = lambda _volume: ""
-    """Why the copy of a volume here cannot be used, as the replicator notes it; empty where it can."""
+    volume_note: Callable[[str], str | None] = lambda _volume: ""
+    """Why the copy of a volume here cannot be used, as the replicator notes it; empty where it can, None before it knows."""
     end_wait: Callable[[str], None] = lambda _volume: None
     """Ends the waiting of writes to a volume whose other copy is silent. A killed process could not end before."""
 
@@ -242,7 +243,8 @@ class Executor:
         missing = [f"no {device}" for device in task.devices if not self._world.exists(device)]
         if task.image and not self._world.exists(task.image):
             missing.append("no image; run picluster up")
-        missing += filter(None, map(self._world.volume_note, task.volumes))
+        notes = map(self._world.volume_note, task.volumes)
+        missing += filter(None, (UNCHECKED if note is None else note for note in notes))
         if task.memory_mb > self._world.memory_mb:
             missing.append(f"needs {task.memory_mb} MB of memory, and this board has {self._world.memory_mb}")
         if not missing:

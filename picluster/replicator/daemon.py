@@ -29,7 +29,6 @@ LOOK_S = 2.0
 RETRY_S = 1.0
 PATIENCE_S = 50
 """Less than a service may take to start."""
-UNCHECKED = "its copy was not checked yet"
 
 
 class Replicator:
@@ -47,8 +46,8 @@ class Replicator:
         self._errors: dict[str, str] = {}
         """By volume, what went wrong at the last look."""
         self._copies_told: dict[str, str] = {}
-        self._unchecked: set[str] = set()
-        """Volumes whose copy here may be old, as far as this process knows."""
+        self._checked: set[str] = set()
+        """Volumes of which this process has found out whether the copy here is current."""
 
     # ── for services and users ──────────────────────────────────────────────────────────────────────────────────────
 
@@ -76,7 +75,7 @@ class Replicator:
             node.fit_owners(volume)
         except OSError as error:
             node.tell(f"{name}: files may belong to another user than before: {error}")
-        self._unchecked.discard(name)
+        self._checked.add(name)
         node.mark(name, "")
         node.tell(f"opened {name}: {about}")
         return about
@@ -91,12 +90,6 @@ class Replicator:
                 return
             self._wanted.discard(name)
             self._way(volume).close(volume)
-
-    def doubt(self, name: str) -> None:
-        """This process begins, and no service uses the volume. Others may have written meanwhile: the node is no successor
-        until `look` knows more."""
-        self._unchecked.add(name)
-        self._node.mark(name, UNCHECKED)
 
     def resume(self, name: str) -> None:
         """The data was mounted before this process began: go on if a service may use it, and else unmount it."""
@@ -151,13 +144,13 @@ class Replicator:
             try:
                 self._note(volume)
             except VolumeWaitsError as waits:
-                if volume.name in self._unchecked:
+                if volume.name not in self._checked:
                     self._node.mark(volume.name, f"its data {waits}")
                 continue  # a voter that cannot be asked proves nothing
             except VolumeError as failed:
                 error = str(failed)
                 self._node.mark(volume.name, error)
-            self._unchecked.discard(volume.name)
+            self._checked.add(volume.name)
             if error != self._errors.get(volume.name, ""):
                 self._errors[volume.name] = error
                 self._node.tell(f"{volume.name}: {error or 'mended'}")

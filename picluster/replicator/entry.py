@@ -53,12 +53,8 @@ def run_replicator(path: Path) -> None:
     replicator = Replicator(node_of(place, key, reports))
     server = ReplicationServer(place.node.port + PORT_STEP, key, replicator.answer)
     local = serve_locally(partial(obey, replicator))
-    copied = {one for service in place.inventory.services for one in service.volumes if one.is_copied}
-    mounted = {volume.name: Path(volume.path).is_mount() for volume in copied if place.node.name in volume.nodes}
-    for name in [name for name in mounted if not mounted[name]]:
-        replicator.doubt(name)
     supervisor.ready()
-    resume(replicator, [name for name in mounted if mounted[name]])
+    resume(replicator, place)
     replicator.look()
     while not select.select([signals], [], [], LOOK_S)[0]:
         replicator.look()
@@ -173,13 +169,14 @@ def obey(replicator: Replicator, request: Mapping[str, Any]) -> Mapping[str, Any
     raise VolumeError(f"unknown request {request.get('do')}")
 
 
-def resume(replicator: Replicator, mounted: Iterable[str]) -> None:
+def resume(replicator: Replicator, place: Place) -> None:
     """After a restart: go on with volumes that services use, and unmount the others."""
-    for name in mounted:
-        try:
-            replicator.resume(name)
-        except VolumeError as error:
-            tell(f"{name}: {error}")
+    for volume in {one for service in place.inventory.services for one in service.volumes if one.is_copied}:
+        if Path(volume.path).is_mount() and place.node.name in volume.nodes:
+            try:
+                replicator.resume(volume.name)
+            except VolumeError as error:
+                tell(f"{volume.name}: {error}")
 
 
 def fit(in_containers: frozenset[str], volume: Volume) -> None:

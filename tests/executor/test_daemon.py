@@ -117,6 +117,14 @@ def test_a_start_without_its_data_does_not_count_as_a_failure_once_that_is_there
     assert board.told() == {"home": then}
 
 
+def test_a_node_is_no_successor_until_the_replicator_has_checked_its_copy(board):
+    """After a boot, and while `up` brings the replicator."""
+    guard = Guard((replace(HOME, volumes=("home",)),))
+    for board.note, state in ((None, ServiceState.MISSING), ("", ServiceState.STOPPED)):
+        board.hears(guard)
+        assert board.told() == {"home": state}
+
+
 def test_a_service_that_was_killed_earlier_has_not_failed_while_it_starts_again(board):
     """systemd's last word is `failed`, and the next one comes a turn later."""
     board.systemd.states[HOME.unit] = "failed"

@@ -261,14 +261,12 @@ def test_who_was_away_waits_for_the_newest_data(house):
     assert house.start("pi1") == ["a", "b"]
 
 
-def test_a_node_that_boots_is_no_successor_until_its_copy_was_checked(house):
+def test_a_node_that_boots_says_what_the_check_of_its_copy_waits_for(house):
     house.start("pi1")
     house.until_current("pi1", "pi2")
     house.replicators["pi1"].close("diary")
     house.boot("pi2")
     pi2 = house.replicators["pi2"]
-    pi2.doubt("diary")
-    assert house.notes["pi2"] == "its copy was not checked yet"
     house.up = {"pi2"}
     pi2.look()
     assert house.notes["pi2"] == "its data waits for a majority of the voters; silent: pi1, pi3"
