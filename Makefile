@@ -7,7 +7,7 @@
 #                  and all else that takes seconds for a test
 #   make machines  the same on Pis that really boot (systemd-nspawn), with the agent as a service; needs root
 #   make emulated  cards for another processor, arm64; minutes; needs root, qemu-user-static and arch-test
-#   make cuts      a mirrored volume whose writer loses its power or network, or freezes, 100 times: 40 minutes; needs root
+#   make cuts      a mirrored volume whose writer loses its power or network, or freezes, 100 times: 35 minutes; needs root
 #   make check     format, lint, types
 #   make format    mend what format and lint can mend
 #   make simulate  the failover rules under seeded faults        make simulate SEEDS=2000
