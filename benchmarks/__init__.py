@@ -11,5 +11,5 @@
 
 The last four and the plan are pure: no figure is typed by hand, and everything printed or drawn follows from the JSON.
 A new system is a class that starts its daemon in a Pi, a new scenario a function that does something to the stage and
-returns figures. docs/benchmarks.md says how each figure is taken, and what of it is fair.
+returns figures. docs/project/benchmarks.md says how each figure is taken, and what of it is fair.
 """

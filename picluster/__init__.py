@@ -1,7 +1,7 @@
 """picluster: a Raspberry Pi home-lab cluster toolkit.
 
-Start reading at `picluster.failover`, the rules that decide who holds a floating address; `docs/architecture.md` shows the
-rest of the house.
+Start reading at `picluster.failover`, the rules that decide who holds a floating address; `docs/project/architecture.md`
+shows the rest of the house.
 """
 
 __version__ = "0.2.0"

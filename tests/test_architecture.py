@@ -1,9 +1,8 @@
-"""The house stays as docs/architecture.md draws it: who imports whom, who touches the world, how long things get."""
+"""The house stays as docs/project/architecture.md draws it: who imports whom, who touches the world, how long things get."""
 
 from __future__ import annotations
 
 import ast
-import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -220,20 +219,13 @@ def test_every_module_teaches_and_no_function_gets_too_long(path: Path) -> None:
 
 
 def test_the_drawing_shows_every_room() -> None:
-    """docs/architecture.md names each package with its number."""
-    drawing = (HOUSE.parent / "docs" / "architecture.md").read_text(encoding="utf-8")
+    """docs/project/architecture.md names each package with its number."""
+    drawing = (HOUSE.parent / "docs/project/architecture.md").read_text(encoding="utf-8")
     words = [line.split()[:2] for line in drawing.splitlines()]
     for room, number in NUMBERS.items():
         names = ([f"{room}/", str(number)], [f"{room}.py", str(number)])
         assert room == "__init__" or names[0] in words or names[1] in words, f"{room} {number} is not in the drawing"
     assert {package_of(path) for path in MODULES} == set(NUMBERS)
-
-
-def test_the_readme_lists_every_page() -> None:
-    """It says where each thing is explained, and names no page that is not there."""
-    root = HOUSE.parent
-    listed = re.findall(r"\]\(docs/([a-z-]+\.md)\)", (root / "README.md").read_text(encoding="utf-8"))
-    assert set(listed) == {page.name for page in (root / "docs").glob("*.md")}
 
 
 def loaded_by(*modules: str) -> set[str]:

@@ -5,8 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from picluster.cli.docs import pages
+
 ROOT = Path(__file__).parents[1]
-PAGES = sorted((*ROOT.glob("*.md"), *(ROOT / "docs").glob("*.md")))
+PAGES = sorted((*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")))
 
 
 def headings(page):
@@ -26,10 +28,19 @@ def test_links_lead_somewhere(page):
         assert not heading or heading in headings(target), f"{page.name}: {target.name} has no heading #{heading}"
 
 
+def test_every_page_has_a_name_of_its_own():
+    assert sorted(pages()) == sorted(["hardware", *(page.stem for page in (ROOT / "docs").glob("*/*.md"))])
+
+
+def test_the_table_of_contents_lists_every_page():
+    listed = re.findall(r"\]\(([a-z]+/[a-z-]+\.md)\)", (ROOT / "docs/README.md").read_text(encoding="utf-8"))
+    assert {ROOT / "docs" / name for name in listed} == set((ROOT / "docs").glob("*/*.md"))
+
+
 def test_messages_name_headings_that_are_there():
-    """As in "`picluster docs service`, Real time"."""
+    """As in "`picluster docs agent`, Real time"."""
     source = "\n".join(path.read_text(encoding="utf-8") for path in (ROOT / "picluster").rglob("*.py"))
     named = re.findall(r"`picluster docs ([a-z-]+)`, ([A-Z][\w ]*\w)", source)
     assert named
     for name, heading in named:
-        assert heading.lower().replace(" ", "-") in headings(ROOT / "docs" / f"{name}.md"), f"{name}.md has no {heading}"
+        assert heading.lower().replace(" ", "-") in headings(pages()[name]), f"{name}.md has no {heading}"

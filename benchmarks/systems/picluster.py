@@ -1,4 +1,4 @@
-"""picluster's own agent, with one of its presets (docs/failover.md). Everything else is as `picluster demo` has it."""
+"""picluster's own agent, with one of its presets (docs/concepts/failover.md). All else is as in `picluster demo`."""
 
 from __future__ import annotations
 

@@ -67,7 +67,7 @@ class AgentEnd:
             self._gate = self._gate or make_gate()
             self._gate.open(groups, hold.until_ns)
         except (KernelError, OSError):
-            self._make_gate = None  # docs/services.md describes what is not covered then
+            self._make_gate = None  # docs/guides/services.md describes what is not covered then
 
     def answers(self) -> list[Answer]:
         found = []

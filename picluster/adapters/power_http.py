@@ -63,7 +63,7 @@ class Device:
         if self.password:
             return PowerError(f"{self} refused {self.user} with the password from the cluster's secrets when asked {what}")
         return PowerError(
-            f"{self} requires a password when asked {what}; set secret = to its file in the inventory (docs/power.md)"
+            f"{self} requires a password when asked {what}; set secret = to its file in the inventory (docs/guides/power.md)"
         )
 
     def _read(self, body: bytes, what: str) -> dict[str, Any]:

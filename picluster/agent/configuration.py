@@ -160,7 +160,7 @@ def read_inventory(path: Path) -> Inventory:
 
 def read_document(path: Path) -> Document:
     """The text of an inventory, for programs that edit or copy it. Raises InventoryError."""
-    return _read(path, "Name the inventory of the cluster; docs/inventory.md shows how to write one")
+    return _read(path, "Name the inventory of the cluster; docs/reference/inventory.md shows how to write one")
 
 
 def read_keyring(path: Path) -> Keyring:

@@ -128,7 +128,9 @@ class Job:
 
     def _copy_again(self, service: Service, paths: Sequence[str], tags: Sequence[str]) -> str:
         """Files changed while they were read: read these again while the service pauses. Returns what to know about it."""
-        moving = "some files changed while they were read. If that is a database, give the service a dump (docs/backup.md)"
+        moving = (
+            "some files changed while they were read. If that is a database, give the service a dump (docs/guides/backup.md)"
+        )
         with self._node.data.paused(service, PAUSE_S) as is_paused:
             if not is_paused:
                 return moving

@@ -1,5 +1,5 @@
 """How a root certificate is installed on each system: the one text for the command line and the page that devices open.
-docs/certificates.md has the same steps, with the makers' pages."""
+docs/guides/certificates.md has the same steps, with the makers' pages."""
 
 from __future__ import annotations
 

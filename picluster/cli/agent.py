@@ -1,6 +1,6 @@
 """Run the agent in the foreground, the daemon that holds and hands over floating addresses. SIGTERM and SIGINT end it.
 
-Its configuration file says which node of which inventory this machine is (docs/inventory.md has every key):
+Its configuration file says which node of which inventory this machine is (docs/reference/inventory.md has every key):
 
     node = "pi1"
     inventory = "cluster.toml"
@@ -9,10 +9,10 @@ Its configuration file says which node of which inventory this machine is (docs/
 It logs to standard error. SIGHUP, or `reload` on the control socket, reads the inventory again.
 
 With --check it starts nothing and changes nothing. It prints which parts of the protection this machine's kernel supports,
-and how to get the others; exit code 0 if all are supported, 1 if not. docs/kernel-lease.md explains the parts.
+and how to get the others; exit code 0 if all are supported, 1 if not. docs/concepts/kernel-lease.md explains the parts.
 
 With --clean-up it removes the addresses and kernel rules that a killed agent left on this machine. The systemd unit does so
-whenever the agent has ended (docs/service.md). While an agent runs it refuses.
+whenever the agent has ended (docs/reference/agent.md). While an agent runs it refuses.
 """
 
 from __future__ import annotations

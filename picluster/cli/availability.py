@@ -6,7 +6,7 @@ the same for services, with the nodes on which they ran.
     picluster availability --svg home.svg   also as a picture
 
 Availability is the time in which an address had a holder, divided by all time for which there are records. It is computed
-from the journals of all nodes, read over SSH. docs/events.md says how far back they reach. Exit code 0: all nodes were
+from the journals of all nodes, read over SSH. docs/help/events.md says how far back they reach. Exit code 0: all nodes were
 read; 1: some; 2: none.
 """
 

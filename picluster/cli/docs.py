@@ -1,7 +1,7 @@
 """Show the manual of this version.
 
-picluster docs              list the pages, with their titles
-picluster docs power        one page; also docs/power.md, as links are written
+picluster docs              list the pages by purpose, with their titles
+picluster docs power        show one page; a path such as docs/guides/power.md works too
 """
 
 from __future__ import annotations
@@ -14,7 +14,29 @@ import picluster
 from picluster.errors import PiclusterError
 from picluster.inventory.value_reader import suggestion
 
-HOUSE = Path(picluster.__file__).parent
+PACKAGE = Path(picluster.__file__).parent
+SECTIONS = {
+    "start": "Getting started",
+    "guides": "Guides",
+    "help": "When something is wrong",
+    "concepts": "How it works",
+    "reference": "Reference",
+    "project": "The project",
+}
+"""The folders of docs/ and their headings, in reading order."""
+FORMER_NAMES = {
+    "fetching": "cards",
+    "first-evening": "first-cluster",
+    "flashing": "cards",
+    "how-it-works": "overview",
+    "images": "cards",
+    "life": "nodes",
+    "service": "agent",
+    "software": "provisioning",
+    "spread": "batch-jobs",
+    "verbs": "commands",
+}
+"""Pages of earlier releases, which files on nodes and older messages still name."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -24,12 +46,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     found = pages()
     if not found:
-        raise PiclusterError("nodes have no pages; read them on the machine from which you ran `picluster up`")
+        raise PiclusterError("the manual is not installed on nodes; read it on the machine where you ran `picluster up`")
     if arguments.page is None:
-        width = max(map(len, found))
-        print("\n".join(f"{name:<{width}}  {title(path)}" for name, path in found.items()))
+        print(contents())
         return 0
     name = Path(arguments.page.partition("#")[0]).name.removesuffix(".md").lower()
+    name = FORMER_NAMES.get(name, name)
     if name not in found:
         raise PiclusterError(f"there is no page {arguments.page}. {suggestion(name, list(found))}")
     show(found[name].read_text(encoding="utf-8"))
@@ -38,8 +60,21 @@ def run(arguments: argparse.Namespace) -> int:
 
 def pages() -> dict[str, Path]:
     """The pages by name."""
-    there = [*(HOUSE / "docs").glob("*.md"), HOUSE / "hardware.md"]
-    return {path.stem: path for path in sorted(there) if path.exists()}
+    return {path.stem: path for folder in SECTIONS for path in pages_in(folder)}
+
+
+def pages_in(folder: str) -> list[Path]:
+    paths = sorted((PACKAGE / "docs" / folder).glob("*.md"))
+    return [*paths, PACKAGE / "hardware.md"] if paths and folder == "start" else paths
+
+
+def contents() -> str:
+    """The name and title of every page, under the heading of its folder."""
+    width = max(map(len, pages()))
+    return "\n\n".join(
+        "\n".join([heading, *(f"  {path.stem:<{width}}  {title(path)}" for path in pages_in(folder))])
+        for folder, heading in SECTIONS.items()
+    )
 
 
 def title(path: Path) -> str:

@@ -5,7 +5,7 @@
     picluster doctor --all             also what was checked and is fine
     sudo picluster doctor              on a Pi without an inventory: that Pi alone, even without a network
 
-It changes nothing. Each node is examined once, over SSH. docs/doctor.md has all checks and their fixes.
+It changes nothing. Each node is examined once, over SSH. docs/help/doctor.md has all checks and their fixes.
 
 Exit code 0: no problem was found; 1: something is worth a look; 2: something is bad.
 """

@@ -10,7 +10,7 @@
 If the inventory has a switched plug for the holder, its power is cut, and restored after the measurement. Otherwise its
 kernel reboots it at once, by the magic key `b`. Either way no service is stopped first. This machine sends 500 requests a
 second to the address, and compares the outage with the longest that the lease allows. It refuses if no other node could
-take over, and if the cluster already has problems, unless --force is given. docs/drill.md has the details.
+take over, and if the cluster already has problems, unless --force is given. docs/guides/drill.md has the details.
 
 Exit code 0: the outage was short enough, and the node is back; 1: not so; 2: nothing was done.
 """

@@ -7,8 +7,8 @@
     picluster events --json             all of them, one object a line
 
 They are read from the journals of the nodes, over SSH. The order follows the nodes' clocks, which time synchronisation
-keeps within milliseconds. docs/events.md explains each kind; `picluster availability` computes figures from them. Exit code
-0: all nodes were read; 1: some; 2: none.
+keeps within milliseconds. docs/help/events.md explains each kind; `picluster availability` computes figures from them. Exit
+code 0: all nodes were read; 1: some; 2: none.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Run the executor in the foreground, root's daemon that starts and stops the services of a node that may not run twice.
 
 The agent tells it which addresses this node holds, and until when. It stops their services before that moment, even if the
-agent or systemd fails. docs/services.md explains how. SIGTERM and SIGINT end it.
+agent or systemd fails. docs/guides/services.md explains how. SIGTERM and SIGINT end it.
 """
 
 from __future__ import annotations

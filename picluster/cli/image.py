@@ -16,7 +16,7 @@
     picluster image verify pi1 sdb
 
 Images are stored in ~/.cache/picluster/images, or below $XDG_CACHE_HOME. Without a network, `list` shows the last
-downloaded list, and `fetch` uses the images that are here. docs/fetching.md and docs/images.md have more. Exit code 0:
+downloaded list, and `fetch` uses the images that are here. docs/guides/cards.md has more. Exit code 0:
 done; 1: some cards failed, or a card differs; 2: nothing was done.
 """
 

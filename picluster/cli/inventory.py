@@ -10,7 +10,7 @@ Ansible needs a program: an executable file `pis.sh` with two lines, then `ansib
     #!/bin/sh
     exec picluster inventory /path/to/home.toml --ansible "$@"
 
-The groups are voters, witnesses and candidates. docs/inventory.md has all keys of the file.
+The groups are voters, witnesses and candidates. docs/reference/inventory.md has all keys of the file.
 """
 
 from __future__ import annotations

@@ -5,8 +5,8 @@
     picluster key rotate home               the same, for one of several clusters
 
 With `rotate`, all nodes accept the new key before any node seals with it. It needs all nodes, and stops if one is not
-reached; run it again to continue (docs/life.md). By hand it takes three steps. After each, copy the file to every node and
-send the agents SIGHUP, before you take the next:
+reached; run it again to continue (docs/guides/nodes.md). By hand it takes three steps. After each, copy the file to every
+node and send the agents SIGHUP, before you take the next:
 
     --rotate add     adds a new key as the second line: nodes accept it, but do not seal with it yet
     --rotate swap    puts the new key first: it seals from now on, and both are accepted

@@ -9,10 +9,10 @@
   shell   a shell on a Pi, or a command:  picluster lab shell pi1 journalctl -u picluster
   run     a command on this machine, in the Pis' network:  picluster lab run picluster up
   flash   put a fresh card into a Pi, and boot it (in a fresh lab)
-  plugs   the inventory sections by which picluster switches the Pis' power here (docs/power.md)
+  plugs   the inventory sections by which picluster switches the Pis' power here (docs/guides/power.md)
   down    end the lab, and keep only the root file system for the next time
 
-After each action it prints the outage that a client with 1,000 requests a second measured. docs/lab.md has more.
+After each action it prints the outage that a client with 1,000 requests a second measured. docs/project/lab.md has more.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ from picluster import __version__
 from picluster.cli.verbs import ANOTHER_WORD, GROUPS, VERBS, module_of
 from picluster.errors import PiclusterError
 
-PAGE = re.compile(r"docs/([a-z-]+)\.md|(hardware)\.md")
+PAGE = re.compile(r"docs/(?:[a-z]+/)?([a-z-]+)\.md|(hardware)\.md")
 
 CONSOLE_LIBRARIES = {
     "fabric": ("fabric", "which is needed for SSH"),

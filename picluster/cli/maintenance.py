@@ -5,7 +5,7 @@
     picluster maintenance off           end it on all nodes
 
 Running services continue, and you may stop and start them with systemctl. If a node loses a lease, its services that may
-not run twice still stop. docs/services.md has more.
+not run twice still stop. docs/guides/services.md has more.
 """
 
 from __future__ import annotations

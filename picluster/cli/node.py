@@ -6,8 +6,8 @@
     picluster node replace pi2                         another board or a new card, under the same name
 
 It edits the inventory and keeps its comments. Voters change in single steps; each reaches all agents and is final before
-the next (docs/life.md). The next run completes an interrupted one. Exit code 0: done; 1: done, but some nodes were not
-reached, or the new one is unhealthy; 2: not done.
+the next (docs/guides/nodes.md). The next run completes an interrupted one. Exit code 0: done; 1: done, but some nodes were
+not reached, or the new one is unhealthy; 2: not done.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@
     picluster power pi1 on
 
 It waits until the device reports the new state. It refuses to switch off a majority of the voters, or this machine, unless
---force is given, which skips the checks. To shut nodes down cleanly, use `picluster shutdown`. docs/power.md has the
+--force is given, which skips the checks. To shut nodes down cleanly, use `picluster shutdown`. docs/guides/power.md has the
 devices.
 
 Exit code 0: all are done; 1: some; 2: none.
@@ -90,7 +90,7 @@ def switchable(inventory: Inventory, named: Sequence[str]) -> list[Node]:
     hands_only = without_outlet(nodes)
     if len(hands_only) == len(nodes) or (hands_only and tuple(named) != (ALL,)):
         whose = "any node" if tuple(named) == (ALL,) else " and ".join(hands_only)
-        raise PiclusterError(f"the inventory names no outlet for {whose}; docs/power.md says how to add one")
+        raise PiclusterError(f"the inventory names no outlet for {whose}; docs/guides/power.md says how to add one")
     return [node for node in nodes if node.power is not None]
 
 

@@ -1,6 +1,6 @@
 """Run the replicator in the foreground, root's daemon that copies the data of services to other nodes.
 
-It also records whose copy of a volume is current. docs/services.md explains how. SIGTERM and SIGINT end it.
+It also records whose copy of a volume is current. docs/guides/services.md explains how. SIGTERM and SIGINT end it.
 """
 
 from __future__ import annotations

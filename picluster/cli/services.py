@@ -104,7 +104,7 @@ def show(snapshot: ClusterSnapshot, *, as_json: bool) -> int:
 def lines_of(snapshot: ClusterSnapshot) -> Iterator[str]:
     """Some for each service: how it is, why there, and what then."""
     if not snapshot.services:
-        yield "the inventory has no services; docs/services.md shows how to write one"
+        yield "the inventory has no services; docs/guides/services.md shows how to write one"
     if maintenance := told_maintenance(snapshot.nodes):
         yield f"! {maintenance}"
     width = max((len(service.name) for service in snapshot.services), default=0)

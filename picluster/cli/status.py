@@ -50,7 +50,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def readings_of(snapshot: ClusterSnapshot) -> dict[str, tuple[Reading, ...]]:
-    """How each board feels, by the node's name; docs/vitals.md explains the readings."""
+    """How each board feels, by the node's name; docs/help/vitals.md explains the readings."""
     return {node.name: judge(node.vitals, snapshot.slack_ms) for node in snapshot.nodes}
 
 

@@ -2,7 +2,7 @@
 
 The agent of this machine asks the voters, over the same way and from the same loop as when it renews a lease, and disturbs
 nothing. From the round trips, the losses and the jitter follow: the shortest lease with no more unwanted moves a year than
---moves-a-year, the outage after a power cut that goes with it, and the formula with its values (docs/tune.md).
+--moves-a-year, the outage after a power cut that goes with it, and the formula with its values (docs/guides/tune.md).
 
 One node measures its own ways. For the whole cluster, run it with --json on each candidate, and give all the files to
 --from: the worst node counts.

@@ -9,7 +9,7 @@ until every agent takes part and every floating address has a holder.
     picluster up --wait 10m             wait ten minutes for missing nodes: plug in the Pis meanwhile
 
 If a node is not reached or fails, the others continue. The next run completes what was interrupted. Running agents are
-restarted one after the other. docs/up.md has the details.
+restarted one after the other. docs/guides/up.md has the details.
 
 Exit code 0: all is done and healthy (with --dry-run: all could be planned); 1: some nodes failed, or the cluster has
 problems; 2: all nodes failed, or the command line was wrong.

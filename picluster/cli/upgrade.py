@@ -5,7 +5,7 @@
 
 Each node has to be healthy again, with every address held, before the next one. If one is not, it stops, and the others
 keep their version. No voter restarts while a majority needs it. After an interruption, run it again: it skips nodes that
-have the new version. docs/life.md has more.
+have the new version. docs/guides/nodes.md has more.
 
 Exit code 0: all nodes have it, and the cluster is healthy; 1: some have it; 2: none.
 """

@@ -7,7 +7,7 @@
     picluster volumes discard home  delete this node's data, after older data was accepted on another node
     picluster volumes move home     bring this node's data from its card to the disk that the inventory names
 
-The units of services open their volumes when they start, and close them when they have stopped (docs/services.md).
+The units of services open their volumes when they start, and close them when they have stopped (docs/guides/services.md).
 
 Exit code 0: done; 1: the volume cannot be opened here, with the reason.
 """

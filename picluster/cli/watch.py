@@ -7,7 +7,7 @@
     picluster watch home --picture now.svg    saves one snapshot as a picture
     picluster watch home --record home.cast   records the terminal, for `asciinema play`
 
-Without a terminal it prints the dashboard at every change. `q` ends it, `?` explains it (docs/dashboard.md).
+Without a terminal it prints the dashboard at every change. `q` ends it, `?` explains it (docs/guides/dashboard.md).
 """
 
 from __future__ import annotations

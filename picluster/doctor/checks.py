@@ -1,4 +1,4 @@
-"""All checks in one table, in the order in which they are shown. `docs/doctor.md` has the same; a test compares the two."""
+"""All checks in one table, in the order of the report. docs/help/doctor.md lists them too; a test compares the two."""
 
 from __future__ import annotations
 

@@ -84,7 +84,7 @@ def epochs(evidence: Evidence) -> Iterator[Finding]:
         seen = (
             f"{' and '.join(ahead)} run with epoch {max(living.values())}, and this inventory is epoch {ours}: an older copy"
         )
-        yield bad(seen, "Find the newer copy of the inventory, and use that: `picluster docs life`, Two controllers")
+        yield bad(seen, "Find the newer copy of the inventory, and use that: `picluster docs nodes`, Two controllers")
     if behind:
         seen = f"{' and '.join(behind)} run with epoch {min(living.values())}, and this inventory is epoch {ours}"
         yield bad(seen, command=evidence.up(nodes=",".join(behind)))

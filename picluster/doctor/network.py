@@ -24,7 +24,7 @@ __all__ = ["answered_twice", "dhcp_range", "firewall", "isolation", "losses", "m
 OPENS = {"ufw": "ufw allow {port}/udp", "firewalld": "firewall-cmd --add-port={port}/udp"}
 """The command that allows a port, by firewall."""
 LOSSY_PERCENT = 5
-"""A renewal is repeated when it is lost, so a few lost ones cost nothing (docs/tune.md)."""
+"""A renewal is repeated when it is lost, so a few lost ones cost nothing (docs/guides/tune.md)."""
 DEAF = frozenset({NodeState.SILENT, NodeState.STARTING})
 """The states that an agent reports for a peer from which it receives nothing."""
 

@@ -13,7 +13,7 @@ __all__ = ["NOTED", "PASSING", "backup", "closed"]
 NOTED = "backed-up"
 """An empty file beside the secrets; its modification time is that of the last backup."""
 PASSING = frozenset({NOTED, ".gitignore", "known_hosts", "lock", "history.jsonl"})
-"""Files beside them that need no backup (docs/life.md)."""
+"""Files beside them that need no backup (docs/guides/nodes.md)."""
 
 NEW_S = 7 * 86_400
 """A new cluster gets a hint instead of a warning for so long."""

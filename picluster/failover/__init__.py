@@ -33,5 +33,5 @@ two is cut while both reach the gateway, both hold the address. A witness avoids
 
 Reading order: `voter`, `ballot`, `claims`, `candidacy`, `lease`, `leaving`, `member`; `ranking`, `renewal_schedule`,
 `announcement_schedule`, `handover`, `release_schedule`, `previous_holder`, `effects` and `event_text` as needed.
-`docs/failover.md` has more detail.
+`docs/concepts/failover.md` has more detail.
 """

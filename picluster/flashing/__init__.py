@@ -10,5 +10,5 @@ Web servers, the cache, containers and devices are adapters, which the command l
 Raspberry Pi Imager is not used: its command line writes one card at a time, makes its own instance id, and verifies before
 it customises.
 
-docs/flashing.md is the page for users.
+docs/guides/cards.md is the page for users.
 """

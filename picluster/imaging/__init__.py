@@ -9,5 +9,5 @@ Pure: no file, no device, no clock. Reading order:
         boot_files            from a card to its files: cloud_init for one kind, first_run for the other
     network_manager …     the parts that both share
 
-docs/images.md describes what is on a card.
+docs/guides/cards.md describes what is on a card.
 """

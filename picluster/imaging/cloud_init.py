@@ -44,7 +44,7 @@ WIDE = 10_000
 
 def cloud_init_files(mechanism: Mechanism, card: Card, existing: Mapping[str, bytes]) -> tuple[BootFile, ...]:
     """`user-data` is written last: without it cloud-init ignores a half-written card. Raises ImageError."""
-    heading = f"# Written by picluster for {card.node} of {card.cluster}; docs/images.md says what for.\n"
+    heading = f"# Written by picluster for {card.node} of {card.cluster}; docs/guides/cards.md says what for.\n"
     # `instance-id` needs the hyphen: cloud-init ignores the underscore that the replaced file has.
     meta = {"instance-id": card.instance_id, "local-hostname": card.node, "dsmode": "local"}
     network = {

@@ -61,7 +61,7 @@ def _script(card: Card) -> str:
         "wired": wired_profile(card, card.address) if card.address else "",
         "announce": template("announce.sh"),
     }
-    heading = f"# Written by picluster for {card.node} of {card.cluster}; docs/images.md says what for."
+    heading = f"# Written by picluster for {card.node} of {card.cluster}; docs/guides/cards.md says what for."
     text = template(SCRIPT)
     for mark in (HEADING, VALUES):
         if text.count(mark) != 1:

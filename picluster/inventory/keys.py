@@ -1,4 +1,4 @@
-"""Every key of an inventory, by section. `docs/inventory.md` describes each; a test compares the two."""
+"""Every key of an inventory, by section. `docs/reference/inventory.md` describes each; a test compares the two."""
 
 from __future__ import annotations
 

@@ -3,7 +3,7 @@ tolerate no more failures than three. But voters are added and removed one at a 
 numbers there is an even one. It is accepted from the second epoch on, if the voters are listed.
 
 Of two voters, both are needed for a majority. A witness as the third is the safe solution; without one, `two_node =
-"gateway"` lets the gateway's answer to ARP break the tie, with the limits that docs/inventory.md names.
+"gateway"` lets the gateway's answer to ARP break the tie, with the limits that docs/reference/inventory.md names.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """The part `agent` of the wanted state: user, software, configuration, key, unit, and the companion.
 
-avahi stays as it is: it announces the machine's address, and the agent announces itself beside it (docs/discovery.md).
+avahi stays as it is: it announces the machine's address, and the agent announces itself beside it
+(docs/concepts/discovery.md).
 """
 
 from __future__ import annotations

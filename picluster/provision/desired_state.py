@@ -1,4 +1,4 @@
-"""The wanted state of a node, in the order of the changes. docs/provisioning.md gives the reason and source of each setting.
+"""The wanted state of a node, in the order of the changes. docs/reference/provisioning.md explains each setting.
 
 The order matters:
 

@@ -1,4 +1,4 @@
-"""Lets requests end before a service stops that belongs to the front door (docs/sites.md).
+"""Lets requests end before a service stops that belongs to the front door (docs/guides/sites.md).
 
 Beside the service runs a unit that does nothing but wait when it stops. systemd stops it first (man 5 systemd.unit, `After=`
 and `PartOf=`), whoever stops or restarts the service: `up`, a user, an upgrade of its package, or a reboot.

@@ -1,5 +1,5 @@
 """The part `system` of the wanted state: time, locale, watchdog, and fewer writes to the card (reasons:
-docs/provisioning.md).
+docs/reference/provisioning.md).
 
 A guest only gets its clock set and synchronised.
 """

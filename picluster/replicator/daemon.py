@@ -3,7 +3,8 @@
 A service that uses a copied volume asks here before it starts, and after it has stopped (`picluster volumes open`, `close`).
 `snapshot_copies` and `mirrors` are the two ways to copy.
 
-All this rests on the lease of the service's address (docs/services.md): no other node opens the volume before it has ended.
+All this rests on the lease of the service's address (docs/guides/services.md): no other node opens the volume before it has
+ended.
 """
 
 from __future__ import annotations

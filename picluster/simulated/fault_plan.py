@@ -49,7 +49,7 @@ WITH_GATEWAY = (
     *("pause", "crash", "power cut", "partition", "flapping", "standby", "move", "unfit", "restart"),
     *("foreign machine", "kernel refuses", "stuck gate"),
 )
-"""Kinds for two voters and a gateway. If the voters reach the gateway but not each other, both answer (docs/inventory.md).
+"""Kinds for two voters and a gateway. If the voters reach the gateway but not each other, both answer.
 So no fault here cuts only the link between them."""
 LONG = ("power cut", "foreign machine", "kernel refuses")
 """Faults after which little happens for seconds, so they are rarer."""

@@ -25,7 +25,7 @@ class Reading:
     """The value of one sensor, and its verdict."""
 
     name: str
-    """Never changed, such as `temperature`; docs/vitals.md has them all."""
+    """Never changed, such as `temperature`; docs/help/vitals.md has them all."""
     value: str
     """In words, such as `81.5 °C`."""
     verdict: Verdict = Verdict.GOOD

@@ -174,7 +174,7 @@ def _punctuality(vitals: Vitals, slack_ms: float) -> Reading:
     if lateness_ms is None:
         return _unknown("punctuality")
     words = f"{lateness_ms:g} ms late at worst"
-    mend = "see what delays the agent: `picluster docs service`, Real time; or take a longer lease: picluster tune"
+    mend = "see what delays the agent: `picluster docs agent`, Real time; or take a longer lease: picluster tune"
     if lateness_ms >= slack_ms:
         return Reading("punctuality", words, Verdict.BAD, f"a lease is lost after {slack_ms:g} ms", mend)
     if lateness_ms >= slack_ms / 2:

@@ -1,4 +1,4 @@
-"""docs/events.md tells of every kind of event, and of every cause of a move."""
+"""docs/help/events.md tells of every kind of event, and of every cause of a move."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 from picluster.model.events import EventKind
 from picluster.model.messages import Cause
 
-PAGE = (Path(__file__).parents[2] / "docs" / "events.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[2] / "docs/help/events.md").read_text(encoding="utf-8")
 
 
 def first_column(heading: str) -> list[str]:

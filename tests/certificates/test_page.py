@@ -14,7 +14,7 @@ from picluster.cli.main import main
 from picluster.controller.cluster.secrets import make_secrets
 from picluster.wire import Keyring
 
-MANUAL = Path(__file__).parents[2] / "docs" / "certificates.md"
+MANUAL = Path(__file__).parents[2] / "docs/guides/certificates.md"
 EXAMPLE = ("home-root.crt", "picluster home (*.home)")
 
 

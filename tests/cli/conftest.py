@@ -1,7 +1,9 @@
-"""`--rewrite-verbs`: write docs/verbs.md anew from the program's own help."""
+"""`--rewrite-verbs`: write docs/reference/commands.md anew from the program's own help."""
 
 import pytest
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--rewrite-verbs", action="store_true", help="write docs/verbs.md anew from the program's own help")
+    parser.addoption(
+        "--rewrite-verbs", action="store_true", help="write docs/reference/commands.md anew from the program's own help"
+    )

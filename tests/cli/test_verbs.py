@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 
 from picluster.adapters.control import ControlSocket
+from picluster.cli.docs import FORMER_NAMES
 from picluster.cli.main import load, main, parser_of, readable
 from picluster.cli.verbs import GROUPS, VERBS
 from picluster.lab.processes import environment
@@ -114,14 +115,14 @@ def test_a_page_that_a_message_names_can_be_read_wherever_picluster_is_installed
         assert main(["check", "--help"]) == 0
         capsys.readouterr()
         assert main(["docs"]) == 0
-        names = [line.split()[0] for line in capsys.readouterr().out.splitlines()]
+        names = [line.split()[0] for line in capsys.readouterr().out.splitlines() if line.startswith(" ")]
         assert {"power", "hardware", "up"} <= set(names)
-        for word in ("power", "docs/power.md", "power.md#shelly"):
+        for word in ("power", "docs/power.md", "docs/guides/power.md", "power.md#shelly", *FORMER_NAMES):
             assert main(["docs", word]) == 0
             assert capsys.readouterr().out.startswith("# ")
         assert main(["docs", "pwer"]) == 2
         assert 'Perhaps you mean "power"' in capsys.readouterr().err
-    assert readable("see docs/power.md, Plugs") == "see `picluster docs power`, Plugs"
+    assert readable("see docs/guides/power.md, Plugs") == "see `picluster docs power`, Plugs"
 
 
 # ── wrong input ─────────────────────────────────────────────────────────────────────────────────────────────────────

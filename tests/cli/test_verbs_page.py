@@ -1,4 +1,4 @@
-"""docs/verbs.md is what the program says of itself. After a change of a verb's help: pytest tests/cli --rewrite-verbs"""
+"""docs/reference/commands.md is generated from the help texts. After changing one: pytest tests/cli --rewrite-verbs"""
 
 import importlib
 import inspect
@@ -8,7 +8,7 @@ from pathlib import Path
 from picluster.cli.verbs import GROUPS, VERBS, module_of
 
 ROOT = Path(__file__).parents[2]
-PAGE = ROOT / "docs" / "verbs.md"
+PAGE = ROOT / "docs/reference/commands.md"
 TITLE = """# Commands
 
 `picluster VERB --help` has every option; `picluster docs PAGE` shows a page of this manual.
@@ -18,8 +18,8 @@ TITLE = """# Commands
 def described(verb: str) -> str:
     """What a verb's module says of it, and the pages that this names."""
     told = inspect.getdoc(importlib.import_module(module_of(verb))) or ""
-    pages = dict.fromkeys(re.findall(r"(?:docs/)?([a-z-]+\.md)", told))
-    links = ", ".join(f"[{page}]({'../' if page == 'hardware.md' else ''}{page})" for page in pages)
+    pages = dict.fromkeys(re.findall(r"(?:docs/)?((?:[a-z]+/)?[a-z-]+\.md)", told))
+    links = ", ".join(f"[{Path(page).stem}]({'../../' if page == 'hardware.md' else '../'}{page})" for page in pages)
     more = f"\nMore: {links}\n" if pages else ""
     return f"\n### {verb}\n\n```text\n{told}\n```\n{more}"
 

@@ -1,4 +1,4 @@
-"""docs/doctor.md has every check, under its group, and no other."""
+"""docs/help/doctor.md has every check, under its group, and no other."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 from picluster.doctor.checks import all_checks
 
-PAGE = Path(__file__).parents[2] / "docs" / "doctor.md"
+PAGE = Path(__file__).parents[2] / "docs/help/doctor.md"
 
 
 def test_the_page_has_every_check_in_its_order() -> None:

@@ -13,7 +13,7 @@ from picluster.model.inventory import Inventory
 from picluster.model.power import Commands, FenceAgent, Plug, PlugKind
 
 VOTERS = '[quorum]\nvoters = ["pi1"]\n'
-PAGE = (Path(__file__).parents[2] / "docs" / "power.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[2] / "docs/guides/power.md").read_text(encoding="utf-8")
 
 
 def with_power(power: str) -> Inventory:
@@ -70,7 +70,7 @@ def test_a_power_device_may_be_a_section_of_its_own() -> None:
 
 def test_what_the_page_shows_loads() -> None:
     [shown] = re.findall(r"```toml\n(.*?)```", PAGE, flags=re.DOTALL)
-    kinds = [type(node.power) for node in load(f'[cluster]\nname = "home"\n{VOTERS}{shown}', "docs/power.md").nodes]
+    kinds = [type(node.power) for node in load(f'[cluster]\nname = "home"\n{VOTERS}{shown}', "docs/guides/power.md").nodes]
     assert kinds == [Plug, Plug, FenceAgent, Commands]
 
 

@@ -1,4 +1,4 @@
-"""docs/inventory.md tells the truth: every key, every preset, every board, and the defaults that are numbers or words."""
+"""docs/reference/inventory.md agrees with the code on keys, presets, boards and defaults."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from picluster.model.inventory import AUTO, DEFAULT_PORT
 from picluster.model.timing import PRESETS, Timing
 from tests.lights.wires import pins_of
 
-TEXT = (Path(__file__).parents[2] / "docs" / "inventory.md").read_text(encoding="utf-8")
+TEXT = (Path(__file__).parents[2] / "docs/reference/inventory.md").read_text(encoding="utf-8")
 INVENTORY_PART, AGENT_PART = TEXT.split("# The agent's configuration file")
 
 
@@ -79,4 +79,4 @@ def test_the_table_of_boards(name: str) -> None:
 
 def test_the_inventory_that_is_shown_loads() -> None:
     [shown] = re.findall(r"```toml\n(.*?)```", TEXT, flags=re.DOTALL)
-    assert load(shown, "docs/inventory.md").node_names == ("pi1",)
+    assert load(shown, "docs/reference/inventory.md").node_names == ("pi1",)

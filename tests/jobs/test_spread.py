@@ -16,7 +16,7 @@ from picluster.model.vitals import JOB_FILES
 from tests.jobs.cluster import cluster
 from tests.patience import until
 
-MANUAL = Path(__file__).parents[2] / "docs/spread.md"
+MANUAL = Path(__file__).parents[2] / "docs/guides/batch-jobs.md"
 EXAMPLES = [
     line for line in re.findall(r"^    (picluster spread .+)$", MANUAL.read_text(), re.MULTILINE) if "--example" not in line
 ]

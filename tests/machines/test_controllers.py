@@ -104,7 +104,7 @@ def agent_with(stage: FreshStage, key: Path) -> Iterator[None]:
 
 @founded("pi1", most_s=200.0)
 def test_another_login_key_takes_the_place_of_one_that_others_may_have(stage: FreshStage) -> None:
-    """As docs/life.md has it."""
+    """As docs/guides/nodes.md has it."""
     secrets = stage.desk / "home.secrets"
     old, old_public = stage.desk / "old", (secrets / "controller.pub").read_text().split()[1]
     (secrets / "controller").rename(old)

@@ -87,7 +87,7 @@ def holding(stage):
 
 @fresh(5, powered=False, most_s=300.0)
 def test_three_plugs_are_pulled_in_a_row_and_nobody_notices(stage):
-    """What a person types on the first evening: docs/first-evening.md. Cards are flashed in advance."""
+    """What a person types on the first evening: docs/start/first-cluster.md. Cards are flashed in advance."""
     new(stage)
     put_cards_in(stage, *stage.names)
     stage.picluster("services", "add", "dns", "--yes", "--set", f"address={DNS}")
@@ -116,7 +116,7 @@ def asked_by(pi):
 
 @fresh(3, powered=False, most_s=200.0)
 def test_a_name_is_added_and_a_pi_never_depends_on_its_own_answers(stage):
-    """As in the table of docs/first-evening.md; and the router gives out nothing but the new DNS server, to the Pis too."""
+    """As in docs/start/first-cluster.md. The router gives out only the new DNS server, also to the Pis."""
     new(stage)
     for name in stage.names:
         stage.world.flash(name, replace(card_of(stage, name), network_manager=name == "pi1"))

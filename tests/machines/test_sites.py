@@ -24,7 +24,7 @@ run = "everywhere"
 files = { "/etc/systemd/system/photos.service" = "photos/unit", "/usr/local/bin/photos" = "photos/run" }
 
 """
-MANUAL = (Path(__file__).parents[2] / "docs/sites.md").read_text(encoding="utf-8")
+MANUAL = (Path(__file__).parents[2] / "docs/guides/sites.md").read_text(encoding="utf-8")
 SITES = MANUAL.split("```toml\n")[1].split("```")[0]
 """The first example of the manual: photos.home, and a machine outside the cluster."""
 UNIT = "[Service]\nExecStart=/usr/local/bin/photos\n[Install]\nWantedBy=multi-user.target\n"

@@ -54,8 +54,8 @@ def test_a_holder_that_is_cut_off_from_the_gateway_too_lets_go(stage: Stage) -> 
 
 @scenario(GATEWAY, begins=False, covered=False)
 def test_what_the_gateway_does_not_cover(stage: Stage) -> None:
-    """Both reach the gateway and not each other: it says yes to both. docs/failover.md names this; should it ever be mended,
-    this fails, and that page is to be changed."""
+    """Both reach the gateway and not each other: it says yes to both. docs/concepts/failover.md names this; should it ever
+    be mended, this fails, and that page is to be changed."""
     with_router(stage)
     stage.world.block(both_ways(["pi1"], ["pi2"]))
     stage.until(lambda: stage.ledger.double_ms > 100, "both answer, as the documentation says")
@@ -70,7 +70,7 @@ def test_what_the_gateway_does_not_cover(stage: Stage) -> None:
 def test_two_addresses_live_apart_and_meet_on_the_last_that_is_fit(stage: Stage) -> None:
     """The client asks `web`; a socket beside it asks `db`."""
     web, db = stage.holder, answerer(stage, DB)
-    if web == db:  # who is ready first may take both: docs/failover.md
+    if web == db:  # who is ready first may take both: docs/concepts/failover.md
         db = next(name for name in ("pi1", "pi2", "pi3") if name != web)
         stage.tell(web, do="move", address="db", to=db)
         stage.until(lambda: answerer(stage, DB) == db, f"{db} answers for db")

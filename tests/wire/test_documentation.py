@@ -12,7 +12,7 @@ from picluster.wire import Codec, Keyring, WireFault
 from picluster.wire import codec as codec_module
 from picluster.wire.fields import CAUSE_CODES, REASON_CODES, ROLE_CODES
 
-PAGE = (Path(__file__).parents[2] / "docs" / "wire.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[2] / "docs/reference/wire.md").read_text(encoding="utf-8")
 
 
 def test_the_example_says_what_the_page_says() -> None:

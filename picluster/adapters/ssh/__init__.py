@@ -15,5 +15,5 @@
     openssh         the same login with OpenSSH's client, for terminals
 
 Nothing is imported here, so that making keys does not load paramiko.
-docs/ssh.md is the page for users.
+docs/reference/ssh.md is the page for users.
 """

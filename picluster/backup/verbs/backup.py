@@ -4,7 +4,8 @@
     picluster backup home           only this one
     picluster backup --list         the versions, and when each service was rehearsed
 
-A timer on each node does the same every night. docs/backup.md shows how to begin, and how to restore without picluster.
+A timer on each node does the same every night. docs/guides/backup.md shows how to begin, and how to restore without
+picluster.
 
 Exit code 0: all was backed up; 1: some was not; 2: nothing was.
 """

@@ -71,7 +71,7 @@ def here() -> Here:
     place = read_place(AGENT)
     backup = place.inventory.backup
     if backup is None:
-        raise BackupError("the inventory has no section [backup]; docs/backup.md shows how to write one")
+        raise BackupError("the inventory has no section [backup]; docs/guides/backup.md shows how to write one")
     records, data, progress = Records(), ServiceData(), Progress()
     node = Node(
         place.node.name,

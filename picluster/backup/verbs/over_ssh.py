@@ -90,5 +90,7 @@ def concerned(inventory: Inventory, services: Sequence[str]) -> list[Node]:
     wanted = {service.name for service in known_services(inventory, services)}
     found = [node for node in inventory.nodes if any(one.name in wanted for one in backed_up(inventory, node.name))]
     if not found:
-        raise BackupError("no service has volumes, so there is nothing to back up. docs/services.md shows how to name data")
+        raise BackupError(
+            "no service has volumes, so there is nothing to back up. docs/guides/services.md shows how to name data"
+        )
     return found

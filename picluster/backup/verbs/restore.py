@@ -5,7 +5,7 @@
     picluster restore home --to /tmp/home       leave the service alone, and write the files there, on its node
 
 It says what it will replace, and asks. The version is fetched while the service runs; then the service stops, its present
-data becomes a version too, and it starts with the old data. docs/backup.md has more.
+data becomes a version too, and it starts with the old data. docs/guides/backup.md has more.
 
 Exit code 0: done; 1: the service does not run with that data; 2: nothing was replaced.
 """

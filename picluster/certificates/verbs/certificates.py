@@ -4,7 +4,7 @@
     picluster certificates root                 write the root certificate, and say how each system installs it
     picluster certificates root --to ~/share    write it there
 
-`picluster up` makes the certificates, and renews them. docs/certificates.md has more.
+`picluster up` makes the certificates, and renews them. docs/guides/certificates.md has more.
 
 Exit code 0: all are valid; 1: a site has none, or one that browsers refuse.
 """
@@ -102,7 +102,7 @@ def write_roots(certificates: SiteCertificates, roots: Mapping[str, Root], place
     """The new files by domain. Files that are there are kept. Raises PiclusterError."""
     if not roots:
         raise PiclusterError(
-            "there is no root certificate yet; picluster up makes it with the first site (docs/certificates.md)"
+            "there is no root certificate yet; picluster up makes it with the first site (docs/guides/certificates.md)"
         )
     written = {}
     for domain in roots:

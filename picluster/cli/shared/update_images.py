@@ -23,7 +23,11 @@ def update_images(arguments: argparse.Namespace) -> int:
     services = {one.name: one.container.image for one in read_inventory(path).services if one.container}
     if arguments.service is not None:
         if arguments.service not in services:
-            mend = suggestion(arguments.service, tuple(services)) if services else "docs/services.md shows how to write one"
+            mend = (
+                suggestion(arguments.service, tuple(services))
+                if services
+                else "docs/guides/services.md shows how to write one"
+            )
             raise PiclusterError(f"{path} has no service {arguments.service} with an image. {mend}")
         services = {arguments.service: services[arguments.service]}
     images = container_images(path, tell)

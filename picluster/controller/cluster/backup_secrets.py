@@ -26,7 +26,7 @@ __all__ = ["Makers", "backup_material"]
 
 PRIVATE, PRIVATE_DIRECTORY = 0o600, 0o700
 NOT_COPIED = frozenset({"backed-up", ".gitignore", "known_hosts", "lock", "history.jsonl"})
-"""Files that change all the time, and that nobody misses (docs/life.md)."""
+"""Files that change all the time, and that nobody misses (docs/guides/nodes.md)."""
 
 
 @dataclass(frozen=True, slots=True)

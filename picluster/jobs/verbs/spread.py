@@ -8,7 +8,7 @@
 GNU parallel makes the pieces, so the command is written as for `parallel`. Each word that is a file here is sent along. Each
 piece runs in a folder of its own; every file that it makes or changes there comes back to the same place here, when it is
 complete. If a node fails, the others take its pieces. Run it again to continue after Ctrl-C, or with new files.
-docs/spread.md has the details.
+docs/guides/batch-jobs.md has the details.
 
 Exit code 0: all pieces are done; 1: some have failed; 2: none is done.
 """

@@ -266,7 +266,7 @@ def test_containers_name_a_version():
 
 
 def test_the_manual_has_every_recipe_and_its_example_works(home):
-    page = (Path(picluster.__file__).parent.parent / "docs/recipes.md").read_text()
+    page = (Path(picluster.__file__).parent.parent / "docs/guides/recipes.md").read_text()
     rows = "".join(line for line in page.splitlines() if line.startswith("| "))
     named = set(re.findall(r'`[{"]?([\w -]+)', rows))
     assert {*recipes(), *KINDS, *FACTS} <= named
