@@ -1,4 +1,4 @@
-"""`hardware.md` says of lamps, pins and buttons what the code does."""
+"""docs/guides/lights.md agrees with the code on LEDs, pins and buttons."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from picluster.lights.button import STAGES
 from picluster.lights.header import PHYSICAL, drawing
 from picluster.lights.state_colours import IDENTIFYING, LIGHTS, LOST, NO_AGENT, SERVICE_DOWN, Light
 
-PAGE = (Path(__file__).parents[2] / "hardware.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[2] / "docs/guides/lights.md").read_text(encoding="utf-8")
 LOOKS = {state.value: light for state, light in LIGHTS.items()}
 LOOKS |= {"service down": SERVICE_DOWN, "identify": IDENTIFYING, "no agent": NO_AGENT, "gone, on a panel": LOST}
 
