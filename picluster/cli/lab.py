@@ -1,9 +1,10 @@
 """Run a lab of virtual Pis that boot: Debian with systemd in each, and the agent as a service. Needs root.
 
   up      create the root file system if it is missing (half a minute), and boot the Pis; they stay up. With --fresh each is
-          like a new card with Raspberry Pi OS, without picluster, to try `new`, `up` and `reset`
+          like a new card with Raspberry Pi OS, without picluster, to try `new`, `up` and `reset`. They boot Debian 13, or
+          what --debian says. With --slow their cards and links carry 10 MB/s
   status  power and state of each Pi, and the holder of the floating address; for one Pi, whether it has power
-  cut     pull a Pi's power cable            plug    plug it in again: the same disk boots
+  cut     pull a Pi's power cable            plug    plug it in again: the same disk boots. Both take --all
   freeze  stop all of a Pi but its kernel    thaw    let it continue
   reboot  shut a Pi down cleanly, and boot it again
   shell   a shell on a Pi, or a command:  picluster lab shell pi1 journalctl -u picluster
@@ -28,7 +29,8 @@ from typing import Any, NoReturn
 from picluster.cli.shared.sudo import go_on_as_root
 from picluster.errors import LabError
 from picluster.lab import lab_client
-from picluster.lab.cluster_files import FEWEST_PIS, FLOATING, MOST_PIS
+from picluster.lab.cluster_files import FEWEST_PIS, FLOATING, MOST_PIS, Stack
+from picluster.lab.hardware import Hardware, read_releases
 from picluster.lab.stock_system import PASSWORD
 
 HOW_TO_GO_ON = f"""
@@ -51,6 +53,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     up = verbs.add_parser("up", help="boot the Pis")
     up.add_argument("--nodes", type=int, default=FEWEST_PIS, help=f"{FEWEST_PIS} to {MOST_PIS} (default: %(default)s)")
     up.add_argument("--fresh", action="store_true", help="Pis with fresh cards, without picluster")
+    up.add_argument("--slow", action="store_true", help="cards and links of 10 MB/s")
+    up.add_argument(
+        "--debian", action="append", default=[], metavar="[PI=]RELEASE", help="12 or 13 (default), for all Pis or for one"
+    )
     verbs.add_parser("down", help="end the lab")
     verbs.add_parser("plugs", help="print the inventory sections that switch the Pis' power")
     status = verbs.add_parser("status", help="the state of all Pis")
@@ -58,7 +64,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     with_json = [up, status]
     for deed in DEEDS:
         to_one = verbs.add_parser(deed)
-        to_one.add_argument("pi", help="such as pi1")
+        if deed in {"cut", "plug"}:
+            which = to_one.add_mutually_exclusive_group(required=True)
+            which.add_argument("pi", nargs="?", help="such as pi1")
+            which.add_argument("--all", action="store_true", help="all Pis at once")
+        else:
+            to_one.add_argument("pi", help="such as pi1")
         with_json.append(to_one)
         if deed == "freeze":
             to_one.add_argument("--agent", action="store_true", help="stop only its agent; the watchdog restarts it")
@@ -80,7 +91,8 @@ def run(arguments: argparse.Namespace) -> int:
         go_on_as_root("a lab needs root")
     match arguments.do:
         case "up":
-            show(arguments, lab_client.bring_up(arguments.nodes, tell, fresh=arguments.fresh))
+            hardware = Hardware(*read_releases(arguments.debian, Stack(arguments.nodes).names), slow=arguments.slow)
+            show(arguments, lab_client.bring_up(arguments.nodes, tell, fresh=arguments.fresh, hardware=hardware))
             if arguments.fresh:
                 tell(HOW_TO_GO_ON)
         case "down":
@@ -94,10 +106,15 @@ def run(arguments: argparse.Namespace) -> int:
         case "run":
             # So that `picluster` means this installation.
             os.environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ.get('PATH', os.defpath)}"
+            # There is no package index in that network: `picluster up` finds the wheels for the Pis here.
+            wheels = (Path(directory).as_uri() for directory in lab_client.told(do="wheels")["directories"])
+            os.environ.update(PIP_NO_INDEX="1", PIP_FIND_LINKS=" ".join(wheels))
             become(lab_client.beside(arguments.command[arguments.command[:1] == ["--"] :]))
         case "flash":
             more = {"secrets": str(Path(arguments.secrets).resolve())} if arguments.secrets else {}
             show(arguments, lab_client.told(do="flash", pi=arguments.pi, **more))
+        case "cut" | "plug" if arguments.all:
+            show(arguments, lab_client.told(do=f"{arguments.do}-all"))
         case deed:
             agent = {"agent": "yes"} if getattr(arguments, "agent", False) else {}
             show(arguments, lab_client.told(do=deed, pi=arguments.pi, **agent))
@@ -144,6 +161,10 @@ def standing_lines(status: Mapping[str, Any]) -> str:
 
 
 def outcome_line(outcome: Mapping[str, Any]) -> str:
+    if not outcome["held"] and not outcome["then"]:
+        return "done; nobody answers for the floating address"
+    if not outcome["then"] and not outcome["lost"]:
+        return f"{outcome['held']} answered; now no Pi has power"
     held, then = outcome["held"] or "nobody", outcome["then"] or "nobody"
     who = f"{held} keeps answering" if held == then else f"{held} answered, then {then}"
     dark = f"dark for {outcome['outage_ms']:.0f} ms, {outcome['lost']} requests lost"

@@ -1,8 +1,8 @@
-"""Control groups for virtual Pis: they freeze or kill all processes of a Pi at once, and limit its memory (man 7 cgroups;
-Documentation/admin-guide/cgroup-v2.rst).
+"""Control groups for virtual Pis: they freeze or kill all processes of a Pi at once, and limit its memory and its disk
+(man 7 cgroups; Documentation/admin-guide/cgroup-v2.rst).
 
 A group is created below the group of this process, in the hierarchy of version 2. Where a machine has version 1 as well, it
-is also created in two hierarchies of that: `name=systemd`, which a systemd inside needs, and the one for memory.
+is also created in three hierarchies of that: `name=systemd`, which a systemd inside needs, and those for memory and disks.
 
 Several labs may run at the same time. Each locks its groups (man 2 flock), and the kernel releases the lock when a lab ends
 for any reason: so other labs know which groups are abandoned. An empty group need not be abandoned, since systemd creates
@@ -32,6 +32,9 @@ shift; exec "$program" "$@"
 MOUNTS, OWN = Path("/proc/self/mountinfo"), Path("/proc/self/cgroup")
 PREFIX = "picluster-lab-"
 NO_MEMORY_CONTROLLER = "this system does not delegate the memory controller of control groups"
+NO_DISK_CONTROLLER = "this system does not delegate the controller for disks (io) of control groups"
+DISK_LIMITS = ("blkio.throttle.read_bps_device", "blkio.throttle.write_bps_device")
+"""Of version 1 (Documentation/admin-guide/cgroup-v1/blkio-controller.rst); a limit of 0 is none."""
 ENDING_S = 5.0
 STEP_S = 0.005
 
@@ -65,7 +68,7 @@ class ControlGroup:
     def command(self, program: str, *arguments: str) -> list[str]:
         """The command that runs the program within the group: a process joins a group by writing its PID into the group's
         `cgroup.procs`."""
-        entrances = (str(place / "cgroup.procs") for place in self._all)
+        entrances = (str(place / "cgroup.procs") for place in self._all if not (place / DISK_LIMITS[0]).exists())
         return ["sh", "-c", JOIN, program, *entrances, "--", *arguments]
 
     def freeze(self) -> None:
@@ -102,6 +105,25 @@ class ControlGroup:
             raise LabError(f"memory cannot be limited: {NO_MEMORY_CONTROLLER}")
         self.memory_limit.write_text(str(size_bytes), encoding="ascii")
 
+    @property
+    def can_limit_disks(self) -> bool:
+        return any((place / name).exists() for place in self._all for name in ("io.max", DISK_LIMITS[0]))
+
+    def limit_disk(self, device: str, bytes_per_s: int | None) -> None:
+        """Limit reading and writing on a block device (`major:minor`) that only this group uses; None ends the limit. Raises
+        LabError where that is not possible.
+
+        Version 1 counts the kernel's write-back for the topmost group. So there the limit is set in all groups above, and
+        this one has no processes: it records the limit for whoever removes it.
+        """
+        if not self.can_limit_disks:
+            raise LabError(f"a card cannot be slowed down: {NO_DISK_CONTROLLER}")
+        for place in self._all:
+            if (place / "io.max").exists():
+                limit = bytes_per_s or "max"
+                (place / "io.max").write_text(f"{device} rbps={limit} wbps={limit}", encoding="ascii")
+            _limit_upwards(place, device, bytes_per_s or 0)
+
     def remove(self) -> None:
         """Wait until no process runs in the group, and remove it."""
         for place in self._all:
@@ -109,15 +131,18 @@ class ControlGroup:
         os.close(self._lock)
 
 
-def why_not(*, memory: bool = False) -> str:
-    """Why this machine cannot create groups, or limit their `memory`, as the end of a sentence; empty where it can."""
+def why_not(*, memory: bool = False, disks: bool = False) -> str:
+    """Why this machine cannot create groups, or limit their `memory` or `disks`, as the end of a sentence; empty where it
+    can."""
     try:
         group = ControlGroup(f"trial-{os.getpid()}")
-        limited = group.memory_limit is not None
+        limits_memory, limits_disks = group.memory_limit is not None, group.can_limit_disks
         group.remove()
     except OSError as error:
         return f"this system refuses control groups ({error})"
-    return NO_MEMORY_CONTROLLER if memory and not limited else ""
+    if disks and not limits_disks:
+        return NO_DISK_CONTROLLER
+    return NO_MEMORY_CONTROLLER if memory and not limits_memory else ""
 
 
 def sweep() -> None:
@@ -155,7 +180,7 @@ def _places() -> list[Path]:
         fields, _, rest = line.partition(" - ")
         kind, _, options = rest.split(" ", 2)
         kinds = {"cgroup2": [""], "cgroup": options.split(",")}.get(kind, [])
-        for name in {"", "name=systemd", "memory"}.intersection(kinds):
+        for name in {"", "name=systemd", "memory", "blkio"}.intersection(kinds):
             if name in own:
                 found.setdefault(name, Path(fields.split(" ")[4]) / own[name])
     if "" not in found:
@@ -172,9 +197,20 @@ def _own_groups() -> list[tuple[str, str]]:
     return groups
 
 
+def _limit_upwards(group: Path, device: str, bytes_per_s: int) -> None:
+    """Set a limit of version 1 in the group and all above it. The group gets it first and loses it last."""
+    places = [place for place in (group, *group.parents) if (place / DISK_LIMITS[0]).exists()]
+    for place in places if bytes_per_s else reversed(places):
+        for name in DISK_LIMITS if bytes_per_s else reversed(DISK_LIMITS):
+            (place / name).write_text(f"{device} {bytes_per_s}", encoding="ascii")
+
+
 def _removed(group: Path) -> bool:
-    """Remove the group and all groups below it; False where a process still runs there."""
+    """Remove the group with its limits, and all groups below it; False where a process still runs there."""
     try:
+        if (group / DISK_LIMITS[0]).exists():
+            for line in (group / DISK_LIMITS[0]).read_text(encoding="ascii").splitlines():
+                _limit_upwards(group, line.split()[0], 0)
         for directory, _, _ in os.walk(group, topdown=False):
             Path(directory).rmdir()
     except OSError:

@@ -5,15 +5,12 @@
                         fresh card (`picluster.lab.stock_system`)
     the root system     Debian or Ubuntu, `picluster.lab.root_system`
 
-The software is a copy of the packages that this process uses, in the layout of `pip install` into /opt/picluster. Compiled
-modules only fit the Python version that they were built for; with another version the Pi's Python uses the pure ones
-(zeroconf has both).
+The software is a copy of the packages that this process uses, in the layout of `pip install` into /opt/picluster:
+`picluster.lab.software`.
 """
 
 from __future__ import annotations
 
-import compileall
-import importlib.util
 import shutil
 import subprocess
 from collections.abc import Collection, Mapping
@@ -22,6 +19,8 @@ from pathlib import Path
 
 import picluster
 from picluster.errors import LabError
+from picluster.lab.root_system import System
+from picluster.lab.software import write_library
 
 __all__ = [
     "CONFIGURATION",
@@ -41,7 +40,6 @@ HOME = Path("opt/picluster")
 """The path of picluster in its unit."""
 CONFIGURATION = Path("etc/picluster")
 UNIT = "picluster.service"
-IMPORTED = ("ifaddr", "zeroconf")
 PROGRAM = """#!/usr/bin/python3
 import sys
 sys.path.insert(0, "/opt/picluster/lib")
@@ -75,7 +73,7 @@ IDLE = ("apt-daily.timer", "apt-daily-upgrade.timer", "dpkg-db-backup.timer", "e
 """Units that would only disturb tests."""
 GENERATORS = (
     *("bless-boot", "cryptsetup", "getty", "gpt-auto", "hibernate-resume", "integritysetup", "rc-local", "system-update"),
-    "veritysetup",
+    *("ssh", "tpm2", "veritysetup"),
 )
 """Programs for which these Pis have no work; systemd runs each of them whenever it reads its units (man 7
 systemd.generator)."""
@@ -83,10 +81,10 @@ NETWORK_MANAGER = ("NetworkManager.service", "NetworkManager-wait-online.service
 """The second one would delay `network-online.target` for a minute where the first one does not run."""
 PODMAN = {
     "containers.conf": '[containers]\nkeyring = false\ncgroups = "disabled"\n',
-    "storage.conf": '[storage]\ndriver = "vfs"\nrunroot = "/run/containers/storage"\n'
+    "storage.conf": '[storage]\ndriver = "overlay"\nrunroot = "/run/containers/storage"\n'
     'graphroot = "/var/lib/containers/storage"\n',
 }
-"""Inside of systemd-nspawn: no keyrings, no control groups, and no overlays over the Pi's own."""
+"""Inside of systemd-nspawn: no keyrings and no control groups."""
 LOOPS = "lab-loops.service"
 MAKE_LOOPS = """[Unit]
 Description=loop devices, which udev makes on a Pi
@@ -94,10 +92,12 @@ DefaultDependencies=no
 Before=sysinit.target
 [Service]
 Type=oneshot
-ExecStart=/bin/sh -c 'mknod /dev/loop-control c 10 237; for n in $$(seq 0 63); do mknod /dev/loop$$n b 7 $$n; done'
+ExecStart=systemd-tmpfiles --create /etc/lab-loops.conf
 [Install]
 WantedBy=sysinit.target
 """
+LOOP_NODES = ("c /dev/loop-control 0660 - - - 10:237", *(f"b /dev/loop{n} 0660 - - - 7:{n}" for n in range(256)))
+"""All Pis of all labs share this machine's loop devices (man 5 tmpfiles.d)."""
 REACHABLE = ("ssh.service", "ssh.socket", "avahi-daemon.service", "avahi-daemon.socket")
 """The services by which users find a Pi and log in; Pis with picluster need neither."""
 PROFILE = """[connection]
@@ -117,13 +117,10 @@ method=manual
 """A keyfile (man 5 nm-settings-keyfile) as on Raspberry Pi OS, but with fixed addresses, since there is no DHCP server."""
 
 
-def write_software(layer: Path, port: int, addresses: Mapping[str, str]) -> None:
-    """Write picluster and the service into the shared layer. `port` and `addresses` are those of the service."""
-    library = layer / HOME / "lib"
-    copy_picluster(library / "picluster")
-    for name in IMPORTED:
-        shutil.copytree(_package(name), library / name)
-    compileall.compile_dir(library, quiet=2)
+def write_software(layer: Path, port: int, addresses: Mapping[str, str], systems: Collection[System]) -> None:
+    """Write picluster and the service into the shared layer. `port` and `addresses` are those of the service; `systems` are
+    those that the Pis boot."""
+    write_library(layer / HOME / "lib", systems)
     program = layer / HOME / "bin" / "picluster"
     put(program, PROGRAM)
     program.chmod(0o755)
@@ -155,6 +152,7 @@ def write_settings(layer: Path, masked: Collection[str] = ()) -> None:
         generator.parent.mkdir(exist_ok=True)
         generator.symlink_to("/dev/null")
     put(units / LOOPS, MAKE_LOOPS)
+    put(layer / "etc/lab-loops.conf", "\n".join([*LOOP_NODES, ""]))
     (units / "sysinit.target.wants").mkdir(exist_ok=True)
     (units / "sysinit.target.wants" / LOOPS).symlink_to(f"/etc/systemd/system/{LOOPS}")
     for name, text in PODMAN.items():
@@ -218,13 +216,6 @@ def _limits_can_be_raised() -> bool:
     status = Path("/proc/self/status").read_text(encoding="ascii", errors="replace")
     bounding = next(line.split()[1] for line in status.splitlines() if line.startswith("CapBnd:"))
     return bool(int(bounding, 16) >> CAP_SYS_RESOURCE & 1)
-
-
-def _package(name: str) -> Path:
-    spec = importlib.util.find_spec(name)
-    if spec is None or spec.origin is None:
-        raise LabError(f"this Python has no {name}, which the Pis need. Run: pip install {name}")
-    return Path(spec.origin).parent
 
 
 def _user_of(root: Path) -> int:

@@ -3,7 +3,7 @@
     with world.controller.entered():     # processes started here run in the controller's network
         subprocess.run(["picluster", "up", "lab"])
 
-Each Pi has a card of its own, `picluster.lab.stock_system`, in memory of a limited size; so a card can be full, and be
+Each Pi has a card of its own, `picluster.lab.stock_system`, of a limited size; so a card can be full, and be
 replaced. The names of Pis here, such as `pi1`, are like labels on their cases: the host name depends on the card.
 
 The client that counts answers is suspended until `count` starts it: before there is a floating address it would get no
@@ -15,17 +15,19 @@ All Pis share this machine's kernel: their clocks cannot be wrong, and they have
 
 from __future__ import annotations
 
-import os
 import signal
 import socket
 import time
 from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
-from picluster.adapters.namespaces import NetworkNamespace, limit_memory, mount_memory
+from picluster.adapters.namespaces import NetworkNamespace
 from picluster.errors import LabError
 from picluster.lab import root_system
 from picluster.lab.cluster_files import SERVICE_PORT, Stack
+from picluster.lab.hardware import USUAL, Hardware
 from picluster.lab.machine import Machine
 from picluster.lab.machines import CONTROLLER, MachineWorld, run_world
 from picluster.lab.processes import kill, started
@@ -37,22 +39,23 @@ BOOTING_S = 30.0
 SSH_S = 0.5
 STEP_S = 0.02
 SSH_PORT = 22
-CARD_BYTES = 8 << 30
 
 
 class FreshWorld(MachineWorld):
     description = "booted Debians as fresh as a card from Raspberry Pi OS (systemd-nspawn), on one switch"
 
-    def __init__(self, stack: Stack, directory: Path, root: Path, cards: Mapping[str, Card]) -> None:
-        """`cards` by the name of the Pi; the others get an ordinary one. `root`: see `MachineWorld`."""
+    def __init__(self, stack: Stack, directory: Path, hardware: Hardware, cards: Mapping[str, Card]) -> None:
+        """`cards` by the name of the Pi; the others get an ordinary one. `hardware`: see `MachineWorld`."""
         self._cards = {name: cards.get(name, Card()) for name in stack.names}
-        self._homes: dict[str, Path] = {}
-        """The directory of each Pi's present card."""
-        super().__init__(stack, directory, root)
+        super().__init__(stack, directory, hardware)
+        served = directory / "packages"
+        served.mkdir()
+        for debian in root_system.RELEASES:
+            system = replace(root_system.LAB, debian=debian)
+            with suppress(FileExistsError):  # on Ubuntu all are the same
+                (served / root_system.code_name(system)).symlink_to(root_system.served_packages(system))
         self._shop = started(
-            "picluster.lab.apt_repository",
-            [str(root_system.served_packages()), *map(str, REPOSITORY)],
-            directory / "packages.log",
+            "picluster.lab.apt_repository", [str(served), *map(str, REPOSITORY)], directory / "packages.log"
         )
         self.count(going=False)
 
@@ -91,9 +94,7 @@ class FreshWorld(MachineWorld):
     def boot_all(self) -> float:
         """Power on all Pis, and wait until they can be reached over SSH; returns how long that took, in s."""
         began = time.monotonic()
-        for name in self.stack.names:
-            if name not in self.powered:
-                self.plug(name)
+        self.plug_all()
         for name in self.stack.names:
             self.until_reached(name)
         return time.monotonic() - began
@@ -108,32 +109,24 @@ class FreshWorld(MachineWorld):
             time.sleep(STEP_S)
 
     def is_reached(self, name: str) -> bool:
-        """Whether the Pi's SSH server answers the controller."""
-        with self.controller.entered():
-            try:
-                with socket.create_connection((self.address(name), SSH_PORT), SSH_S) as asked:
-                    return asked.recv(4) == b"SSH-"
-            except OSError:
-                return False
+        """Whether the Pi's SSH server answers. The switch asks, which the server does not lock out for it."""
+        try:
+            with socket.create_connection((self.address(name), SSH_PORT), SSH_S) as asked:
+                return asked.recv(4) == b"SSH-"
+        except OSError:
+            return False
 
     def fill(self, name: str, left_bytes: int) -> None:
-        """Limit the card so that only `left_bytes` are free."""
-        home = self._homes[name]
-        told = os.statvfs(home)
-        limit_memory(home, (told.f_blocks - told.f_bfree) * told.f_frsize + left_bytes)
+        """Fill the card so that only `left_bytes` are free."""
+        self._storage[name].fill(left_bytes)
 
     def empty(self, name: str) -> None:
-        """Restore the card's normal size."""
-        limit_memory(self._homes[name], CARD_BYTES)
-
-    @property
-    def layers(self) -> tuple[Path, ...]:
-        """The layers that all cards share, the topmost first."""
-        return self._shared, self._root
+        """Undo `fill`."""
+        self._storage[name].empty()
 
     def written(self, name: str) -> Path:
         """The directory with a card's own layer: all files that differ from the shared ones."""
-        return self._homes[name] / "disk"
+        return self._storage[name].home / "disk"
 
     def close(self) -> None:
         super().close()
@@ -153,14 +146,7 @@ class FreshWorld(MachineWorld):
         return pi.mac if self._cards[name].raspberry else f"{WITNESS_MAC}{pi.number:02x}"
 
     def _installed(self, name: str) -> Machine:
-        # The directory of an old card stays, since the kernel may still use it.
-        number = sum(1 for _ in self.directory.glob(f"{name}-card-*"))
-        home = self.directory / f"{name}-card-{number}"
-        home.mkdir()
-        mount_memory(home)
-        limit_memory(home, CARD_BYTES)
-        self._homes[name] = home
-        machine = self._assembled(name, home)
+        machine = self._assembled(name, self._new_card(name))
         self._write_own(name, machine.root)
         return machine
 
@@ -177,7 +163,11 @@ class FreshWorld(MachineWorld):
 
 
 def run_fresh(
-    stack: Stack, body: Callable[[FreshWorld], int], tell: Callable[[str], None], cards: Mapping[str, Card] | None = None
+    stack: Stack,
+    body: Callable[[FreshWorld], int],
+    tell: Callable[[str], None],
+    cards: Mapping[str, Card] | None = None,
+    hardware: Hardware = USUAL,
 ) -> int:
     """As `picluster.lab.machines.run_machines`."""
-    return run_world(lambda place, root: FreshWorld(stack, place, root, cards or {}), body, tell)
+    return run_world(lambda place, prepared: FreshWorld(stack, place, prepared, cards or {}), body, tell, hardware)

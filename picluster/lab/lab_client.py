@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -13,11 +15,11 @@ from picluster.errors import ControlError, LabError
 from picluster.lab import control_groups
 from picluster.lab.cluster_files import Stack
 from picluster.lab.demo_script import WELL
+from picluster.lab.hardware import USUAL, Hardware
 from picluster.lab.lab_daemon import RUN_DIR
 from picluster.lab.machine import entrance, is_first
 from picluster.lab.machines import CONTROLLER, machines_refused
 from picluster.lab.processes import started
-from picluster.lab.root_system import root_system
 
 __all__ = ["beside", "bring_up", "inside", "is_there", "is_up", "take_down", "told"]
 
@@ -53,20 +55,23 @@ def told(**request: str) -> Mapping[str, Any]:
         raise LabError(str(error)) from error
 
 
-def bring_up(size: int, tell: Callable[[str], None], *, fresh: bool = False) -> Mapping[str, Any]:
+def bring_up(
+    size: int, tell: Callable[[str], None], *, fresh: bool = False, hardware: Hardware = USUAL
+) -> Mapping[str, Any]:
     """Boot so many Pis, and wait until all are well, or can be reached over SSH where their cards are `fresh`; returns the
     lab's status. Raises LabError where that fails."""
     stack = Stack(size)
-    refused = machines_refused()
+    refused = machines_refused(hardware)
     if refused:
         raise LabError(f"this machine cannot boot virtual Pis: {refused}")
     if is_up():
         raise LabError("a lab is up already. Look at it with `picluster lab status`, or end it with `picluster lab down`")
-    root_system(tell)
+    hardware.prepare(tell)
     tell(f"booting {size} Pis …")
     RUN_DIR.mkdir(exist_ok=True)
     try:
-        started("picluster.lab.lab_daemon", [str(size), *(["fresh"] if fresh else [])], RUN_DIR / "log")
+        wanted = {"size": size, "fresh": fresh, "hardware": asdict(hardware)}
+        started("picluster.lab.lab_daemon", [json.dumps(wanted)], RUN_DIR / "log")
         return _fresh(stack) if fresh else _well(stack)
     except BaseException:
         take_down()

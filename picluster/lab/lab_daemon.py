@@ -1,6 +1,6 @@
 """Keeps a lab of booted Pis running between two commands, and carries out the requests of `picluster lab`.
 
-    python -m picluster.lab.lab_daemon SIZE [fresh]
+    python -m picluster.lab.lab_daemon '{"size": 3, "fresh": false, "hardware": {"debian": 13, …}}'
 
 It prints `ready` once it listens, and logs on standard error. Each request is a line with one JSON object, as on an agent's
 control socket:
@@ -8,8 +8,10 @@ control socket:
     {"do": "status"}                            → {"ok": true, "pis": […], "addresses": {…}, "answering": "pi2", …}
     {"do": "cut", "pi": "pi1"}                  → {"ok": true, "held": "pi1", "then": "pi2", "outage_ms": 134.2, …}
     {"do": "plug" | "freeze" | "thaw" | "reboot", "pi": "pi1"}     the same; freeze may have "agent": "yes"
+    {"do": "cut-all" | "plug-all"}              the same
     {"do": "flash", "pi": "pi1"}                the same, in a lab of fresh cards; it may have "secrets": a directory
     {"do": "where", "pi": "pi1"}                → {"ok": true, "group": "/sys/fs/cgroup/…"}; also for "controller"
+    {"do": "wheels"}                            → {"ok": true, "directories": […]}: the libraries for the Pis' Python
     {"do": "down"}                              → {"ok": true}, and the lab ends
 
 All programs that it starts run in a PID namespace below it, so they end with it, even if it is killed.
@@ -35,8 +37,11 @@ from picluster.lab.cluster_files import Stack
 from picluster.lab.control_groups import ControlGroup
 from picluster.lab.demo_script import Director
 from picluster.lab.fresh_pis import FreshWorld, run_fresh
+from picluster.lab.hardware import Hardware
 from picluster.lab.machines import CONTROLLER, MachineWorld, run_machines
 from picluster.lab.processes import kill, start
+from picluster.lab.root_system import code_name
+from picluster.lab.software import wheel_directories
 from picluster.lab.stock_system import Card, card_of
 from picluster.model.serialization import Plain
 
@@ -70,8 +75,7 @@ class LabDaemon:
             self._desk.remove()
 
     def _run(self) -> int:
-        for name in self._world.stack.names:
-            self._world.plug(name)
+        self._world.plug_all()
         print("ready", flush=True)
         while not (self._ending and not self._callers.waiting()):
             readable, _, _ = select.select(self._callers.filenos(), self._callers.waiting(), [], STEP_S)
@@ -98,7 +102,11 @@ class LabDaemon:
                 return {}
             case "plug":
                 self._expect(name, powered=False)
-                return self._watched(partial(world.plug, name))
+                return self._watched(partial(world.plug, name), revives=True)
+            case "cut-all":
+                return self._watched(world.cut_all)
+            case "plug-all":
+                return self._watched(world.plug_all, revives=True)
             case "cut" | "freeze" | "thaw" | "reboot" as deed:
                 self._expect(name, powered=True)
                 freeze = partial(world.freeze, whole=request.get("agent") != "yes")
@@ -108,10 +116,12 @@ class LabDaemon:
                     "thaw": world.thaw,
                     "reboot": world.reboot,
                 }
-                return self._watched(partial(deeds[deed], name))
+                return self._watched(partial(deeds[deed], name), revives=deed == "thaw")
             case "flash":
                 self._expect(name)
                 return self._watched(partial(self._flash, name, request.get("secrets", "")))
+            case "wheels":
+                return {"directories": list(map(str, wheel_directories(world.hardware.systems)))}
             case "where" if name == CONTROLLER:
                 return {"group": str(self._desk.path)}
             case "where":
@@ -136,17 +146,20 @@ class LabDaemon:
                 f"{name} has no power. Run: picluster lab plug {name}" if powered else f"{name} has power already"
             )
 
-    def _watched(self, deed: Callable[[], object]) -> dict[str, Plain]:
-        """The client's results for this action, once a Pi answers again or `MOST_AFTERMATH_S` have passed."""
+    def _watched(self, deed: Callable[[], object], *, revives: bool = False) -> dict[str, Plain]:
+        """The client's results for this action, once a Pi answers again or `MOST_AFTERMATH_S` have passed. Nothing is waited
+        for where no Pi has power, or where none had the address, unless the action `revives` one and there was a holder
+        earlier."""
         ledger, since_ns = self._world.client.ledger, time.monotonic_ns()
         held, double_ms = self._director.holder, ledger.double_ms
         deed()
-        self._director.wait(lambda: False, AFTERMATH_S)
-        self._director.wait(lambda: bool(self._director.holder), MOST_AFTERMATH_S)
+        if self._world.powered and (held or (revives and ledger.answered)):
+            self._director.wait(lambda: False, AFTERMATH_S)
+            self._director.wait(lambda: bool(self._director.holder), MOST_AFTERMATH_S)
         outage = ledger.within(since_ns, time.monotonic_ns())
         return {
             "held": held,
-            "then": self._director.holder,
+            "then": self._director.holder if self._world.powered else "",
             "outage_ms": round(outage.outage_ms, 1),
             "lost": outage.lost,
             "double_ms": ledger.double_ms - double_ms,
@@ -164,14 +177,16 @@ class LabDaemon:
         runs = name in self._world.powered and name not in self._world.frozen
         state = self._world.state(name) if runs else ""
         power = "frozen" if name in self._world.frozen else "on" if name in self._world.powered else "off"
-        return {"name": name, "power": power, "state": state, "addresses": list(self._world.stack.pi(name).addresses)}
+        addresses: list[Plain] = list(self._world.stack.pi(name).addresses)
+        release = code_name(self._world.hardware.system(name))
+        return {"name": name, "power": power, "state": state, "addresses": addresses, "release": release}
 
 
 def main(arguments: Sequence[str]) -> int:
     # The terminal that it was started from may be closed.
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     callers = ControlSocket(RUN_DIR)
-    size, *kind = arguments
+    wanted = json.loads(arguments[0])
 
     def keep(world: MachineWorld) -> int:
         if isinstance(world, FreshWorld):
@@ -179,7 +194,9 @@ def main(arguments: Sequence[str]) -> int:
         return LabDaemon(world, callers).run()
 
     try:
-        return (run_fresh if kind else run_machines)(Stack(int(size)), keep, tell)
+        return (run_fresh if wanted["fresh"] else run_machines)(
+            Stack(wanted["size"]), keep, tell, hardware=Hardware(**wanted["hardware"])
+        )
     finally:
         callers.close()
         shutil.rmtree(RUN_DIR, ignore_errors=True)

@@ -19,14 +19,17 @@ from picluster.errors import LabError
 from picluster.lab.control_groups import ControlGroup
 from picluster.lab.processes import start
 
-__all__ = ["REBOOTS", "Machine", "entrance", "is_first"]
+__all__ = ["CONTAINERS", "REBOOTS", "Machine", "entrance", "is_first"]
 
 REBOOTS = 133
 """The exit code of nspawn when the system in it reboots."""
 CAPABILITIES = "CAP_NET_ADMIN,CAP_SYS_RESOURCE,CAP_IPC_LOCK"
 """Capabilities that root has on a Pi, and by default not in a container."""
-OWN_SETTINGS = "SYSTEMD_NSPAWN_API_VFS_WRITABLE=network"
-"""In nspawn's environment: the Pi's root may write to /proc/sys/net, as NetworkManager does."""
+OWN_SETTINGS = ("SYSTEMD_NSPAWN_API_VFS_WRITABLE=network", "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1")
+"""In nspawn's environment: the Pi's root may write to /proc/sys/net, as NetworkManager does; and it has control groups of
+version 2 alone, as Raspberry Pi OS does, whatever this machine has."""
+CONTAINERS = "var/lib/containers"
+"""Podman's storage. It is mounted from the card directly, since an overlay cannot write to another overlay."""
 BOOTING_S = 20.0
 ANSWER_S = 30.0
 STEP_S = 0.01
@@ -36,8 +39,8 @@ class Machine:
     """A virtual Pi: its disk, its control group, and the nspawn process while it has power."""
 
     def __init__(self, name: str, home: Path, layers: list[Path], group: ControlGroup) -> None:
-        """`home` is a directory for the disk. It is empty, or has in `disk` the files that a Pi wrote over the same layers.
-        The disk is unmounted with the mount namespace. `close` removes the group."""
+        """`home` is a directory for the disk. It is empty, or has in `disk` and `containers` the files that a Pi wrote over
+        the same layers. The disk is unmounted with the mount namespace. `close` removes the group."""
         self.name = name
         self.root = home / "root"
         self._group = group
@@ -46,12 +49,15 @@ class Machine:
         for part in parts:
             part.mkdir(mode=0o755, exist_ok=True)
         mount_overlay(self.root, layers, *parts[1:])
+        for part in (home / "containers", self.root / CONTAINERS):
+            part.mkdir(mode=0o755, exist_ok=True)
+        subprocess.run(["mount", "--bind", home / "containers", self.root / CONTAINERS], check=True)
 
     def boot(self, network: NetworkNamespace, log: Path, words: Sequence[str] = ()) -> subprocess.Popen[bytes]:
         """Start to boot; the output of the console goes into the log. `words` are the kernel's command line: in a container,
         systemd and cloud-init read it from the arguments of process 1."""
         command = self._group.command("systemd-nspawn", *self._options(network), *words)
-        self._process = start(["env", OWN_SETTINGS, *command], log)
+        self._process = start(["env", *OWN_SETTINGS, *command], log)
         return self._process
 
     def run(self, *words: str, check: bool = True) -> str:
@@ -103,9 +109,14 @@ class Machine:
     def limit_memory(self, size_bytes: int) -> None:
         self._group.limit_memory(size_bytes)
 
-    def kill(self) -> None:
+    def limit_disk(self, device: str, bytes_per_s: int | None) -> None:
+        self._group.limit_disk(device, bytes_per_s)
+
+    def kill(self, *, wait: bool = True) -> None:
         """Kill all its processes, and wait for their end."""
         self._group.kill()
+        if not wait:
+            return
         if self._process is not None:
             self._process.wait()
             self._process = None

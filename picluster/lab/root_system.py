@@ -2,13 +2,13 @@
 
 mmdebstrap builds each of them once, and it is kept for later labs under a name that depends on its recipe:
 
-    /var/cache/picluster/bookworm-x86_64-<hash of the recipe>/         (or below $XDG_CACHE_HOME)
+    /var/cache/picluster/trixie-x86_64-<hash of the recipe>/           (or below $XDG_CACHE_HOME)
         root        the root file system
         packages    the apt repository for the Pis, `picluster.lab.apt_repository`: in a lab there is no internet
 
-The mirrors are those of this machine's apt, so nothing is downloaded from other places. `LAB`, which all labs boot, has the
-same release as this machine: most likely the packages of this process fit its Python. `CARD` is for images of cards: its
-release is not older than that of Raspberry Pi OS, and it has cloud-init.
+The mirrors are those of this machine's apt, so nothing is downloaded from other places. `LAB` is the release of Debian
+that Raspberry Pi OS is based on, and `lab_system` gives another one. `CARD` is for images of cards: it has cloud-init. The
+mirrors of Ubuntu have no Debian, so there the Pis get this machine's own release.
 
 Pis never write there. Their changes go into overlays, `picluster.lab.disk`.
 """
@@ -33,9 +33,13 @@ from picluster.lab import apt_repository
 __all__ = [
     "CARD",
     "CARD_ARM64",
+    "DEBIAN",
     "LAB",
+    "RELEASES",
     "System",
+    "code_name",
     "is_made",
+    "lab_system",
     "mounts_below",
     "place",
     "root_system",
@@ -43,6 +47,9 @@ __all__ = [
     "source_lines",
 ]
 
+RELEASES = {12: "bookworm", 13: "trixie"}
+"""The code names of the releases of Debian that a Pi can boot."""
+DEBIAN = 13
 PACKAGES = (
     "avahi-daemon",
     "ca-certificates",
@@ -63,8 +70,10 @@ PACKAGES = (
     "udev",
 )
 SERVED = (
+    "aardvark-dns",
     "btrfs-progs",
     "busybox-static",
+    "catatonit",
     "crun",
     "dnsmasq",
     "drbd-utils",
@@ -77,13 +86,17 @@ SERVED = (
     "nfs-ganesha-vfs",
     "openmpi-bin",
     "podman",
+    "postgresql",
     "prometheus",
     "restic",
     "rsync",
     "samba",
+    "samba-vfs-modules",
     "slurm-client",
     "slurmctld",
     "slurmd",
+    "sqlite3",
+    "systemd-resolved",
     "tree",
 )
 """Packages of the distribution that a Pi can install, with their missing dependencies."""
@@ -107,21 +120,28 @@ class System:
     packages: tuple[str, ...] = PACKAGES
     served: tuple[str, ...] = ()
     """Packages of the distribution for the apt repository beside it."""
-    oldest: tuple[int, str] | None = None
-    """Number and code name of a Debian release, which machines with an older Debian use."""
-    newest: tuple[int, str] | None = None
-    """The same for machines with a newer Debian."""
+    debian: int = DEBIAN
+    """One of `RELEASES`."""
     emulated: str | None = None
     """Debian's name of the architecture, where it differs from this machine's. It needs qemu-user-static."""
 
 
 LAB = System(served=SERVED)
-CARD = System((*PACKAGES, "cloud-init", "netplan.io"), oldest=(13, "trixie"))
+CARD = System((*PACKAGES, "cloud-init", "netplan.io"))
 """With the packages that Raspberry Pi OS has in addition, and that its first boot needs."""
-CARD_ARM64 = replace(CARD, oldest=(12, "bookworm"), newest=(12, "bookworm"), emulated="arm64")
+CARD_ARM64 = replace(CARD, debian=12, emulated="arm64")
 """The same for the processor of a Pi. The systemd of later releases cannot start services under qemu-user: it creates
 processes directly in their control group (pidfd_spawn), which qemu-user does not support (seen with systemd 257 and qemu
 7.2)."""
+
+
+def lab_system(debian: int) -> System:
+    """The root system of labs with this release. Raises LabError where this machine cannot build it."""
+    if debian not in RELEASES:
+        raise LabError(f"a virtual Pi cannot boot Debian {debian}. Choose one of: {', '.join(map(str, RELEASES))}")
+    if debian != DEBIAN and not _has_debian_mirrors():
+        raise LabError("this machine is no Debian, so its mirrors have only its own release. Leave out the choice of one")
+    return replace(LAB, debian=debian)
 
 
 def root_system(tell: Callable[[str], None], system: System = LAB) -> Path:
@@ -135,9 +155,9 @@ def root_system(tell: Callable[[str], None], system: System = LAB) -> Path:
     return target / "root"
 
 
-def served_packages() -> Path:
-    """The apt repository beside the root system of the labs."""
-    return place(LAB) / "packages"
+def served_packages(system: System = LAB) -> Path:
+    """The apt repository beside the root system."""
+    return place(system) / "packages"
 
 
 def is_made(system: System = LAB) -> bool:
@@ -149,7 +169,7 @@ def place(system: System = LAB) -> Path:
     made_of = (*system.packages, *system.served, *LEFT_OUT, NO_HOST_KEYS, DOWNLOAD, *apt_repository.RECIPE)
     recipe = hashlib.sha256(" ".join(made_of).encode()).hexdigest()[:12]
     base = os.environ.get("XDG_CACHE_HOME")
-    name = f"{_release(system)}-{system.emulated or platform.machine()}-{recipe}"
+    name = f"{code_name(system)}-{system.emulated or platform.machine()}-{recipe}"
     return (Path(base) if base else CACHE) / "picluster" / name
 
 
@@ -219,7 +239,7 @@ def _command(target: Path, system: System) -> Sequence[str]:
     download = DOWNLOAD.format(names=" ".join(system.served), target=shlex.quote(str(target / "packages")))
     hooks = [f"--customize-hook={hook}" for hook in (NO_HOST_KEYS, *((download,) if system.served else ()))]
     foreign = [f"--architectures={system.emulated}"] if system.emulated else []
-    what = [_release(system), str(target / "root"), "-"]
+    what = [code_name(system), str(target / "root"), "-"]
     program = ["unshare", "--mount", "--", "mmdebstrap", "--variant=minbase", "--format=directory"]
     return [*program, *foreign, included, *without, *hooks, *what]
 
@@ -232,27 +252,33 @@ def _sources(system: System) -> list[str]:
         asked = subprocess.run(["apt-get", "indextargets", "--format", form], capture_output=True, text=True, check=True)
     except (OSError, subprocess.CalledProcessError) as error:
         raise LabError(f"cannot read the mirrors of this machine's apt ({error}). The lab needs Debian or Ubuntu") from error
-    lines = source_lines(asked.stdout, _release(LAB), _release(system))
+    lines = source_lines(asked.stdout, _own_release(), code_name(system))
     if not lines:
-        raise LabError(f"this machine's apt has no mirror of {_release(LAB)}. Add one to its sources")
+        raise LabError(f"this machine's apt has no mirror of {_own_release()}. Add one to its sources")
     return lines
 
 
-def _release(system: System) -> str:
-    """The code name of the release: that of this machine, unless it is too old or too new for the recipe."""
-    try:
-        told = platform.freedesktop_os_release()
-    except OSError:
-        told = {}
-    name, number = told.get("VERSION_CODENAME", ""), told.get("VERSION_ID", "")
+def code_name(system: System) -> str:
+    """The code name of the release."""
+    return RELEASES[system.debian] if _has_debian_mirrors() else _own_release()
+
+
+def _has_debian_mirrors() -> bool:
+    return _os_release().get("ID") == "debian"
+
+
+def _own_release() -> str:
+    name = _os_release().get("VERSION_CODENAME", "")
     if not name:
         raise LabError("/etc/os-release has no VERSION_CODENAME. A lab of booted Pis needs Debian or Ubuntu")
-    if told["ID"] == "debian" and number.isdecimal():
-        if system.oldest is not None and int(number) < system.oldest[0]:
-            return system.oldest[1]
-        if system.newest is not None and int(number) > system.newest[0]:
-            return system.newest[1]
     return name
+
+
+def _os_release() -> dict[str, str]:
+    try:
+        return platform.freedesktop_os_release()
+    except OSError:
+        return {}
 
 
 @contextmanager

@@ -28,6 +28,9 @@ REPOSITORY = ("10.77.0.1", 8000)
 WITNESS_MAC = "52:54:00:00:00:"
 """A prefix that no Raspberry Pi has; the last byte is the machine's number."""
 HOST_KEY = Path("etc/ssh/ssh_host_ed25519_key")
+SSHD_WITH_PENALTIES = "usr/lib/openssh/sshd-session"
+"""A program of OpenSSH 9.8 and later, which lock out an address that keeps connecting without logging in (man 5 sshd_config,
+PerSourcePenalties). The switch does so to see whether a Pi has booted; the controller is treated as on a real Pi."""
 PI_GROUPS = "adm dialout cdrom audio users sudo video games plugdev input render netdev gpio i2c spi"
 OTHER_GROUPS = "sudo"
 ADD_PERSON = """
@@ -110,8 +113,6 @@ def card_of(secrets: Path, name: str) -> Card:
 def write_shared(layer: Path) -> None:
     """Write the layer that all cards share."""
     write_settings(layer)
-    address, port = REPOSITORY
-    put(layer / "etc/apt/sources.list", f"deb [trusted=yes] http://{address}:{port}/ ./\n")
     put(layer / "etc/resolv.conf", RESOLVER)
     shutil.copy(Path(__file__).with_name("responder.py"), _place(layer / "usr/local/lib/responder.py"))
     _wanted(layer, "regenerate_ssh_host_keys.service", MAKE_HOST_KEYS)
@@ -124,6 +125,10 @@ def write_card(
     are the service's port and addresses; `addresses` are the board's."""
     put(root / "etc/hostname", f"{card.host_name}\n")
     put(root / "etc/hosts", f"127.0.0.1\tlocalhost\n::1\t\tlocalhost\n\n127.0.1.1\t{card.host_name}\n")
+    release = (root / "usr/lib/os-release").read_text(encoding="utf-8").partition("VERSION_CODENAME=")[2].split()[0]
+    put(root / "etc/apt/sources.list", f"deb [trusted=yes] http://{REPOSITORY[0]}:{REPOSITORY[1]}/{release}/ ./\n")
+    if (root / SSHD_WITH_PENALTIES).exists():
+        put(root / "etc/ssh/sshd_config.d/lab.conf", f"PerSourcePenaltyExemptList {REPOSITORY[0]}\n")
     _add_person(root, card)
     if card.raspberry:
         put(root / "etc/rpi-issue", ISSUE)

@@ -6,7 +6,7 @@
         stage.flashed.insert("pi1", cards["pi1"])
         stage.begin("pi1")
 
-The Pi's root file system is the image's second partition, read-only, with whatever the Pi writes over it in memory. The
+The Pi's root file system is the image's second partition, read-only, with whatever the Pi writes over it. The
 files of its first partition are copied to /boot/firmware, since not every kernel can mount FAT; from there the command line
 of each boot is taken, as a firmware does. So what an image says, and nothing else, decides what becomes of its Pi.
 """
@@ -24,6 +24,7 @@ from picluster.errors import LabError
 from picluster.lab.cluster_files import Stack
 from picluster.lab.control_groups import ControlGroup
 from picluster.lab.fresh_pis import FreshWorld
+from picluster.lab.hardware import Hardware
 from picluster.lab.machine import Machine
 from picluster.lab.machines import run_world
 from picluster.lab.root_system import CARD, CARD_ARM64, root_system
@@ -52,10 +53,10 @@ SLOWER = 10
 class FlashedWorld(FreshWorld):
     """Pis boot from images; one into which none was put has an ordinary fresh card."""
 
-    def __init__(self, stack: Stack, directory: Path, root: Path) -> None:
+    def __init__(self, stack: Stack, directory: Path, hardware: Hardware) -> None:
         self._images: dict[str, Path] = {}
         self._unmanaged: set[str] = set()
-        super().__init__(stack, directory, root, {})
+        super().__init__(stack, directory, hardware, {})
 
     def insert(self, name: str, image: Path, *, managed: bool = True) -> None:
         """Take the old card out, and put in one that this image was written to. The Pi has no power afterwards. `managed`:
@@ -180,13 +181,14 @@ def flashed(size: int, *, emulated: bool = False) -> Callable[[Body], Callable[[
 
     def decorate(body: Body) -> Callable[[], None]:
         def run_flashed(inside: Callable[[FlashedWorld], int]) -> int:
-            return run_world(lambda place, root: FlashedWorld(Setting(size), place, root), inside, print)
+            return run_world(lambda place, hardware: FlashedWorld(Setting(size), place, hardware), inside, print)
 
         def played() -> None:
             if missing := images_made.MISSING or loops.MISSING or (emulated and not EMULATOR.exists() and NO_EMULATOR):
                 pytest.skip(f"missing: {missing}")
             with outside():
-                root_system(print, system)  # as above
+                for needed in (system, images.BOOKWORM):
+                    root_system(print, needed)
             play(run_flashed, lambda world: body(FlashedStage(world, BOOTING_S * slower)), WHOLE_S * slower)
 
         test = as_test(body, played, WHOLE_S * slower)

@@ -23,6 +23,7 @@ from picluster.errors import ControlError
 from picluster.lab.cluster_files import Stack
 from picluster.lab.demo_script import WELL
 from picluster.lab.fresh_pis import FreshWorld
+from picluster.lab.hardware import USUAL, Hardware
 from picluster.lab.machine import Machine
 from picluster.lab.machines import run_world
 from picluster.lab.stock_system import Card
@@ -44,6 +45,7 @@ class Cluster:
     names: tuple[str, ...]
     words: tuple[str, ...]
     """For `picluster new`."""
+    releases: tuple[int, ...]
 
 
 class Kept:
@@ -63,15 +65,15 @@ class Kept:
         """Its Pis have no power."""
         _pack(self._controller, world.directory, CONTROLLER)
         for name, file in self._cards.items():
-            _pack(file, world.written(name), ["."])
+            _pack(file, world.written(name).parent, ["disk", "containers"])
         self._seal.write(b"whole")
 
     def lay_out(self, world: FreshWorld) -> None:
         """The controller's part."""
         _unpack(self._controller, world.directory)
 
-    def write_card(self, name: str, disk: Path) -> None:
-        _unpack(self._cards[name], disk)
+    def write_card(self, name: str, home: Path) -> None:
+        _unpack(self._cards[name], home)
 
 
 @cache
@@ -82,9 +84,9 @@ def kept(cluster: Cluster) -> Kept:
 class FoundedWorld(FreshWorld):
     """Pis may get cards that were in use."""
 
-    def __init__(self, stack: Stack, directory: Path, root: Path, cards: Mapping[str, Card]) -> None:
+    def __init__(self, stack: Stack, directory: Path, hardware: Hardware, cards: Mapping[str, Card]) -> None:
         self._used: dict[str, Kept] = {}
-        super().__init__(stack, directory, root, cards)
+        super().__init__(stack, directory, hardware, cards)
 
     def insert(self, name: str, card: Card, found: Kept) -> None:
         """Put in what became of this card. The Pi has no power afterwards."""
@@ -93,9 +95,7 @@ class FoundedWorld(FreshWorld):
 
     def _assembled(self, name: str, home: Path) -> Machine:
         if name in self._used:
-            disk = home / "disk"
-            disk.mkdir()
-            self._used[name].write_card(name, disk)
+            self._used[name].write_card(name, home)
         return super()._assembled(name, home)
 
     def _write_own(self, name: str, root: Path) -> None:
@@ -105,11 +105,18 @@ class FoundedWorld(FreshWorld):
 
 
 def founded(
-    *names: str, others: Mapping[str, Card] | None = None, words: Sequence[str] = (), most_s: float = WHOLE_S
+    *names: str,
+    others: Mapping[str, Card] | None = None,
+    words: Sequence[str] = (),
+    hardware: Hardware = USUAL,
+    most_s: float = WHOLE_S,
 ) -> Callable[[Body], Callable[[], None]]:
     """Decorates a test that begins with a cluster of these nodes, whose floating address the client asks. `others`: Pis with
     fresh cards that are there too; `words`: for `picluster new`; `most_s`: how long it may take."""
-    cluster, cards = Cluster(names, tuple(words)), others or {}
+    cluster, cards = (
+        Cluster(names, tuple(words), tuple(hardware.releases.get(name, hardware.debian) for name in names)),
+        others or {},
+    )
 
     def decorate(body: Body) -> Callable[[], None]:
         def act(world: FoundedWorld) -> None:
@@ -120,9 +127,9 @@ def founded(
         def run(inside: Callable[[FoundedWorld], int]) -> int:
             kept(cluster)  # in this process, which sees the next play too
             stack = Setting(len(names) + len(cards))
-            return run_world(lambda place, root: FoundedWorld(stack, place, root, cards), inside, print)
+            return run_world(lambda place, prepared: FoundedWorld(stack, place, prepared, cards), inside, print, hardware)
 
-        return as_test(body, lambda: play(run, act, most_s), most_s)
+        return as_test(body, lambda: play(run, act, most_s), most_s, hardware)
 
     return decorate
 

@@ -33,9 +33,10 @@ from picluster.lab import demo_report
 from picluster.lab.control_groups import processes
 from picluster.lab.disk import copy_picluster
 from picluster.lab.fresh_pis import FreshWorld, run_fresh
+from picluster.lab.hardware import USUAL, Hardware
 from picluster.lab.machine import Machine
 from picluster.lab.processes import environment
-from picluster.lab.root_system import root_system
+from picluster.lab.software import wheel_directories
 from picluster.lab.stock_system import Card
 from picluster.lab.stock_system import card_of as lab_card_of
 from tests.machines.snapshots import Snapshot, snapshot
@@ -88,6 +89,9 @@ class FreshStage:
         # Of its own, so that nobody's edits are new software in the midst of a test.
         program = world.directory / "program"
         copy_picluster(program / "picluster")
+        # As on a controller that has had the internet before.
+        for directory in wheel_directories(world.hardware.systems):
+            shutil.copytree(directory, self.desk / ".cache/picluster/wheels" / directory.name)
         self.environment: Mapping[str, str] = {
             **environment(),
             "PYTHONPATH": str(program),
@@ -316,7 +320,12 @@ AnyStage = TypeVar("AnyStage", bound=FreshStage)
 
 
 def fresh(
-    size: int, *, cards: Mapping[str, Card] | None = None, powered: bool = True, most_s: float = WHOLE_S
+    size: int,
+    *,
+    cards: Mapping[str, Card] | None = None,
+    powered: bool = True,
+    hardware: Hardware = USUAL,
+    most_s: float = WHOLE_S,
 ) -> Callable[[Body], Callable[[], None]]:
     """Decorates a test. `cards`: what is different from the ordinary fresh card, by Pi; `powered`: whether the Pis have
     booted when it begins, which is of no use where other cards are put in first; `most_s`: how long it may take."""
@@ -328,20 +337,25 @@ def fresh(
             body(FreshStage(world))
 
         return as_test(
-            body, lambda: play(lambda inside: run_fresh(Setting(size), inside, print, cards), act, most_s), most_s
+            body,
+            lambda: play(lambda inside: run_fresh(Setting(size), inside, print, cards, hardware), act, most_s),
+            most_s,
+            hardware,
         )
 
     return decorate
 
 
-def as_test(body: Callable[[AnyStage], None], played: Callable[[], None], most_s: float) -> Callable[[], None]:
+def as_test(
+    body: Callable[[AnyStage], None], played: Callable[[], None], most_s: float, hardware: Hardware = USUAL
+) -> Callable[[], None]:
     """The play of that body, for pytest. Those that may take long begin first (`conftest`)."""
 
     def test() -> None:
         if refused(memory=False):
             pytest.skip(refused(memory=False))
         with outside():
-            root_system(print)  # once and for all; it is not to count as a test's time
+            hardware.prepare(print)  # once and for all; it is not to count as a test's time
         played()
 
     test.__name__, test.__qualname__, test.__doc__ = body.__name__, body.__qualname__, body.__doc__

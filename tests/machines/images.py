@@ -2,7 +2,7 @@
 boot consists of.
 
     trixie      cloud-init, as of November 2025 on; Debian's own, with Raspberry Pi's settings for it
-    bookworm    firstrun.sh, which systemd runs; a Debian as all Pis of the lab have it
+    bookworm    firstrun.sh, which systemd runs; the lab's Debian 12
 
 What Debian does not have is stood in for, in as many words as it takes, and after its sources:
 
@@ -26,21 +26,23 @@ from __future__ import annotations
 
 import fcntl
 import hashlib
+from dataclasses import replace
 from pathlib import Path
 
 from picluster.adapters.namespaces import mount_overlay
-from picluster.lab import root_system
+from picluster.lab import disk, root_system, stock_system
 from picluster.lab.disk import NETWORK_MANAGER, put
 from picluster.lab.root_system import CARD, CARD_ARM64, LAB, System
 from picluster.lab.stock_system import Card, write_card, write_shared
 from tests import images_made
 from tests.images_made import MIB, make_image
 
-__all__ = ["BOOT", "MODEL", "ROOT", "SERIAL", "bookworm", "emulated", "trixie"]
+__all__ = ["BOOKWORM", "BOOT", "MODEL", "ROOT", "SERIAL", "bookworm", "emulated", "trixie"]
 
 BOOT = (8 * MIB, 512 * MIB)
 """Offset and size of the boot partition, in bytes."""
 ROOT = (BOOT[0] + BOOT[1], 768 * MIB)
+BOOKWORM = replace(LAB, debian=12)
 MODEL = "Raspberry Pi 4 Model B Rev 1.5"
 SERIAL = "10000000abcdef{number:02x}"
 """Of the board with that number."""
@@ -134,12 +136,13 @@ def emulated(workshop: Path) -> Path:
 
 def bookworm(workshop: Path) -> Path:
     """As `trixie`."""
-    return _image(LAB, "bookworm", workshop)
+    return _image(BOOKWORM, "bookworm", workshop)
 
 
 def _image(system: System, kind: str, workshop: Path) -> Path:
     root = root_system.root_system(print, system)
-    made_by = hashlib.sha256(Path(__file__).read_bytes() + Path(images_made.__file__).read_bytes()).hexdigest()[:12]
+    sources = (__file__, images_made.__file__, disk.__file__, stock_system.__file__)
+    made_by = hashlib.sha256(b"".join(Path(source).read_bytes() for source in sources)).hexdigest()[:12]
     image = root.parent / f"{kind}-{made_by}.img"
     with image.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # two tests may need it at the same time

@@ -21,8 +21,8 @@ import pytest
 
 import picluster
 from picluster.lab import demo_report, disk
+from picluster.lab.hardware import USUAL
 from picluster.lab.machines import CONTROLLER, MachineWorld, run_world
-from picluster.lab.root_system import root_system
 from picluster.lab.sample_service import Runs
 from picluster.model.services import slice_of, start_condition
 from tests.conftest import ROWS
@@ -154,7 +154,7 @@ def services(setting=None, world=ServicesWorld):
             if refused(memory=False):
                 pytest.skip(refused(memory=False))
             with outside():
-                root_system(print)
+                USUAL.prepare(print)
             rows, failure = until_it_counts(lambda: _played(setting or Setting(3, more=INVENTORY), world, body))
             record_property(ROWS, json.dumps(rows))
             if failure:
@@ -169,7 +169,9 @@ def services(setting=None, world=ServicesWorld):
 def _played(setting, world_kind, body):
     with os.fdopen(os.memfd_create("services"), "r+", encoding="utf-8") as told:
         code = run_world(
-            lambda place, root: world_kind(setting, place, root), lambda world: _act(world, body, told.fileno()), print
+            lambda place, hardware: world_kind(setting, place, hardware),
+            lambda world: _act(world, body, told.fileno()),
+            print,
         )
         told.seek(0)
         words = told.read()

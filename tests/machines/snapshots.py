@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 
 from picluster.lab.fresh_pis import FreshWorld
+from picluster.lab.machine import CONTAINERS
 
 __all__ = ["Snapshot", "differences", "snapshot"]
 
@@ -63,7 +64,7 @@ class Snapshot:
 
 def snapshot(world: FreshWorld, name: str) -> Snapshot:
     """Of a Pi that was plugged in at least once, with or without power."""
-    taken = Snapshot(world.layers)
+    taken = Snapshot(world.layers(name))
     _look(taken, "/", world.pi(name).root, world.written(name))
     return taken
 
@@ -89,6 +90,8 @@ def _look(taken: Snapshot, place: str, directory: Path, written: Path) -> None:
     with os.scandir(directory) as entries:
         for entry in entries:
             path, own = f"{place.rstrip('/')}/{entry.name}", written / entry.name
+            if path == f"/{CONTAINERS}":
+                own = Path(entry.path)  # it has no layers
             told = entry.stat(follow_symlinks=False)
             touched = os.path.lexists(own)
             taken.entries[path] = _entry(told, Path(entry.path), whole=touched)

@@ -21,9 +21,9 @@ from typing import cast
 import pytest
 
 from picluster.lab import control_groups, demo_report
+from picluster.lab.hardware import USUAL, Hardware
 from picluster.lab.machine import Machine
 from picluster.lab.machines import UNIT, MachineWorld, machines_refused, run_world
-from picluster.lab.root_system import root_system
 from tests.conftest import ROWS
 from tests.own_network import outside
 from tests.scenarios.stage import AFTERMATH_S, WEB, SceneWorld, Setting, Stage, Told, pause_ms, until_it_counts
@@ -82,7 +82,12 @@ def refused(*, memory: bool) -> str:
 
 
 def machines(
-    *, begins: bool = True, memory: bool = False, network_manager: bool = False, kind: type[MachineWorld] = MachineWorld
+    *,
+    begins: bool = True,
+    memory: bool = False,
+    network_manager: bool = False,
+    kind: type[MachineWorld] = MachineWorld,
+    hardware: Hardware = USUAL,
 ) -> Callable[[Body], Callable[[Callable[[str, object], None]], None]]:
     """Decorates a test. `begins`: whether all Pis have booted and are well when it begins; `memory`: whether it limits their
     memory; `network_manager`: whether that sees to their network; `kind`: what the Pis are."""
@@ -92,9 +97,11 @@ def machines(
             if refused(memory=memory):
                 pytest.skip(refused(memory=memory))
             with outside():
-                root_system(print)  # once and for all; it is not to count as a test's time
+                hardware.prepare(print)  # once and for all; it is not to count as a test's time
             rows, failure = until_it_counts(
-                lambda: _played(Setting(3), body, begins=begins, network_manager=network_manager, kind=kind)
+                lambda: _played(
+                    Setting(3), body, begins=begins, network_manager=network_manager, kind=kind, hardware=hardware
+                )
             )
             record_property(ROWS, json.dumps(rows))
             if failure:
@@ -107,12 +114,15 @@ def machines(
     return decorate
 
 
-def _played(setting: Setting, body: Body, *, begins: bool, network_manager: bool, kind: type[MachineWorld]) -> Told:
+def _played(
+    setting: Setting, body: Body, *, begins: bool, network_manager: bool, kind: type[MachineWorld], hardware: Hardware
+) -> Told:
     with os.fdopen(os.memfd_create("machines"), "r+", encoding="utf-8") as told:
         code = run_world(
-            lambda place, root: kind(setting, place, root, network_manager=network_manager),
+            lambda place, prepared: kind(setting, place, prepared, network_manager=network_manager),
             lambda world: _act(world, body, told.fileno(), begins=begins),
             print,
+            hardware,
         )
         told.seek(0)
         words = told.read()
