@@ -60,7 +60,7 @@ class Images:
         [package] = served_packages().glob("busybox-static_*.deb")
         unpacked = subprocess.run(["dpkg-deb", "--fsys-tarfile", package], capture_output=True, check=True).stdout
         with tarfile.open(fileobj=io.BytesIO(unpacked)) as archive:
-            busybox = archive.extractfile("./bin/busybox").read()
+            busybox = archive.extractfile(next(one for one in archive if one.name.endswith("bin/busybox"))).read()
         buffer = io.BytesIO()
         with tarfile.open(fileobj=buffer, mode="w") as archive:
             for name, content, owner in (
