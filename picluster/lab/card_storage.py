@@ -34,7 +34,10 @@ class CardStorage:
         with tempfile.TemporaryFile(dir=directory) as file:
             file.truncate(CARD_BYTES)
             source = f"/proc/self/fd/{file.fileno()}"
-            for command in ([*FORMAT, source], ["mount", "--no-canonicalize", "-t", "ext4", "-o", OPTIONS, source, str(home)]):
+            for command in (
+                [*FORMAT, source],
+                ["mount", "--no-canonicalize", "-t", "ext4", "-o", OPTIONS, source, str(home)],
+            ):
                 done = subprocess.run(command, pass_fds=[file.fileno()], capture_output=True, text=True, check=False)
                 if done.returncode != 0:
                     raise LabError(f"cannot make a Pi's card in {directory}, on a loop device: {done.stderr.strip()}")

@@ -19,6 +19,7 @@ from picluster.adapters.control import SOCKET_NAME, ask
 from picluster.errors import LabError
 from picluster.lab import control_groups
 from picluster.lab.demo_script import WELL
+from picluster.lab.hardware import Hardware
 from picluster.lab.lab_client import bring_up
 from picluster.lab.lab_daemon import RUN_DIR
 from picluster.lab.machines import CONTROLLER, machines_refused
@@ -83,6 +84,10 @@ def test_up_cut_plug_freeze_thaw_reboot_shell_down() -> None:
     assert states()[holds] == "frozen"
     assert answer("thaw", holds)["double_ms"] == 0
     assert answer("reboot", held)["double_ms"] == 0
+    assert answer("cut", "--all")["then"] == ""
+    assert set(states().values()) == {"off"}
+    assert answer("plug", "--all")["double_ms"] == 0
+    until(lambda: set(states().values()) <= WELL, "all are back")
     assert "there is no 'pi9'" in lab("cut", "pi9").stderr
 
     assert lab("down").stdout == "the lab is gone\n"
@@ -94,14 +99,22 @@ def test_up_cut_plug_freeze_thaw_reboot_shell_down() -> None:
 
 @pytest.mark.usefixtures("standing")
 def test_a_lab_whose_caretaker_is_killed_takes_everything_with_it() -> None:
-    answer("up")
+    slow = not machines_refused(Hardware(slow=True))
+    answer("up", *(["--slow"] if slow else []))
     marks = marks_of_the_lab()
+    card = lab("shell", "pi1", "mountpoint", "--fs-devno", "/var/lib/containers").stdout.strip()
+    file = backing_file(card)
+    assert file.endswith("(deleted)")
+    assert is_limited(card, marks) == slow
+    if slow:
+        assert "rate 80Mbit" in lab("shell", "pi1", "tc", "qdisc", "show", "dev", "eth0").stdout
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as caretaker:
         caretaker.connect(str(RUN_DIR / SOCKET_NAME))
         pid, _, _ = struct.unpack("3i", caretaker.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
     assert running(marks)
     os.kill(pid, signal.SIGKILL)
     until(lambda: not running(marks), "all that ran in the lab is gone")
+    until(lambda: backing_file(card) != file, "the card's space is free again")
     assert "Run: picluster lab down" in lab("status").stderr
     assert lab("down").stdout == "the lab is gone\n"
     assert not groups(marks)
@@ -123,6 +136,7 @@ def test_a_lab_of_fresh_cards_and_the_way_into_its_network(tmp_path: Path) -> No
     assert "Name the directory of secrets" in lab("flash", "pi1", "--secrets", str(tmp_path)).stderr
     assert lab("run", "--", "picluster", "--version").returncode == 0
     check_plugs(tmp_path / "home.toml")
+    assert answer("cut", "pi2")["lost"] == 0, "an address that nobody has is not watched"
     assert lab("down").stdout == "the lab is gone\n"
     assert not groups(marks)
 
@@ -142,6 +156,18 @@ def check_plugs(inventory: Path) -> None:
     assert (states()["pi1"], lab("status", "pi1").stdout) == ("off", "off\n")
     assert lab(*power, "on", *more).returncode == 0
     until(lambda: states()["pi1"] == "fresh", "it boots")
+
+
+def backing_file(device: str) -> str:
+    try:
+        return Path(f"/sys/dev/block/{device}/loop/backing_file").read_text().strip()
+    except OSError:
+        return ""
+
+
+def is_limited(device: str, marks: tuple[str, ...]) -> bool:
+    files = (group / name for group in groups(marks) for name in ("io.max", "blkio.throttle.write_bps_device"))
+    return any(f"{device} " in file.read_text() for file in files if file.exists())
 
 
 def host_key_of(host: str) -> str:
