@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import os
 import queue
-import sys
 import threading
 import time
 from contextlib import suppress
@@ -26,8 +25,9 @@ CLOSING_S = 1.0
 class Journal:
     """Writes events in the order in which they happened, some microseconds later."""
 
-    def __init__(self, stream: TextIO = sys.stderr, under_systemd: bool | None = None) -> None:
-        self._stream = stream
+    def __init__(self, stream: TextIO | None = None, under_systemd: bool | None = None) -> None:
+        # Not sys.stderr itself: Python flushes that at its end, and would wait for the lock that a blocked write holds.
+        self._stream = stream or os.fdopen(2, "w", encoding="utf-8", errors="backslashreplace", closefd=False)
         self._under_systemd = "JOURNAL_STREAM" in os.environ if under_systemd is None else under_systemd
         self._lines: queue.Queue[str | None] = queue.Queue(MOST_WAITING)
         self._thread = threading.Thread(target=self._write, name="journal", daemon=True)

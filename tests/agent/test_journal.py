@@ -103,7 +103,7 @@ def test_a_stream_that_blocks_keeps_neither_the_agent_nor_its_end_waiting() -> N
     reading, writing = os.pipe()
     try:
         command = [sys.executable, "-c", program]
-        ended = subprocess.run(command, stdout=subprocess.PIPE, stderr=writing, timeout=60, check=True)
+        ended = subprocess.run(command, stdout=subprocess.PIPE, stderr=writing, env={}, timeout=60, check=True)
     finally:
         os.close(reading)
         os.close(writing)
