@@ -2,7 +2,9 @@
 #
 #   make demo      a stack of virtual Pis on this machine: pull the plug, watch the address move
 #   make quick     the tests between edits, in a minute: without the files whose tests start programs or compute for long
-#   make test      all but scenarios and machines, in two
+#   make test      all but scenarios and machines, in four. As root it installs the programs that they need; otherwise it
+#                  leaves out the tests whose program is missing
+#   make programs  install what all targets' tests need (tests/programs.py), with apt and without starting a daemon; needs root
 #   make scenarios what goes wrong in networks and machines, played on virtual Pis: who answers is counted;
 #                  and all else that takes seconds for a test
 #   make machines  the same on Pis that really boot (systemd-nspawn), with the agent as a service; needs root
@@ -35,19 +37,26 @@ BIN    := $(VENV)/bin
 SEEDS  ?= 200
 CUTS   ?= 100
 ARGS   ?=
+PROGRAMS := $(PYTHON) -B -m tests.programs
+# Debian's Python comes without pip, but anybody may download the package that has it.
+WITHOUT_ENSUREPIP := $(PYTHON) -m venv --without-pip $(VENV) && cd $(VENV) && apt-get download -qq python3-pip-whl && \
+    dpkg-deb --extract python3-pip-whl_*.deb seed && wheel=$$(echo seed/usr/share/python-wheels/pip-*.whl) && \
+    bin/python $$wheel/pip install --quiet --no-index $$wheel && rm -r seed python3-pip-whl_*.deb
 
 # Programs are started here by the hundred: Python is to keep what it has compiled, whatever this shell says.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: cuts help demo quick test scenarios machines emulated check format simulate bench bench-provisioning bench-cards bench-jobs bench-backups bench-sites fleet mutants clean
+.PHONY: programs cuts help demo quick test scenarios machines emulated check format simulate bench bench-provisioning bench-cards bench-jobs bench-backups bench-sites fleet mutants clean
 help:
 	@sed -n 's/^#   //p' Makefile
 
 # Two marks: a demo needs no linter, and a Pi-sized machine should not have to fetch one.
 $(VENV)/console: pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "picluster needs Python 3.11 or newer; set PYTHON=python3.x"; exit 1; }
-	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV) || { echo "no venv module: apt install python3-venv"; exit 1; }
 	@echo "setting up $(VENV) …"
+	@$(PROGRAMS) --if-root ensurepip
+	@test -x $(BIN)/pip || $(PYTHON) -m venv $(VENV) >/dev/null 2>&1 || ($(WITHOUT_ENSUREPIP)) || \
+	    { echo "cannot make $(VENV) with pip in it. On Debian and Ubuntu: sudo apt install python3-venv"; exit 1; }
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable '.[console]'
 	@touch $@
 
@@ -59,16 +68,22 @@ $(VENV)/dev: $(VENV)/console
 demo: $(VENV)/console
 	@$(BIN)/picluster demo $(ARGS)
 
+programs:
+	@$(PROGRAMS) all
+
 quick: $(VENV)/dev
 	@$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow and not scenario and not machine" $(ARGS)
 
 test: $(VENV)/dev
+	@$(PROGRAMS) --if-root test
 	@$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal $(ARGS)
 
 scenarios: $(VENV)/dev
+	@$(PROGRAMS) --if-root all
 	@$(BIN)/python -m pytest -n $(STACKS) --dist worksteal -m scenario $(ARGS)
 
 machines: $(VENV)/dev
+	@$(PROGRAMS) --if-root all
 	@$(BIN)/python -m pytest tests/machines -n $(CORES) --dist loadgroup -m 'machine and not emulated and not rare' $(ARGS)
 
 # Minutes for a test: it is not part of anything else.
@@ -77,6 +92,7 @@ emulated: $(VENV)/dev
 
 # No confirmed write may be lost: the node that writes loses its power or its network, again and again.
 cuts: $(VENV)/dev
+	@$(PROGRAMS) --if-root all
 	@CUTS=$(CUTS) $(BIN)/python -m pytest tests/machines/test_mirrors.py tests/machines/test_shared_folder.py -m machine --capture=no $(ARGS)
 
 check: $(VENV)/dev

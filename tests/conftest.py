@@ -1,35 +1,28 @@
-"""With `--no-skips` no test may be left out; and after the last scenario, what the client saw in each is told."""
+"""Gives every run the same surroundings; and after the last scenario, tells what the client saw in each."""
 
 from __future__ import annotations
 
 import json
 import signal
-from collections.abc import Generator
 
 import pytest
 
 from tests import own_network
 
+pytest_plugins = ["tests.needs", "tests.started_programs"]
+
 ROWS = "scenario"
 HEADING = f"{'what happens':<66} {'held':<7} {'then':<27} {'outage':>9} {'lost':>7}  two at once"
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--no-skips", action="store_true", help="a test that this machine cannot run is a failure")
-
-
 def pytest_configure() -> None:
     own_network.enter()
-    # A shell starts what runs in its background with Ctrl-C ignored, and the programs under test would inherit that.
+    # The programs under test would inherit signals that are ignored: a shell does that to Ctrl-C for what runs in its
+    # background, and nohup to the hangup. A handler is not inherited, and this process still outlives its terminal.
     signal.signal(signal.SIGINT, signal.default_int_handler)
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    report = yield
-    if report.skipped and item.config.getoption("no_skips"):
-        report.outcome = "failed"
-    return report
+    for number in (signal.SIGHUP, signal.SIGQUIT):
+        if signal.getsignal(number) is signal.SIG_IGN:
+            signal.signal(number, lambda *_: None)
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

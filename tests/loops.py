@@ -24,7 +24,7 @@ print(json.dumps(found))
 
 def _missing() -> str:
     if os.geteuid() != 0:
-        return "root, for loop devices"
+        return "root"
     return "" if Path("/dev/loop-control").exists() else "loop devices: /dev/loop-control is not there"
 
 

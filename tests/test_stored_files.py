@@ -26,6 +26,7 @@ from picluster.remote.manifest import Manifest
 from picluster.remote.node import STATE, Node
 from picluster.remote.step_context import Work
 from picluster.remote.undo import undo
+from tests.needs import need
 
 RELEASED = "afcb0a0"
 """0.1.0."""
@@ -69,7 +70,11 @@ def released(tmp_path_factory):
     """A directory in which that release has worked: a controller's, with a node's root in `node`."""
     program, place = tmp_path_factory.mktemp("program"), tmp_path_factory.mktemp("desk")
     packed = program / "picluster.tar"
-    command = ["git", "-c", "safe.directory=*", "archive", f"--output={packed}", RELEASED, "picluster"]
+    need("git")
+    git = ["git", "-c", "safe.directory=*"]
+    if subprocess.run([*git, "cat-file", "-e", RELEASED], cwd=HERE, capture_output=True, check=False).returncode:
+        pytest.skip("this copy of the project has no history")
+    command = [*git, "archive", f"--output={packed}", RELEASED, "picluster"]
     subprocess.run(command, cwd=HERE, check=True)
     with tarfile.open(packed) as archive:
         archive.extractall(program, filter="data")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -12,7 +11,7 @@ from pathlib import Path
 from picluster.adapters.namespaces import NetworkNamespace
 from picluster.discovery.fresh_card import FRESH_KIND, FreshCard
 
-__all__ = ["avahi", "service_file", "why_no_avahi"]
+__all__ = ["avahi", "service_file"]
 
 CONFIGURATION = """
 [server]
@@ -43,14 +42,6 @@ SERVICE = """<?xml version="1.0" standalone="no"?>
   <service><type>{kind}</type><port>22</port>{records}</service>
 </service-group>
 """
-
-
-def why_no_avahi() -> str:
-    """What is missing; empty where nothing is."""
-    missing = [
-        program for program in ("avahi-daemon", "unshare") if shutil.which(program, path="/usr/sbin:/usr/bin") is None
-    ]
-    return f"{' and '.join(missing)} is missing. Run: apt install avahi-daemon util-linux" if missing else ""
 
 
 def service_file(card: FreshCard) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 import socket
 import subprocess
 import sys
@@ -23,7 +22,7 @@ from picluster.discovery.fresh_card import FreshCard
 from picluster.lab.processes import environment
 from picluster.model.local_network import Ear, Echo
 from picluster.scan.hosts import KINDS
-from tests.adapters.avahi import avahi, service_file, why_no_avahi
+from tests.adapters.avahi import avahi, service_file
 from tests.adapters.isolation import isolated
 from tests.adapters.surroundings_scene import BOARD, BOX, PI, PLACES, announced, service, switch_with_boards
 from tests.machines.terminal import typed
@@ -32,7 +31,6 @@ from tests.patience import until
 pytestmark = pytest.mark.slow
 
 DISCOVER = [sys.executable, "-m", "picluster.cli.main", "discover", "--seconds", "2"]
-NO_NFT = shutil.which("nft", path="/usr/sbin:/usr/bin") is None
 INVENTORY = '# mine\n[cluster]\nname = "home"\n[nodes.pi4]   # in the attic\n'
 CARD = FreshCard("home", "pi4", "Raspberry Pi 5 Model B Rev 1.0", "10000000abcdef04")
 MAC = "2c:cf:67:00:00:07"
@@ -48,7 +46,7 @@ table inet wall {{
 
 
 def with_avahi(body: Callable[[], None]) -> Callable[[], None]:
-    return pytest.mark.skipif(bool(why_no_avahi()), reason=why_no_avahi())(isolated(body))
+    return pytest.mark.needs("avahi-daemon", "unshare")(isolated(body))
 
 
 def discover(*words: str, directory: str | None = None, told: str | None = None) -> subprocess.CompletedProcess[str]:
@@ -167,7 +165,7 @@ def test_this_machine_hears_itself_and_others_on_every_interface() -> None:
     ]
 
 
-@pytest.mark.skipif(NO_NFT, reason="nft is missing. Run: apt install nftables")
+@pytest.mark.needs("nft")
 @isolated
 def test_a_firewall_that_keeps_questions_in_is_known_by_the_kernels_word() -> None:
     with switch_with_boards():
@@ -175,7 +173,7 @@ def test_a_firewall_that_keeps_questions_in_is_known_by_the_kernels_word() -> No
         assert ears(0.3) == (Ear("eth0", Echo.UNSENT, "Operation not permitted"),)
 
 
-@pytest.mark.skipif(NO_NFT, reason="nft is missing. Run: apt install nftables")
+@pytest.mark.needs("nft")
 @isolated
 def test_a_firewall_that_drops_answers_is_known_by_ones_own_question() -> None:
     with switch_with_boards():

@@ -20,7 +20,7 @@ from picluster.errors import ImageError
 from picluster.imaging.writable_disks import Disk, chosen_disk
 from tests.loops import CARD_SIZE, MISSING, loop_device, small_file_system
 
-pytestmark = pytest.mark.skipif(bool(MISSING), reason=f"this machine lacks {MISSING}")
+pytestmark = pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}")
 
 MIB = 1 << 20
 look_with_loops = partial(look, loops=True)

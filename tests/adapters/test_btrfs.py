@@ -18,7 +18,11 @@ from picluster.errors import VolumeError
 from picluster.model.containers import Volume
 from tests.loops import MISSING, loop_device
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.needs("btrfs", "mke2fs"),
+    pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}"),
+]
 DATA = bytes(range(256)) * 1_000
 NUMBERS = itertools.count()
 

@@ -24,6 +24,7 @@ from picluster.adapters.decompression import examine
 from picluster.adapters.image_formats import Format, content_size
 from picluster.errors import ImageError
 from picluster.lab.processes import environment
+from tests.needs import program
 
 pytestmark = pytest.mark.slow
 
@@ -46,7 +47,7 @@ def xz(data: bytes) -> bytes:
 
 def xz_in_blocks(data: bytes) -> bytes:
     """As the official images are: made by several threads, of many blocks."""
-    command = ["xz", "--compress", "--stdout", "-0", "--threads=2", "--block-size=262144"]
+    command = [program("xz"), "--compress", "--stdout", "-0", "--threads=2", "--block-size=262144"]
     return subprocess.run(command, input=data, capture_output=True, check=True, timeout=60).stdout
 
 
@@ -74,7 +75,7 @@ PACKERS: dict[Format, Callable[[bytes], bytes]] = {
     Format.GZIP: gzip.compress,
     Format.ZIP: zipped,
 }
-needs_zstd = pytest.mark.skipif(ZSTD is None, reason="the program zstd is not installed")
+needs_zstd = pytest.mark.needs("zstd")
 FORMATS = [pytest.param(form, marks=needs_zstd if form is Format.ZSTANDARD else ()) for form in Format]
 
 
@@ -337,7 +338,7 @@ def packed_file(form: Format, large: Path) -> Path:
         with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
             archive.write(large, "large.img")
         return path
-    program = {Format.XZ: ["xz", "-0"], Format.ZSTANDARD: ["zstd", "-q"], Format.GZIP: ["gzip", "-1"]}[form]
+    name, level = {Format.XZ: ["xz", "-0"], Format.ZSTANDARD: ["zstd", "-q"], Format.GZIP: ["gzip", "-1"]}[form]
     with path.open("wb") as output:
-        subprocess.run([*program, "-c", str(large)], stdout=output, check=True, timeout=60)
+        subprocess.run([program(name), level, "-c", str(large)], stdout=output, check=True, timeout=60)
     return path

@@ -290,6 +290,7 @@ for path in ("/list.json", "/down"):
 """
 
 
+@pytest.mark.needs("openssl")
 def test_https_is_believed_with_a_certificate_and_never_leads_to_http(server: Server, tmp_path: Path) -> None:
     server.pages["/list.json"] = Page(b"plain")
     key, certificate, both = tmp_path / "key", tmp_path / "certificate", tmp_path / "both"

@@ -10,9 +10,9 @@ import pytest
 
 from picluster.adapters.fat import BootFat
 from picluster.errors import ImageError
-from tests.images_made import MISSING, TRIXIE, file_system_errors, make_image, run
+from tests.images_made import TRIXIE, file_system_errors, make_image, run
 
-pytestmark = pytest.mark.skipif(bool(MISSING), reason=f"these packages are missing: {MISSING}")
+pytestmark = pytest.mark.needs("mcopy", "mkfs.fat", "mke2fs")
 
 OFFSET, SIZE = 8 << 20, 40 << 20
 

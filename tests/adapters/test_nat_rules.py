@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ipaddress
 import re
-import shutil
 import socket
 import subprocess
 from dataclasses import replace
@@ -19,7 +18,7 @@ from tests.adapters.isolation import isolated
 from tests.adapters.scene import FLOATING, Scene, host_route
 from tests.patience import PATIENCE_S, until
 
-pytestmark = pytest.mark.skipif(shutil.which("nft", path="/usr/sbin:/usr/bin") is None, reason="needs nft")
+pytestmark = pytest.mark.needs("nft")
 
 VIP, OWN, PUBLISHED, ELSEWHERE = str(FLOATING.address), "10.77.0.1", 8080, 7777
 PUBLISH = f"""table ip nat {{

@@ -23,7 +23,7 @@ def test_numbers_that_are_the_same_everywhere_are_not_noted():
     assert all(number >= 100 for number in found.users.values())
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root gives files to others")
+@pytest.mark.needs("root")
 def test_moved_files_belong_to_the_same_users(tmp_path):
     data = tmp_path / "data"
     (data / "inner").mkdir(parents=True)

@@ -1,7 +1,5 @@
 """Services are asked as their clients ask them: real sockets, a real name server, real commands."""
 
-import os
-import shutil
 import socket
 import subprocess
 import sys
@@ -57,7 +55,7 @@ def test_who_accepts_and_says_nothing_is_unwell(listener):
     assert "no answer within 1 s" in check(CheckKind.HTTP, f"http://127.0.0.1:{listener.getsockname()[1]}/", timeout_s=1)
 
 
-@pytest.mark.skipif(shutil.which("dnsmasq") is None or os.geteuid() != 0, reason="a name server needs dnsmasq, and root")
+@pytest.mark.needs("dnsmasq", "root")
 def test_a_name_server_is_asked_for_a_name():
     assert "refused" in check(CheckKind.DNS, "router.lan").lower()
     command = ["dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--user=root"]

@@ -11,7 +11,7 @@ import pytest
 from picluster.adapters.sudo_user import hand_over, home
 from tests.adapters.isolation import NOBODY
 
-by_root = pytest.mark.skipif(os.getuid() != 0, reason="only root is called by sudo")
+by_root = pytest.mark.needs("root")
 
 
 @by_root

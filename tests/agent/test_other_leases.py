@@ -29,6 +29,7 @@ def holding(name, seed):
 
 @pytest.mark.parametrize("order", list(itertools.permutations(NAMES)), ids=" ".join)
 @pytest.mark.parametrize(("before", "after"), CHANGES)
+@pytest.mark.scenario
 def test_the_address_stays_whoever_reads_it_first(before, after, order):
     cluster = holding(before, seed=1)
     holders = cluster.holders

@@ -17,6 +17,7 @@ from picluster.errors import BackupError
 from picluster.model.backup import Backup
 from picluster.model.containers import Volume
 from picluster.model.services import Run, Service
+from tests.needs import need
 from tests.patience import until
 
 COMPLETE = 64
@@ -64,6 +65,7 @@ class Desk:
 
 @pytest.fixture
 def desk(tmp_path):
+    need("restic")
     return Desk(tmp_path)
 
 

@@ -20,7 +20,7 @@ def written_bytes(pid: int) -> int:
     return int(dict(line.split(": ") for line in lines)["wchar"])
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only root can give itself real-time priority")
+@pytest.mark.needs("root")
 def test_burners_have_the_ordinary_priority_whoever_starts_them(tmp_path: Path) -> None:
     os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(1))
     try:

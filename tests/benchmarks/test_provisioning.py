@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -20,8 +19,9 @@ from benchmarks.provisioning.runner import measure
 from benchmarks.provisioning.values import values_of
 from benchmarks.results import Finding, Results
 from picluster.trust.known_hosts import KnownHosts
+from tests.needs import need
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.scenario
 
 HANDLERS = {"sshd_live"}
 """Steps that follow from another one, and that no check can see by themselves."""
@@ -101,8 +101,7 @@ def test_all_contestants_name_the_same_nodes(job: Path, hosts: list[Host], tmp_p
 
 
 def test_a_node_that_nobody_can_reach_fails_and_is_named(job: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    if shutil.which("ssh") is None:
-        pytest.skip("there is no ssh")
+    need("ssh")
     nobody = [{**json.loads((job / "hosts.json").read_text(encoding="utf-8"))[0], "address": "127.0.0.1", "port": 1}]
     (job / "hosts.json").write_text(json.dumps(nobody), encoding="utf-8")
     assert main(job, "openssh", "check") == 1

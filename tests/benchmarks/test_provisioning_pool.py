@@ -23,8 +23,8 @@ from tests.controller.shells import ChildShell
 from tests.remote.stage import Pretended, everything
 
 pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files to another user"),
+    pytest.mark.scenario,
+    pytest.mark.needs("root"),
     pytest.mark.skipif(sys.executable.startswith("/opt/"), reason="Python is in /opt, which is the node's here"),
 ]
 

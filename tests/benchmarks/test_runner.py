@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -78,7 +77,7 @@ def test_the_logs_are_kept_where_they_are_wanted(tmp_path: Path) -> None:
     assert "pi1 started" in (tmp_path / "picluster-wired" / "pi1.log").read_text(encoding="utf-8")
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only root can give real-time priority")
+@pytest.mark.needs("root")
 def test_the_daemons_have_real_time_priority_where_it_is_wanted() -> None:
     asked = Scenario("asked", "how the daemon is scheduled", (), policies)
     (found,) = run([Part(hasty("picluster-wired"), (asked,), SHORT)], lambda _: None, Manner(real_time=True))
@@ -87,7 +86,7 @@ def test_the_daemons_have_real_time_priority_where_it_is_wanted() -> None:
 
 
 @pytest.mark.scenario
-@pytest.mark.skipif(shutil.which("keepalived") is None, reason="keepalived is not installed: apt-get install keepalived")
+@pytest.mark.needs("keepalived")
 def test_keepalived_takes_over_again_and_again() -> None:
     """A Pi that has booted again has to run keepalived again: the third cut shows that both others do."""
     (cut,) = run([Part(hasty("keepalived-0.1s"), (scenario("cut"),), replace(QUICK, cuts=3))], lambda _: None)

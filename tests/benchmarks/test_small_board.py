@@ -38,7 +38,7 @@ def test_a_machine_without_such_groups_is_told(tmp_path: Path) -> None:
         SmallBoard("pi1", tmp_path)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="control groups need root")
+@pytest.mark.needs("root")
 def test_a_busy_process_gets_no_more_than_its_share() -> None:
     board = SmallBoard(f"test{os.getpid()}")
     with subprocess.Popen([sys.executable, "-c", "while True: pass"]) as busy:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from itertools import pairwise, product
 from xml.etree import ElementTree
@@ -18,7 +17,7 @@ from picluster.lab.cluster_files import MOST_PIS
 from tests.adapters.isolation import isolated
 
 
-@pytest.mark.skipif(shutil.which("keepalived") is None, reason="keepalived is not installed: apt-get install keepalived")
+@pytest.mark.needs("keepalived")
 @isolated
 def test_keepalived_finds_nothing_wrong_with_its_configuration() -> None:
     file = memory_place() / "keepalived.conf"

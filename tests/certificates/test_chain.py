@@ -1,7 +1,6 @@
 """Real keys and files: what the house issues is judged by openssl, by Python's TLS, and by a browser."""
 
 import http.server
-import shutil
 import socket
 import ssl
 import subprocess
@@ -16,7 +15,7 @@ from picluster.adapters.files import create_file
 from picluster.adapters.site_certificates import SiteCertificates
 from picluster.certificates.renewal import Origin
 from picluster.errors import PiclusterError
-from tests.web.browser import PROGRAMS, browser
+from tests.web.browser import browser
 
 DAY_S = 86_400
 
@@ -44,6 +43,7 @@ def strange(secrets, site):
     return path
 
 
+@pytest.mark.needs("openssl")
 def test_openssl_takes_only_names_of_the_domain(house, secrets, tmp_path):
     root = tmp_path / "root.crt"
     root.write_text(house.root("home"))
@@ -106,8 +106,9 @@ def served(path):
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not any(map(shutil.which, PROGRAMS)), reason="no chromium; apt install chromium")
-@pytest.mark.skipif(not shutil.which("certutil"), reason="no certutil; apt install libnss3-tools")
+@pytest.mark.scenario
+@pytest.mark.needs("chromium")
+@pytest.mark.needs("certutil")
 def test_a_browser_with_the_root_opens_the_site_without_a_warning(house, secrets, tmp_path, monkeypatch):
     home = tmp_path / "user"
     store = home / ".pki/nssdb"

@@ -2,7 +2,6 @@
 
 import argparse
 import http.client
-import os
 import shutil
 import socket
 import ssl
@@ -81,8 +80,8 @@ def test_a_public_domain_stops_it_with_the_reason(path, capsys):
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(os.geteuid() != 0, reason="HAProxy changes its user, which only root can")
-@pytest.mark.skipif(not shutil.which("haproxy", path=f"{os.environ['PATH']}:/usr/sbin"), reason="no haproxy")
+@pytest.mark.needs("root")
+@pytest.mark.needs("haproxy")
 def test_haproxy_answers_with_it(path, tmp_path):
     inventory = load(TEXT + SITES, "home.toml")
     house = certificates_of(path, inventory)

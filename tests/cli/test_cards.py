@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import pty
-import shutil
 import signal
 import subprocess
 import sys
@@ -19,15 +18,15 @@ from picluster.cli.main import main
 from picluster.controller.cluster.secrets import make_secrets
 from picluster.wire import Keyring
 from tests.flashing.stage import PRIVATE, PUBLIC, sha256
-from tests.images_made import MISSING, TRIXIE, make_image
+from tests.images_made import TRIXIE, make_image
 from tests.loops import MISSING as NO_LOOPS
 from tests.loops import loop_device
 from tests.patience import until
 
 pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.skipif(bool(MISSING), reason=f"these packages are missing: {MISSING}"),
-    pytest.mark.skipif(bool(NO_LOOPS), reason=f"this machine lacks {NO_LOOPS}"),
+    pytest.mark.scenario,
+    pytest.mark.needs("mcopy", "mkfs.fat", "mke2fs"),
+    pytest.mark.skipif(bool(NO_LOOPS), reason=f"needs {NO_LOOPS}"),
 ]
 PICLUSTER = [sys.executable, "-m", "picluster.cli.main"]
 INVENTORY = """
@@ -126,7 +125,7 @@ def test_a_disk_that_is_named_is_shown_and_confirmed(home: Path, image: Path, ca
     assert typing(words, card.name).returncode == 0
 
 
-@pytest.mark.skipif(shutil.which("sudo") is None, reason="sudo is missing")
+@pytest.mark.needs("sudo")
 def test_who_is_not_root_goes_on_by_sudo(home: Path, image: Path, card: Path, tmp_path: Path) -> None:
     """By the real one, to which a mount namespace shows rules of our own."""
     rules = tmp_path / "sudoers"
@@ -216,11 +215,12 @@ def test_ctrl_c_says_what_has_become_of_the_card(home: Path, tmp_path: Path, car
     large = make_image(tmp_path / "large.img", TRIXIE, boot_size=34 << 20, root_size=4 << 20)
     os.truncate(large, 3_900_000_000)
     words = command("flash", home, f"pi1={card}", "--image", large, "--loop-devices", "--yes")
-    told = tmp_path / "told"
+    told, blocks = tmp_path / "told", (tmp_path / "sd1.img").stat().st_blocks
     with told.open("w") as file:
         running = subprocess.Popen([*PICLUSTER, *words, "--serial", str(tmp_path / "sd1.img")], stderr=file, stdout=file)
     try:
         until(lambda: "writing" in told.read_text(), told.read_text)
+        until(lambda: (tmp_path / "sd1.img").stat().st_blocks > blocks, "the first bytes are on the card")
         running.send_signal(signal.SIGINT)
         assert running.wait(60) == 130
     finally:

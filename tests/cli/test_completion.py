@@ -13,19 +13,24 @@ from picluster.cli.completion import INVENTORIES
 from picluster.cli.verbs import VERBS
 from picluster.lab.processes import environment
 from tests.cli.test_verbs import EXAMPLES, ROOT, picluster
+from tests.needs import need
 
 pytestmark = pytest.mark.slow
 
 
+def path_of(shell):
+    need(*{shell} - {"sh"})
+    return shutil.which(shell)
+
+
 @pytest.mark.parametrize(("shell", "check"), [("bash", "-n"), ("zsh", "-n"), ("fish", "--no-execute")])
+@pytest.mark.scenario
 def test_a_completion_script_is_one(shell: str, check: str, tmp_path: Path) -> None:
     done = picluster("completion", shell)
     assert done.returncode == 0
     assert all(verb in done.stdout for verb in VERBS)
     assert "%(default)s" not in done.stdout
-    program = shutil.which(shell)
-    if program is None:
-        pytest.skip(f"{shell} is not installed, so nobody reads its script here")
+    program = path_of(shell)
     (tmp_path / "script").write_text(done.stdout)
     read = subprocess.run([program, check, str(tmp_path / "script")], capture_output=True, timeout=60, check=False)
     assert (read.returncode, read.stderr) == (0, b"")
@@ -46,7 +51,7 @@ def completed(*words: str, where: Path = ROOT) -> list[str]:
     return done.stdout.split()
 
 
-@pytest.mark.skipif(shutil.which("bash") is None, reason="bash is not installed")
+@pytest.mark.needs("bash")
 def test_bash_completes_verbs_options_and_files() -> None:
     assert completed("st") == ["status", "standby"]
     assert completed("status", "--j") == ["--json"]
@@ -67,7 +72,7 @@ def shown_by_fish(line: str) -> list[str]:
     return [offer.partition("\t")[0] for offer in done.stdout.splitlines()]
 
 
-@pytest.mark.skipif(shutil.which("fish") is None, reason="fish is not installed")
+@pytest.mark.needs("fish")
 def test_fish_completes_what_there_is_to_choose() -> None:
     assert sorted(shown_by_fish("picluster demo --mode ")) == ["auto", "loopback", "namespaces"]
     assert sorted(shown_by_fish("picluster completion ")) == ["bash", "fish", "zsh"]
@@ -77,7 +82,7 @@ def test_fish_completes_what_there_is_to_choose() -> None:
 NAMES = sorted(path.stem for path in EXAMPLES)
 
 
-@pytest.mark.skipif(shutil.which("bash") is None, reason="bash is not installed")
+@pytest.mark.needs("bash")
 def test_bash_completes_the_names_of_inventories_and_files_too() -> None:
     assert completed("check", "") == completed("up", "") == NAMES
     assert completed("check", "t") == ["tests", *NAMES]
@@ -93,7 +98,7 @@ NODES = ["laptop", "pi1", "pi10", *(f"pi{number}" for number in range(2, 10))]
 """Of all examples."""
 
 
-@pytest.mark.skipif(shutil.which("bash") is None, reason="bash is not installed")
+@pytest.mark.needs("bash")
 def test_bash_completes_nodes_and_addresses_where_they_belong() -> None:
     assert completed("ssh", "") == completed("run", "--limit", "") == completed("move", "web", "--to", "") == NODES
     assert completed("logs", "pi2", "pi1") == completed("node", "remove", "pi1") == ["pi1", "pi10"]
@@ -103,7 +108,7 @@ def test_bash_completes_nodes_and_addresses_where_they_belong() -> None:
     assert completed("move", "") == completed("drill", "--address", "") == ["dns", "files", "home", "web"]
 
 
-@pytest.mark.skipif(shutil.which("bash") is None, reason="bash is not installed")
+@pytest.mark.needs("bash")
 def test_bash_completes_services(tmp_path: Path) -> None:
     (tmp_path / "home.toml").write_text("[cluster]\n[services.photos]\n[services.home]\n")
     assert completed("services", "re", where=tmp_path) == ["restart"]
@@ -113,14 +118,14 @@ def test_bash_completes_services(tmp_path: Path) -> None:
     assert completed("services", "import", "", where=tmp_path) == ["compose.yml", "home.toml"]
 
 
-@pytest.mark.skipif(shutil.which("fish") is None, reason="fish is not installed")
+@pytest.mark.needs("fish")
 def test_fish_completes_nodes_and_addresses_where_they_belong() -> None:
     assert set(shown_by_fish("picluster ssh ")) >= set(NODES)
     assert shown_by_fish("picluster run --limit pi2,la") == ["pi2,laptop"]
     assert {"dns", "web"} <= set(shown_by_fish("picluster move "))
 
 
-@pytest.mark.skipif(shutil.which("fish") is None, reason="fish is not installed")
+@pytest.mark.needs("fish")
 def test_fish_completes_the_names_of_inventories_and_files_too() -> None:
     assert set(shown_by_fish("picluster up t")) >= {"tests/", *NAMES}
     assert set(shown_by_fish("picluster reboot -i t")) >= {"tests/", *NAMES}
@@ -129,9 +134,7 @@ def test_fish_completes_the_names_of_inventories_and_files_too() -> None:
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish", "sh"])
 def test_any_shell_finds_the_inventories_that_are_there_and_nothing_else(shell: str, tmp_path: Path) -> None:
-    program = shutil.which(shell)
-    if program is None:
-        pytest.skip(f"{shell} is not installed")
+    program = path_of(shell)
 
     def found() -> list[str]:
         ask = [program, "-c", INVENTORIES]

@@ -248,6 +248,7 @@ def test_a_run_directory_that_cannot_be_made_is_explained(place: Path) -> None:
 
 @pytest.mark.parametrize(("output", "code"), [("closed pipe", 1), ("/dev/full", 2), ("nothing", 0)])
 @pytest.mark.parametrize("words", [["check", str(EXAMPLES[0])], ["--help"], ["check", "--help"], ["completion", "bash"]])
+@pytest.mark.scenario
 def test_an_output_that_takes_nothing_is_no_traceback(words: list[str], output: str, code: int) -> None:
     if output == "closed pipe":
         reading, writing = os.pipe()

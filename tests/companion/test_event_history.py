@@ -91,6 +91,7 @@ def test_events_of_some_seconds_are_one_write_and_only_those_that_count_are_kept
     assert board.writes() == 1
 
 
+@pytest.mark.scenario
 def test_the_card_is_written_so_often_a_day_at_most_whatever_happens(board: Board) -> None:
     chance = random.Random(1)
     times: list[float] = []

@@ -40,6 +40,7 @@ def test_all_is_made_once(path):
         assert (path.parent / "home.secrets/backup" / name).stat().st_mode & 0o777 == 0o600
 
 
+@pytest.mark.needs("openssl")
 def test_nodes_cannot_read_the_secrets_and_their_owner_can(path):
     SiteCertificates(path.with_suffix(".secrets"), "home").refresh(["photos.home"], lambda _: None)
     made = material(path)

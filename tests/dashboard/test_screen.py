@@ -104,6 +104,7 @@ def test_the_help_page_looks_as_it_did(golden: Callable[[str, str], None]) -> No
 
 @pytest.mark.parametrize("glyphs", [UNICODE, ASCII], ids=["unicode", "ascii"])
 @pytest.mark.parametrize("name", EVERYTHING)
+@pytest.mark.scenario
 def test_every_line_has_exactly_the_width_and_the_screen_exactly_the_height(name: str, glyphs: object) -> None:
     past = past_of(EVERYTHING[name], minutes=1)
     chosen = EVERYTHING[name].nodes[0].name if EVERYTHING[name].nodes else ""

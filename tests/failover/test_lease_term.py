@@ -61,6 +61,7 @@ def test_what_a_voter_refuses_is_not_asked_for_again_soon():
 
 
 @pytest.mark.slow
+@pytest.mark.scenario
 def test_an_address_stays_more_often_where_processes_are_kept_from_running(monkeypatch):
     def moves():
         found = [World(seed, only={"pause"}).run() for seed in range(30)]

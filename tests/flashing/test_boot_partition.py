@@ -16,9 +16,9 @@ from picluster.flashing.verify import verify
 from picluster.imaging.card import BootFile, Card
 from picluster.imaging.first_boot_kind import detect
 from tests.flashing.stage import OFFSET, FileSource, card_of, files_of, sha256
-from tests.images_made import BOOKWORM, MISSING, TRIXIE, file_system_errors, make_image
+from tests.images_made import BOOKWORM, TRIXIE, file_system_errors, make_image
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(MISSING), reason=f"these packages are missing: {MISSING}")]
+pytestmark = [pytest.mark.slow, pytest.mark.needs("mcopy", "mkfs.fat", "mke2fs")]
 BOOT_SIZE = 34 << 20
 
 

@@ -17,12 +17,12 @@ from picluster.flashing.flash import Interrupted, flash
 from picluster.flashing.stream import BLOCK
 from picluster.imaging.first_boot_kind import detect
 from tests.flashing.stage import OFFSET, CardboardCard, FileSource, card_of, files_of, make, sha256, watched
-from tests.images_made import BOOKWORM, MISSING, TRIXIE, file_system_errors, make_image
+from tests.images_made import BOOKWORM, TRIXIE, file_system_errors, make_image
 from tests.loops import MISSING as NO_LOOPS
 from tests.loops import loop_device, small_file_system
 
 BOOT_SIZE = 34 << 20
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(MISSING), reason=f"these packages are missing: {MISSING}")]
+pytestmark = [pytest.mark.scenario, pytest.mark.needs("mcopy", "mkfs.fat", "mke2fs")]
 
 
 @pytest.fixture(scope="module")
@@ -265,7 +265,7 @@ def test_a_rate_is_that_of_the_last_seconds() -> None:
 # ── on real devices ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-@pytest.mark.skipif(bool(NO_LOOPS), reason=f"this machine lacks {NO_LOOPS}")
+@pytest.mark.skipif(bool(NO_LOOPS), reason=f"needs {NO_LOOPS}")
 def test_two_devices_of_which_one_holds_less_than_it_says(image: Path, tmp_path: Path) -> None:
     """The kernel's own errors: behind one of them the file system is full after 20 MB."""
     find = partial(look, loops=True)

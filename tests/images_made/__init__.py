@@ -8,19 +8,18 @@ or a whole Debian to be booted. It takes mtools, dosfstools and e2fsprogs.
 from __future__ import annotations
 
 import os
-import shutil
 import struct
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
+from tests.programs import PATH, missing_packages
+
 __all__ = ["BOOKWORM", "MISSING", "TRIXIE", "file_system_errors", "make_image", "run"]
 
 MIB = 1 << 20
 SECTOR = 512
-PATH = f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin"
-PROGRAMS = {"mcopy": "mtools", "mkfs.fat": "dosfstools", "fsck.fat": "dosfstools", "mke2fs": "e2fsprogs"}
-MISSING = ", ".join(sorted({package for program, package in PROGRAMS.items() if shutil.which(program, path=PATH) is None}))
+MISSING = ", ".join(missing_packages(["mcopy", "mkfs.fat", "mke2fs"]))
 """Packages that this machine lacks for it; empty where it lacks none."""
 DISK_ID = 0x4F1D7A2C
 ROOT = f"root=PARTUUID={DISK_ID:08x}-02 rootfstype=ext4 fsck.repair=yes rootwait"

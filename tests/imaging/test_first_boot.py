@@ -5,7 +5,6 @@ they write. What they would switch on (systemctl, raspi-config) is played by pro
 from __future__ import annotations
 
 import os
-import shutil
 import stat
 import subprocess
 import threading
@@ -30,7 +29,7 @@ PLAYED = ("systemctl", "raspi-config", "nmcli", "reboot", "poweroff", "shutdown"
 BOOT = "boot/firmware"
 MODEL, SERIAL = "Raspberry Pi 4 Model B Rev 1.4", "10000000abcdef01"
 
-root_only = pytest.mark.skipif(os.geteuid() != 0, reason="mounting an overlay needs root")
+root_only = pytest.mark.needs("root")
 
 
 class System:
@@ -215,7 +214,7 @@ def test_what_a_board_says_of_itself_cannot_break_the_announcement(system: Syste
 
 
 @root_only
-@pytest.mark.skipif(shutil.which("avahi-daemon") is None, reason="no avahi-daemon on this machine")
+@pytest.mark.needs("avahi-daemon")
 def test_avahi_takes_the_announcement(system: System) -> None:
     """The real one, in a network of its own: it reads the file, and has nobody contradict it."""
     system.run("sh", "-c", template("announce.sh"), "announce", "home", "pi1")

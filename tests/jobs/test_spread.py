@@ -1,7 +1,6 @@
 """`picluster spread` with GNU parallel, OpenSSH and real SSH servers: what a user types, and what is there afterwards."""
 
 import json
-import os
 import re
 import signal
 import struct
@@ -14,9 +13,12 @@ import pytest
 
 from picluster.model.vitals import JOB_FILES
 from tests.jobs.cluster import cluster
+from tests.needs import need
 from tests.patience import until
 
 MANUAL = Path(__file__).parents[2] / "docs/guides/batch-jobs.md"
+pytestmark = pytest.mark.scenario
+
 EXAMPLES = [
     line for line in re.findall(r"^    (picluster spread .+)$", MANUAL.read_text(), re.MULTILINE) if "--example" not in line
 ]
@@ -24,6 +26,7 @@ EXAMPLES = [
 
 @pytest.fixture
 def pis(tmp_path):
+    need("parallel", "ssh", "sshd")
     with cluster(tmp_path) as made:
         yield made
         until(lambda: made.left() == [], made.left)  # nobody waits for a node that had not answered when all was done
@@ -167,7 +170,7 @@ def test_the_example_makes_a_picture_and_a_plot(pis):
     assert "<svg" in (pis.desk / "mandelbrot/speed-up.svg").read_text()
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only root can mount a small disk")
+@pytest.mark.needs("root")
 def test_a_full_disk_gives_its_pieces_to_the_others(pis):
     """Its last part is written without an error, and half a file must never count as one."""
     pis.small_disk("pi1")

@@ -90,6 +90,7 @@ def test_one_question_is_enough_for_whatever_it_turns_out_to_be(name: str, fresh
 
 
 @KINDS
+@pytest.mark.scenario
 def test_cut_off_after_any_step_it_arrives_all_the_same(name: str, fresh: Facts) -> None:
     steps = plan(name, fresh).steps
     whole = obey(fresh, steps)

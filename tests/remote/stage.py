@@ -169,8 +169,9 @@ class Pretended:
         self.put("/proc/sys/kernel/hostname", "raspberrypi\n")
         self.put("/etc/hosts", "127.0.0.1\tlocalhost\n127.0.1.1\traspberrypi\n")
         self.put("/etc/hostname", "raspberrypi\n")
-        self.put("/etc/passwd", f"root:x:{os.geteuid()}:{os.getegid()}::/root:/bin/sh\npi:x:1000:1000::/home/pi:/bin/sh\n")
-        self.put("/etc/group", f"root:x:{os.getegid()}:\npi:x:1000:\ngpio:x:993:pi\nvideo:x:44:other,pi\n")
+        pi = max(os.geteuid(), os.getegid()) + 1_000  # whoever runs this is the pretended root, and often has the ID 1000
+        self.put("/etc/passwd", f"root:x:{os.geteuid()}:{os.getegid()}::/root:/bin/sh\npi:x:{pi}:{pi}::/home/pi:/bin/sh\n")
+        self.put("/etc/group", f"root:x:{os.getegid()}:\npi:x:{pi}:\ngpio:x:993:pi\nvideo:x:44:other,pi\n")
         (self.home / "status").write_text("installed\tdpkg\t1.21\tamd64\ninstalled\tlibc6\t2.1\tamd64\n")
         (self.home / "mirror").write_text("nftables libnftables1\nzsh\n")
         (self.home / "needed").write_text("")

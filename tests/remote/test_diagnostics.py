@@ -66,6 +66,7 @@ def test_everybody_who_has_an_address_is_heard_and_so_is_a_second_one() -> None:
         until(lambda: set(answers("eth0", [OWN], asked, 0.3)) == {*alone, (PLACES[PI], BOX)}, "two answer for one address")
 
 
+@pytest.mark.needs("ip")
 @isolated
 def test_a_node_asks_about_its_own_address_too_and_only_where_it_belongs() -> None:
     with switch_with_boards() as boards, Links(boards[BOARD]) as board:
@@ -80,6 +81,7 @@ def test_a_node_asks_about_its_own_address_too_and_only_where_it_belongs() -> No
         until(lambda: wanted in heard(), heard)
 
 
+@pytest.mark.needs("ip")
 @isolated
 def test_a_dhcp_server_is_asked_whether_it_would_give_an_address_away() -> None:
     """Where somebody has it already, those on both sides of it are wished for."""

@@ -27,7 +27,10 @@ SERIAL = ""
 """Another one in each test: without udev, findfs may remember the device of an earlier label."""
 NUMBERS = itertools.count()
 SIZE = 307_200_000
-real = pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}")
+
+
+def real(test):
+    return pytest.mark.needs("root", "btrfs", "mke2fs")(pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}")(test))
 
 
 def entry(path="/dev/sda", **more):

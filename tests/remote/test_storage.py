@@ -38,7 +38,7 @@ def test_a_full_disk_leaves_the_old_file_whole_and_the_next_run_goes_on() -> Non
     node.put("/etc/app.conf", "theirs\n" * 1_000)
     limit_memory(DISK, 4 << 20)
     before = files(node)
-    step = Write("/etc/app.conf", b"ours\n" * 1_000, owner=OWN)
+    step = Write("/etc/app.conf", b"ours\n" * 1_000, owner="0:0")
     filled(node)
     with Session({"PATH": str(node.programs)}) as session:
         failed = session.apply(node.root, [step])[-1]

@@ -29,7 +29,7 @@ from picluster.remote.protocol import Gone, Talk
 from picluster.remote.undo import undo
 from tests.remote.stage import OWN, Pretended, everything, make_wheel
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.scenario
 
 APP = {"app.py": "def main(): print(1)\n", "app-1.0.dist-info/entry_points.txt": "[console_scripts]\napp = app:main\n"}
 

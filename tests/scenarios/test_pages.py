@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 from http.client import HTTPException
 from typing import Any
 from urllib.parse import quote
@@ -13,7 +12,7 @@ import pytest
 
 from picluster.lab.processes import kill, start
 from tests.scenarios.stage import WEB, Setting, Stage, scenario
-from tests.web.browser import PHONE, PROGRAMS, Browser, browser
+from tests.web.browser import PHONE, Browser, browser
 from tests.web.queries import queries_of
 
 PAGE = f"http://{WEB}:7654/"
@@ -30,7 +29,7 @@ scrape_configs:
 """
 
 
-@pytest.mark.skipif(not any(map(shutil.which, PROGRAMS)), reason="no chromium; apt install chromium")
+@pytest.mark.needs("chromium")
 @scenario(PATIENT)
 def test_the_status_page_shows_the_next_holder(stage: Stage) -> None:
     """Somebody looks at it on a phone, and touches nothing."""
@@ -47,7 +46,7 @@ def test_the_status_page_shows_the_next_holder(stage: Stage) -> None:
     stage.world.plug(held)
 
 
-@pytest.mark.skipif(not shutil.which("prometheus"), reason="no Prometheus; apt install prometheus")
+@pytest.mark.needs("prometheus")
 @scenario(PATIENT)
 def test_prometheus_understands_all_that_a_node_hands_out(stage: Stage) -> None:
     """Metrics, alert rules, and each query of the dashboard."""

@@ -171,6 +171,7 @@ CASES = [
 
 
 @pytest.mark.parametrize(("member_kind", "only", "most"), CASES)
+@pytest.mark.scenario
 def test_a_broken_rule_is_found_out(member_kind: type[Member], only: set[str], most: int) -> None:
     assert seeds_needed(member_kind, only, most) <= most
 

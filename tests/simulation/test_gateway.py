@@ -12,6 +12,7 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("first", range(0, 40, 10))
+@pytest.mark.scenario
 def test_nothing_goes_wrong(first):
     for seed in range(first, first + 10):
         assert not World(seed, gateway=True).run().violations, seed
@@ -32,6 +33,7 @@ class TrustsTheGatewayAtOnce(Member):
     candidacy_kind = HastyCandidacy
 
 
+@pytest.mark.scenario
 def test_a_node_that_trusts_the_gateway_at_once_is_found_out():
     sins = {
         violation.sin

@@ -14,6 +14,7 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("seed", range(12))
+@pytest.mark.scenario
 def test_nothing_goes_wrong(seed):
     outcome = World(seed, services=True).run()
     assert not outcome.violations

@@ -36,6 +36,7 @@ def kept_worlds() -> list[tuple[int, tuple[str, ...] | None]]:
 
 
 @pytest.mark.parametrize("first", range(0, 20, 10))
+@pytest.mark.scenario
 def test_nothing_goes_wrong(first: int) -> None:
     report = simulation.Report()
     for outcome in simulation.outcomes(first, 10, jobs=1):
@@ -50,6 +51,7 @@ def test_what_once_went_wrong_does_not_any_more(seed: int, only: tuple[str, ...]
     assert not World(seed, only=only).run().violations, simulation.replay_command(seed)
 
 
+@pytest.mark.scenario
 def test_every_kind_of_fault_happens() -> None:
     report = simulation.Report()
     for kind in KINDS:
@@ -73,6 +75,7 @@ def test_a_seed_tells_the_same_story_in_every_process() -> None:
     assert stories[0].count(b"\n") > 1_000
 
 
+@pytest.mark.scenario
 def test_several_processes_see_the_same_worlds_as_one() -> None:
     assert list(simulation.outcomes(0, 10, jobs=2)) == list(simulation.outcomes(0, 10, jobs=1))
 

@@ -9,6 +9,7 @@ import pytest
 
 from picluster.inventory import load
 from picluster.sites.names import NAMES
+from tests.needs import program
 from tests.patience import until
 
 INVENTORY = """
@@ -54,7 +55,13 @@ def port(tmp_path):
         free.bind(("127.0.0.1", 0))
         number = free.getsockname()[1]
     alone = ["--no-resolv", "--no-hosts", "--listen-address=127.0.0.1", "--bind-interfaces", "--pid-file="]
-    command = ["dnsmasq", "--keep-in-foreground", f"--port={number}", *alone, f"--conf-file={tmp_path / 'sites.conf'}"]
+    command = [
+        program("dnsmasq"),
+        "--keep-in-foreground",
+        f"--port={number}",
+        *alone,
+        f"--conf-file={tmp_path / 'sites.conf'}",
+    ]
     with subprocess.Popen(command) as process:
         try:
             until(lambda: asked(number, "nas.home") is not None, "dnsmasq answers")

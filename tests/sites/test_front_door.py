@@ -1,7 +1,6 @@
 """The front door as its visitors find it: a real HAProxy before three servers."""
 
 import http.client
-import os
 import re
 import subprocess
 import threading
@@ -18,7 +17,7 @@ from tests.sites.door import FLOATING, Door, known_names, nodes
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(os.geteuid() != 0, reason="HAProxy changes its user, which only root can"),
+    pytest.mark.needs("root", "haproxy"),
 ]
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -51,7 +50,7 @@ def test_a_host_is_asked_for_a_key_that_is_known() -> None:
     assert kinds_known(TEXT, "pi1") == ()
 
 
-@pytest.mark.skipif(shutil.which("ssh-keygen") is None, reason="ssh-keygen is missing")
+@pytest.mark.needs("ssh")
 def test_hashed_names_are_found(tmp_path: Path) -> None:
     file = tmp_path / "known_hosts"
     file.write_text(f"door {key(1).text}\n[door]:2222 {key(2).text}\n")

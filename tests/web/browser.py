@@ -15,6 +15,8 @@ from typing import Any, BinaryIO
 
 import pytest
 
+from tests.needs import lack
+
 PROGRAMS = ("chromium", "chromium-browser", "google-chrome")
 FLAGS = (
     *("--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking"),
@@ -32,7 +34,7 @@ def program() -> str:
     """The browser's path. Skips the test where there is none."""
     found = next(filter(None, map(shutil.which, PROGRAMS)), None)
     if found is None:
-        pytest.skip("no chromium; apt install chromium")
+        pytest.skip(lack("chromium"))
     return found
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 import subprocess
 from dataclasses import fields, replace
 
@@ -19,6 +18,7 @@ from picluster.web.board_metrics import MEASURES
 from picluster.web.counters import MoveCounters
 from picluster.web.exposition import Family, Kind, exposition
 from picluster.web.metrics import families
+from tests.needs import need
 from tests.web.scene import HOT, site_of
 
 SAMPLE = re.compile(r'(\w+)(?:\{((?:\w+="(?:[^"\\\n]|\\.)*",?)*)\})? (\S+)')
@@ -93,8 +93,7 @@ def test_labels_and_help_may_hold_anything() -> None:
 @pytest.mark.parametrize("scene", [*SCENES, "hot"])
 def test_prometheus_finds_nothing_to_mend(scene: str) -> None:
     """Format, names, units, help texts: by Prometheus's own judgement."""
-    if not shutil.which("promtool"):
-        pytest.skip("no promtool; apt install prometheus")
+    need("promtool")
     tally = MoveCounters()
     snapshot = SCENES.get(scene, HOT)
     tally.look(snapshot, 0.0)

@@ -26,6 +26,7 @@ import paramiko
 
 from picluster.adapters.ssh.keys import make_key_pair
 from picluster.trust.host_key import HostKey
+from tests.needs import lack, need, program
 from tests.patience import until
 
 __all__ = ["PI", "Sshd", "free_port", "reason_to_skip", "running"]
@@ -33,7 +34,6 @@ __all__ = ["PI", "Sshd", "free_port", "reason_to_skip", "running"]
 ROOTED = os.getuid() == 0
 PI = "pi" if ROOTED else getpass.getuser()
 PI_NUMBER = 31_415
-STANDARD = ("/usr/sbin/sshd", "/usr/local/sbin/sshd", "/sbin/sshd")
 PYTHON = next(path for path in ("/usr/bin/python3", sys.executable) if Path(path).exists())
 """The tests' own may lie where only root may look."""
 TOOLS = ("sh", "sleep", "cat", "head", "seq", "tr", "kill", "id", "false", "true")
@@ -115,15 +115,11 @@ for line in heard:
 @functools.cache
 def reason_to_skip() -> str:
     """Why there can be no sshd here; empty where there can."""
-    if not _sshd():
-        return "sshd is missing: apt install openssh-server"
+    if lack("sshd"):
+        return lack("sshd")
     if ROOTED and subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False, timeout=10).returncode:
         return "root may not make mount namespaces here"
     return ""
-
-
-def _sshd() -> str:
-    return next((path for path in (shutil.which("sshd"), *STANDARD) if path and Path(path).exists()), "")
 
 
 def free_port() -> int:
@@ -197,7 +193,7 @@ class Sshd:
             path.joinpath(name).chmod(0o755)
 
     def _command(self) -> list[str]:
-        sshd = [_sshd(), "-D", "-e", "-f", str(self.file)]
+        sshd = [program("sshd"), "-D", "-e", "-f", str(self.file)]
         if not ROOTED:
             return sshd
         # The first line of a name counts: nothing of root's own shell and home is in the way.
@@ -221,6 +217,7 @@ class Sshd:
 @contextmanager
 def running(*authorized: str, kinds: Sequence[str] = ("ssh-ed25519",), more: str = "") -> Iterator[Sshd]:
     """One in a place of its own. `more` are lines of its configuration."""
+    need("sshd")
     with tempfile.TemporaryDirectory() as name:
         Path(name).chmod(0o755)
         sshd = Sshd(Path(name), authorized, kinds)

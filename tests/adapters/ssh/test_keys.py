@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from pathlib import Path
 
 import paramiko
-import pytest
 
 from picluster.adapters.ssh.keys import fingerprint, make_key_pair
+from tests.needs import need
 
 
 def test_a_pair_belongs_together_and_is_never_the_same(tmp_path: Path) -> None:
@@ -26,8 +25,7 @@ def test_a_pair_belongs_together_and_is_never_the_same(tmp_path: Path) -> None:
 
 
 def test_openssh_reads_both_and_prints_the_same_fingerprint(tmp_path: Path) -> None:
-    if not shutil.which("ssh-keygen"):
-        pytest.skip("ssh-keygen is missing: apt install openssh-client")
+    need("ssh")
     private, public = make_key_pair("home")
     file = tmp_path / "key"
     file.write_text(private)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import tempfile
 import threading
@@ -24,6 +23,7 @@ from picluster.trust.host_key import HostKey
 from tests.adapters.ssh.scene import Controller, log_of, within
 from tests.adapters.ssh.server import Server
 from tests.adapters.ssh.sshd import reason_to_skip, running
+from tests.needs import need
 from tests.patience import until
 
 KEYS_OR_PASSWORD = ("publickey", "password")
@@ -188,8 +188,7 @@ def test_an_encrypted_key_may_be_left_alone(tmp_path: Path) -> None:
 @pytest.fixture
 def agent() -> Iterator[tuple[Path, list[str]]]:
     """An ssh-agent that holds seven keys: its socket, and their public lines."""
-    if not shutil.which("ssh-agent"):
-        pytest.skip("ssh-agent is missing: apt install openssh-client")
+    need("ssh")
     with tempfile.TemporaryDirectory() as name:
         place = Path(name)
         path = place / "agent.sock"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -16,7 +15,7 @@ from tests.adapters.ssh.sshd import PI, Sshd, reason_to_skip
 
 pytestmark = [
     pytest.mark.skipif(bool(reason_to_skip()), reason=reason_to_skip()),
-    pytest.mark.skipif(not shutil.which("ssh"), reason="ssh is missing: apt install openssh-client"),
+    pytest.mark.needs("ssh"),
 ]
 
 

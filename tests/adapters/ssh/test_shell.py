@@ -18,6 +18,7 @@ from picluster.errors import AccessError
 from picluster.provision.steps import Blob
 from tests.adapters.ssh.scene import Controller, log_of, within
 from tests.adapters.ssh.sshd import PI, Sshd, reason_to_skip
+from tests.needs import need
 from tests.patience import until
 
 pytestmark = pytest.mark.skipif(bool(reason_to_skip()), reason=reason_to_skip())
@@ -117,8 +118,7 @@ def test_the_program_answers_one_request_after_another_in_one_session(shell: Ssh
 
 
 def test_root_needs_no_sudo(sshd: Sshd, controller: Controller) -> None:
-    if os.getuid() != 0:
-        pytest.skip("only root can log in as root here")
+    need("root")
     shell = controller.connect(sshd.port, user="root")
     assert next(shell.talk({"do": "facts"}))["facts"]["sudo"] == ""
     assert lines(shell, "echo $SUDO_USER,$USER", root=True) == ([",root"], 0)

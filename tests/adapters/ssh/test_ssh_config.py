@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import getpass
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -54,7 +53,7 @@ def by_ssh(config: Path, host: str) -> dict[str, list[str]]:
     return found
 
 
-@pytest.mark.skipif(shutil.which("ssh") is None, reason="ssh is missing")
+@pytest.mark.needs("ssh")
 @pytest.mark.parametrize("text", TEXTS.values(), ids=list(TEXTS))
 def test_a_file_means_what_it_means_to_ssh(tmp_path: Path, text: str) -> None:
     config = tmp_path / "config"
@@ -72,7 +71,7 @@ def test_a_file_means_what_it_means_to_ssh(tmp_path: Path, text: str) -> None:
         assert list(found["identityfile"]) == expected["identityfile"]
 
 
-@pytest.mark.skipif(shutil.which("ssh") is None, reason="ssh is missing")
+@pytest.mark.needs("ssh")
 def test_what_is_included_within_a_section_holds_there_alone(tmp_path: Path) -> None:
     more = tmp_path / "more"
     more.write_text("Port 2222\nHost *\n  User bob\n")

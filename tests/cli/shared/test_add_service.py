@@ -1,7 +1,6 @@
 """`picluster services add`: from a recipe into an inventory."""
 
 import json
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -84,12 +83,11 @@ def test_settings_that_somebody_has_there_are_kept(home, capsys):
     assert (home.read_text(), own.read_text()) == (HOME, "# mine\n")
 
 
+@pytest.mark.needs("dnsmasq")
 def test_dnsmasq_accepts_its_settings(home):
-    program = shutil.which("dnsmasq", path="/usr/sbin:/usr/bin:/sbin:/bin")
-    assert program
     assert main(["services", "add", "dns", "--yes"]) == 0
     done = subprocess.run(
-        [program, "--test", "--conf-file=dns/dnsmasq.conf"], cwd=home.parent, capture_output=True, text=True, check=False
+        ["dnsmasq", "--test", "--conf-file=dns/dnsmasq.conf"], cwd=home.parent, capture_output=True, text=True, check=False
     )
     assert (done.returncode, done.stderr.strip()) == (0, "dnsmasq: syntax check OK.")
 

@@ -40,7 +40,7 @@ subnet = "192.0.2.0/24"
 [nodes.pi3]
 """
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can serve files of others")
+pytestmark = pytest.mark.needs("root", "smbd", "smbclient", "ganesha.nfsd", "nfs-ls", "systemd-analyze")
 
 
 class Lan:

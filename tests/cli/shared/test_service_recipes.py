@@ -8,7 +8,6 @@ import os
 import pty
 import re
 import select
-import shutil
 import socket
 import stat
 import subprocess
@@ -28,6 +27,7 @@ from picluster.controller.plan.service_files import read_service_files
 from picluster.setup.answer_forms import FORMS, mosquitto_hash
 from picluster.setup.service_question import KINDS
 from picluster.setup.service_recipe import FACTS
+from tests.needs import program
 
 HOME = """\
 [cluster]
@@ -44,7 +44,6 @@ time_zone = "Europe/Berlin"
 role = "witness"
 """
 STICK = "stick=/dev/serial/by-id/usb-ITead_Sonoff-if00"
-PROGRAMS = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 @pytest.fixture
@@ -58,12 +57,6 @@ def home(tmp_path, monkeypatch):
 
 def add(name, *words):
     assert main(["services", "add", name, "--yes", *(("--set", STICK) if name == "zigbee2mqtt" else ()), *words]) == 0
-
-
-def program(name):
-    found = shutil.which(name, path=PROGRAMS)
-    assert found, f"{name} is not installed; .ci/run installs it"
-    return found
 
 
 def test_all_of_them_fit_into_one_home(home, capsys):

@@ -65,7 +65,7 @@ def options_of(told: dict[str, Any]) -> set[str]:
     return set(words[1::2])
 
 
-@pytest.mark.skipif(shutil.which("ssh") is None, reason="OpenSSH's client is not installed")
+@pytest.mark.needs("ssh")
 def test_openssh_understands_the_options(tmp_path: Path) -> None:
     odd = tmp_path / "100% odd"
     told = variables("pi1", way("pi1", odd))

@@ -20,7 +20,7 @@ from picluster.provision.facts import AgentFact, Facts, Question
 from picluster.provision.plan import Change
 from tests.controller.plan.test_up import NAMES, Small, Stage
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.scenario
 
 UNIT = "picluster.service"
 
