@@ -16,17 +16,18 @@ from pathlib import Path
 
 from picluster.adapters.http_server import Listener, listen, serving
 from picluster.adapters.terminal import Terminal
+from picluster.dashboard.animation import Frame, animated_svg
 from picluster.dashboard.asciicast import Recording
 from picluster.dashboard.export import svg
 from picluster.dashboard.footer import Key
 from picluster.dashboard.live import run as show
-from picluster.dashboard.screen import View
+from picluster.dashboard.screen import View, lines
 from picluster.errors import KernelError, LabError, PiclusterError
-from picluster.lab import demo_report
+from picluster.lab import demo_report, sample_service
 from picluster.lab.backend import Choice, Mode, choose, run_lab
 from picluster.lab.cluster_files import FEWEST_PIS, MOST_PIS, Stack
 from picluster.lab.demo_keys import DemoOperator
-from picluster.lab.demo_script import SCENES, Director, Result, Scene
+from picluster.lab.demo_script import SCENES, SERVICE_S, Director, Result, Scene
 from picluster.lab.fake_sensors import feeling
 from picluster.lab.world import World
 from picluster.model.inventory import DEFAULT_PORT
@@ -39,6 +40,9 @@ LOOK_S = 0.1
 HERE = "127.0.0.1"
 PICTURE_WIDTH, PICTURE_HEIGHT = 96, 30
 """The size of the drawn terminal, in cells and lines."""
+FRAME_S = 0.4
+BEFORE_CUT_S, AFTER_CUT_S = 3.0, 10.0
+"""How long the animation shows the healthy cluster, and the takeover."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -50,6 +54,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--script", action="store_true", help="run without keys, print the results, exit 0 or 1")
     parser.add_argument("--json", action="store_true", help="like --script, with the results as JSON")
     parser.add_argument("--picture", type=Path, metavar="FILE", help="like --script; draw the dashboard after the power cut")
+    parser.add_argument("--animation", type=Path, metavar="FILE", help="pull one plug, and save that as an animated SVG")
     parser.add_argument(
         "--record", type=Path, metavar="FILE", help="record the terminal, for `asciinema play` (asciicast v2)"
     )
@@ -64,7 +69,9 @@ def run(arguments: argparse.Namespace) -> int:
     picture = arguments.picture.resolve() if arguments.picture else None
     keep_logs = arguments.keep_logs.resolve() if arguments.keep_logs else None
     play: Callable[[World, Choice], int] = partial(play_script, as_json=arguments.json, picture=picture)
-    if not scripted:
+    if arguments.animation:
+        play = partial(play_animation, arguments.animation.resolve())
+    elif not scripted:
         tape = Recording(arguments.record.open("w", encoding="utf-8"), "picluster demo") if arguments.record else None
         play = partial(play_along, open_page(), tape)
 
@@ -148,6 +155,44 @@ def photographed(scene: Scene, director: Director, operator: DemoOperator, file:
         operator.close()
     save(file, drawn)
     return result
+
+
+def play_animation(file: Path, world: World, _choice: Choice) -> int:
+    """Pull the plug of the Pi that runs the service, and save the dashboard's screens from before until after the takeover.
+    Raises LabError if no other Pi took over."""
+    director = Director(world)
+    director.start()
+    operator = DemoOperator(world)
+    view = View(keys=Keyboard(operator).keys)
+    screens: list[tuple[float, ClusterSnapshot]] = []
+
+    def service_node() -> str:
+        return sample_service.read(world.diary).running(time.monotonic_ns())
+
+    def record(seconds: float) -> None:
+        end_s = time.monotonic() + seconds
+        while time.monotonic() < end_s:
+            screens.append((time.monotonic(), operator.snapshot()))
+            director.wait(lambda: False, FRAME_S)
+
+    try:
+        if not director.wait(lambda: bool(service_node()), SERVICE_S):
+            raise LabError("the demo's service did not start")
+        record(SETTLING_S)
+        screens.clear()
+        record(BEFORE_CUT_S)
+        unplugged = service_node()
+        operator.press(str(world.stack.pi(unplugged).number % 10))
+        record(AFTER_CUT_S)
+    finally:
+        operator.close()
+    if service_node() in ("", unplugged):
+        raise LabError(f"no other Pi took over the service of {unplugged}")
+    frames = [Frame(at_s - screens[0][0], lines(seen, PICTURE_WIDTH, PICTURE_HEIGHT, view)) for at_s, seen in screens]
+    title = f"picluster demo: {unplugged} loses its power, and {service_node()} takes over"
+    save(file, animated_svg(frames, frames[-1].at_s + FRAME_S, PICTURE_WIDTH, title))
+    print(f"{title}; saved as {file}")
+    return 0
 
 
 def save(file: Path, drawn: str) -> None:

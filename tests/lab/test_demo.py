@@ -171,6 +171,18 @@ def assert_drawn(picture: Path, mode: str, cut: dict[str, Any]) -> None:
     assert f"{mode}mode" in words
 
 
+@pytest.mark.scenario
+def test_the_animation_shows_the_service_before_and_after_the_takeover(tmp_path):
+    picture = tmp_path / "pulled-plug.svg"
+    command = demo("--animation", str(picture))
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False, stdin=subprocess.DEVNULL)
+    assert done.returncode == 0, done.stdout + done.stderr
+    drawn = picture.read_text(encoding="utf-8")
+    [(unplugged, successor)] = re.findall(r"(pi\d) loses its power, and (pi\d) takes over", drawn)
+    assert unplugged != successor
+    assert drawn.index(f"runs on {unplugged}") < drawn.index("no power") < drawn.index(f"runs on {successor}")
+
+
 def test_a_picture_that_cannot_be_written_is_said(tmp_path: Path) -> None:
     with pytest.raises(LabError, match="Name another file"):
         save(tmp_path / "nowhere" / "dashboard.svg", "<svg/>")

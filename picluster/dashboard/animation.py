@@ -1,0 +1,79 @@
+"""A series of dashboard screens as one looping SVG, for pages that allow pictures but no scripts.
+
+Each distinct line is stored once, with the times at which it is visible (SMIL `animate`). A viewer that does not animate
+shows the last screen.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from html import escape
+
+from rich.cells import cell_len
+from rich.style import Style
+
+from picluster.dashboard.canvas import Line
+from picluster.dashboard.export import FONTS, THEME
+
+CELL_WIDTH, CELL_HEIGHT, MARGIN = 9, 20, 14
+BASELINE = 15
+PHRASE = re.compile(r"\S+(?: \S+)*")
+"""Words with single spaces between them. Each phrase is placed by its column, so alignment does not depend on the font."""
+
+
+@dataclass(frozen=True, slots=True)
+class Frame:
+    at_s: float
+    lines: Sequence[Line]
+
+
+def animated_svg(frames: Sequence[Frame], duration_s: float, columns: int, title: str) -> str:
+    """The frames in order, each shown until the next one, starting again after `duration_s`."""
+    shown_in: dict[str, set[int]] = {}
+    for number, frame in enumerate(frames):
+        for row, line in enumerate(frame.lines):
+            if markup := "".join(_line_markup(line, row)):
+                shown_in.setdefault(markup, set()).add(number)
+    width = columns * CELL_WIDTH + 2 * MARGIN
+    height = max(len(frame.lines) for frame in frames) * CELL_HEIGHT + 2 * MARGIN
+    parts = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" font-family="{FONTS}" font-size="15">',
+        f"<title>{escape(title)}</title>",
+        f'<rect width="{width}" height="{height}" rx="8" fill="{THEME.background_color.hex}"/>',
+        *(_timed(markup, numbers, frames, duration_s) for markup, numbers in shown_in.items()),
+        "</svg>\n",
+    ]
+    return "\n".join(parts)
+
+
+def _timed(markup: str, numbers: set[int], frames: Sequence[Frame], duration_s: float) -> str:
+    """The markup, visible during the frames with these numbers."""
+    states = ["visible" if number in numbers else "hidden" for number in range(len(frames))]
+    changes = [number for number, state in enumerate(states) if number == 0 or state != states[number - 1]]
+    if len(changes) == 1:
+        return markup
+    values = ";".join(states[number] for number in changes)
+    times = ";".join(f"{frames[number].at_s / duration_s if number else 0:.4f}" for number in changes)
+    return (
+        f'<g visibility="{states[-1]}"><animate attributeName="visibility" calcMode="discrete" values="{values}" '
+        f'keyTimes="{times}" dur="{duration_s:.1f}s" repeatCount="indefinite"/>{markup}</g>'
+    )
+
+
+def _line_markup(line: Line, row: int) -> Iterator[str]:
+    left, top = MARGIN, MARGIN + row * CELL_HEIGHT
+    for segment in line:
+        style, width = segment.style or Style.null(), segment.cell_length * CELL_WIDTH
+        colour = style.color.get_truecolor(THEME) if style.color else THEME.foreground_color
+        background = style.bgcolor.get_truecolor(THEME, foreground=False) if style.bgcolor else THEME.background_color
+        if style.reverse:
+            colour, background = background, colour
+        if background != THEME.background_color:
+            yield f'<rect x="{left}" y="{top}" width="{width}" height="{CELL_HEIGHT}" fill="{background.hex}"/>'
+        look = f'fill="{colour.hex}"' + ' font-weight="bold"' * bool(style.bold) + ' opacity=".6"' * bool(style.dim)
+        for phrase in PHRASE.finditer(segment.text):
+            x, length = left + cell_len(segment.text[: phrase.start()]) * CELL_WIDTH, cell_len(phrase[0]) * CELL_WIDTH
+            yield f'<text x="{x}" y="{top + BASELINE}" textLength="{length}" {look}>{escape(phrase[0])}</text>'
+        left += width
