@@ -10,6 +10,7 @@
 #   make machines  the same on Pis that really boot (systemd-nspawn), with the agent as a service; needs root
 #   make emulated  cards for another processor, arm64; minutes; needs root, qemu-user-static and arch-test
 #   make cuts      a mirrored volume whose writer loses its power or network, or freezes, 100 times: 35 minutes; needs root
+#   make household Home Assistant and other real programs under seeded faults, judged from outside: 20 minutes; needs root
 #   make check     format, lint, types
 #   make format    mend what format and lint can mend
 #   make simulate  the failover rules under seeded faults        make simulate SEEDS=2000
@@ -46,7 +47,7 @@ WITHOUT_ENSUREPIP := $(PYTHON) -m venv --without-pip $(VENV) && cd $(VENV) && ap
 # Programs are started here by the hundred: Python is to keep what it has compiled, whatever this shell says.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: programs cuts help demo quick test scenarios machines emulated check format simulate bench bench-provisioning bench-cards bench-jobs bench-backups bench-sites fleet mutants clean
+.PHONY: programs cuts household help demo quick test scenarios machines emulated check format simulate bench bench-provisioning bench-cards bench-jobs bench-backups bench-sites fleet mutants clean
 help:
 	@sed -n 's/^#   //p' Makefile
 
@@ -94,6 +95,10 @@ emulated: $(VENV)/dev
 cuts: $(VENV)/dev
 	@$(PROGRAMS) --if-root all
 	@CUTS=$(CUTS) $(BIN)/python -m pytest tests/machines/test_mirrors.py tests/machines/test_shared_folder.py -m machine --capture=no $(ARGS)
+
+household: $(VENV)/dev
+	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd
+	@$(BIN)/python -m tests.household $(ARGS)
 
 check: $(VENV)/dev
 	@$(BIN)/ruff format --check . && $(BIN)/ruff check . && $(BIN)/mypy

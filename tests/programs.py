@@ -62,6 +62,7 @@ FOR_LONGER_TARGETS = {
     "certutil": "libnss3-tools",
     "chromium": "chromium",
     "mmdebstrap": "mmdebstrap",
+    "npm": "npm",
     "prometheus": "prometheus",
     "systemd-nspawn": "systemd-container",
 }

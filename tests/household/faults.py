@@ -1,0 +1,291 @@
+"""Plays the steps of one round, and notes in the history what was done and what picluster promised."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from random import Random
+
+from picluster.errors import LabError
+from tests.household import clients, images
+from tests.household.history import Backup, Fault, Handover, History
+from tests.household.home import SERVICES, Home, Task, pause, successor_in, until
+from tests.household.observer import Observer
+from tests.household.plan import OUTAGES, Round, Step
+
+UNITS = {
+    "agent": "picluster.service",
+    "executor": "picluster-executor.service",
+    "volumes": "picluster-volumes.service",
+    "companion": "picluster-companion.service",
+}
+CONTAINERS = {"home-assistant": images.HOME_ASSISTANT, "postgres": images.POSTGRESQL}
+SETTINGS = {"folder": "folder.service", "mosquitto": "mosquitto/mosquitto.conf"}
+HARMLESS = {"burst", "slow-link", "kill-companion", "stop-companion"}
+"""Beside these, a successor that picluster has named has to take over."""
+PIS = "10.77.0.11-10.77.0.13"
+SLOW_LINK = (
+    f"input ip saddr {PIS} meta l4proto tcp limit rate over 1 mbytes/second drop",
+    f"output ip daddr {PIS} meta l4proto tcp limit rate over 1 mbytes/second drop",
+)
+REFUSE_COPIES = (f"input ip saddr {PIS} tcp dport 7655 reject with tcp reset",)
+FILE_BYTES = 25_000_000
+RESTORED = "/var/tmp/restored"  # noqa: S108  on a virtual Pi
+
+
+class Player:
+    def __init__(
+        self, home: Home, observer: Observer, history: History, now: Callable[[], float], random: Random, patience_s: float
+    ) -> None:
+        self._home, self._world, self._observer, self._history = home, home.world, observer, history
+        self._now, self._random, self._patience_s = now, random, patience_s
+        self._all = tuple(home.stage.names)
+        self._kinds: set[str] = set()
+        self._afterwards: list[Task[None]] = []
+        """What the owner does when the round's faults have ended, such as repeating an interrupted `up`."""
+        self._backups: list[float] = []
+
+    def play(self, steps: Round) -> Task[None]:
+        """Each step begins a moment after the one before it."""
+        self._kinds = {step.kind for step in steps}
+        tasks, delay_s = [], 0.0
+        for step in steps:
+            tasks.append(self._step(step, self._node(step), delay_s, self._random.uniform(8, 25)))
+            delay_s += self._random.uniform(4, 8) if step.kind == "burst" else self._random.uniform(1, 3)
+        while tasks := [task for task in tasks if next(task, "ended") != "ended"]:
+            yield
+        while self._afterwards:
+            yield from self._afterwards.pop(0)
+
+    def _node(self, step: Step) -> str:
+        nodes = SERVICES[step.service].nodes
+        holder = next(iter(self._observer.nodes_of(step.service)), nodes[0])
+        others = sorted((name for name in self._all if name != holder), key=lambda name: name not in nodes)
+        return dict(zip(("holder", "successor", "third"), (holder, *others), strict=True))[step.role]
+
+    def _step(self, step: Step, node: str, delay_s: float, length_s: float) -> Task[None]:
+        yield from pause(delay_s)
+        signal, _, daemon = step.kind.partition("-")
+        if daemon in UNITS:
+            yield from self._signal(step, node, length_s, UNITS[daemon], stop=signal == "stop")
+        else:
+            yield from getattr(self, f"_{step.kind.replace('-', '_')}")(step, node, length_s)
+
+    @contextmanager
+    def _noted(self, step: Step, *nodes: str, abrupt: bool = False, service: str = "") -> Iterator[None]:
+        start_s = self._now()
+        self._home.log(f"{step.kind} begins: {', '.join(nodes) or service}")
+        yield
+        self._home.log(f"{step.kind} ends")
+        # An outage during a rolling reboot may take the majority, and with it every lease.
+        hit = self._all if abrupt and "reboot" in self._kinds else nodes
+        self._history.faults.append(Fault(step.kind, hit, start_s, self._now(), abrupt, service))
+
+    # ── outages ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _power(self, step: Step, node: str, length_s: float) -> Task[None]:
+        promises = yield from self._successors(step, node)
+        with self._noted(step, node, abrupt=True), self._observer.halted(node):
+            self._world.cut(node)
+            yield from self._outage(promises, node, length_s)
+        self._world.plug(node)
+
+    def _power_all(self, step: Step, _node: str, length_s: float) -> Task[None]:
+        with self._noted(step, *self._all, abrupt=True), self._observer.halted(*self._all):
+            self._world.cut_all()
+            yield from pause(length_s / 4)
+        for name in self._random.sample(self._all, len(self._all)):
+            self._home.log(f"{name} gets power")
+            self._world.plug(name)
+            yield from pause(self._random.uniform(0, 5))
+
+    def _cable(self, step: Step, node: str, length_s: float) -> Task[None]:
+        promises = yield from self._successors(step, node)
+        with self._noted(step, node, abrupt=True), self._home.stage.unplugged(node):
+            yield from self._outage(promises, node, length_s)
+
+    def _freeze(self, step: Step, node: str, length_s: float) -> Task[None]:
+        promises = yield from self._successors(step, node)
+        with self._noted(step, node, abrupt=True), self._observer.halted(node):
+            try:
+                self._world.pi(node).freeze()
+            except LabError:
+                self._home.log(f"a process of {node} waits for its card, and freezes after that")
+            yield from self._outage(promises, node, length_s)
+            self._world.pi(node).thaw()
+
+    def _successors(self, step: Step, node: str) -> Task[dict[str, str]]:
+        """By service on this node, the successor that picluster names now. None counts if another step may disable it."""
+        if self._kinds - HARMLESS - {step.kind}:
+            return {}
+        reports = yield from self._home.services()
+        steady = [name for name in SERVICES if name in reports and not (name == "folder" and "burst" in self._kinds)]
+        here = [name for name in steady if reports[name]["runs_on"] == [node]]
+        return {name: successor for name in here if (successor := successor_in(reports[name]))}
+
+    def _outage(self, successors: dict[str, str], node: str, length_s: float) -> Task[None]:
+        start_s = self._now()
+        yield from pause(length_s / 2)
+        yield from self._handovers(
+            {name: (to, f"{to} was to take over from {node}") for name, to in successors.items()}, start_s
+        )
+        yield from pause(length_s / 2)
+
+    def _handovers(self, promises: dict[str, tuple[str, str]], start_s: float) -> Task[None]:
+        """Wait until these services run on the promised nodes."""
+        yield from until(
+            lambda: all(to in self._observer.nodes_of(name) for name, (to, _) in promises.items()), self._patience_s / 4
+        )
+        self._history.handovers += [Handover(name, text, start_s, to, self._now()) for name, (to, text) in promises.items()]
+
+    def _signal(self, step: Step, node: str, length_s: float, unit: str, *, stop: bool) -> Task[None]:
+        """A stopped daemon continues after a while, unless its watchdog has replaced it."""
+        with self._noted(step, node, abrupt=step.kind in OUTAGES):
+            self._shell(node, f"systemctl kill --kill-whom=main --signal={'STOP' if stop else 'KILL'} {unit}")
+            yield from pause(length_s if stop else 2)
+        if stop:
+            yield from self._undo(node, f"systemctl kill --kill-whom=main --signal=CONT {unit}")
+
+    # ── burdens ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _burst(self, step: Step, _node: str, _length_s: float) -> Task[None]:
+        with self._noted(step, service="folder"):
+            yield from self._upload(4)
+        self._afterwards.append(self._delete_uploads())
+
+    def _full_volume(self, step: Step, _node: str, _length_s: float) -> Task[None]:
+        with self._noted(step, *SERVICES["folder"].nodes, abrupt=True, service="folder"):
+            yield from self._upload(SERVICES["folder"].size_mb * 1_000_000 // FILE_BYTES + 1)
+            yield from pause(10)
+            yield from self._delete_uploads()
+
+    def _upload(self, files: int) -> Task[None]:
+        """Until the folder refuses one. Random bytes cannot be compressed."""
+        for number in range(files):
+            name, content = secrets.token_hex(4), secrets.token_bytes(FILE_BYTES)
+            if error := (
+                yield from self._client(lambda name=name, content=content: self._home.folder.upload(name, content))
+            ):
+                self._home.log(f"the folder does not take large file {number + 1}: {error!r:.80}")
+                return
+
+    def _delete_uploads(self) -> Task[None]:
+        deadline_s = self._now() + self._patience_s
+        while (error := (yield from self._client(self._home.folder.delete_uploads))) and self._now() < deadline_s:
+            yield from pause(1)
+        self._home.log(f"the large files cannot be deleted: {error!r:.80}" if error else "the large files are deleted")
+
+    def _slow_link(self, step: Step, node: str, length_s: float) -> Task[None]:
+        """TCP to and from other Pis gets 1 MB/s. Heartbeats and clients are spared."""
+        yield from self._filter(step, node, length_s * 3, SLOW_LINK)
+
+    def _refuse_copies(self, step: Step, node: str, length_s: float) -> Task[None]:
+        yield from self._filter(step, node, length_s, REFUSE_COPIES)
+
+    def _filter(self, step: Step, node: str, length_s: float, rules: tuple[str, ...]) -> Task[None]:
+        table = f"inet {step.kind}"
+        chains = [f"add chain {table} {hook} {{ type filter hook {hook} priority 0; }}" for hook in ("input", "output")]
+        with self._noted(step, node):
+            self._shell(
+                node, f"nft '{'; '.join([f'add table {table}', *chains, *(f'add rule {table} {rule}' for rule in rules)])}'"
+            )
+            yield from pause(length_s)
+            yield from self._undo(node, f"nft 'add table {table}; delete table {table}'")
+
+    def _full_card(self, step: Step, node: str, length_s: float) -> Task[None]:
+        with self._noted(step, node, abrupt=True), self._home.stage.full(node):
+            yield from pause(length_s)
+
+    # ── the owner's commands ────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _move(self, step: Step, node: str, _length_s: float) -> Task[None]:
+        """To the successor; or to the third node, which has no copy of the data."""
+        to = node if step.role == "third" else self._node(Step(step.kind, step.service, "successor"))
+        start_s = self._now()
+        result = yield from self._home.picluster("move", step.service, "--to", to)
+        if result.code == 0 and not self._kinds & {*OUTAGES, "full-card", "full-volume"}:
+            yield from self._handovers({step.service: (to, "`move` succeeded")}, start_s)
+
+    def _standby(self, _step: Step, node: str, length_s: float) -> Task[None]:
+        yield from self._home.picluster("standby", node)
+        yield from pause(length_s)
+        self._afterwards.append(self._insist("active", node))
+
+    def _reboot(self, _step: Step, _node: str, _length_s: float) -> Task[None]:
+        yield from self._home.picluster("reboot", "--rolling", "--yes")
+
+    def _change(self, step: Step, _node: str, _length_s: float) -> Task[None]:
+        """New settings for a unit, or a new version of an image."""
+        comment = f"\n# changed after {self._now():.0f} s\n"
+        if program := CONTAINERS.get(step.service):
+            self._home.registry.publish(program, program.start + comment)
+            yield from self._home.picluster("services", "update")
+        else:
+            file = self._home.stage.desk / SETTINGS[step.service]
+            file.write_text(file.read_text() + comment)
+        if (yield from self._home.picluster("up", "--yes")).code:
+            self._afterwards.append(self._insist("up", "--yes"))
+
+    def _broken_image(self, step: Step, _node: str, _length_s: float) -> Task[None]:
+        """A version that leaves the data alone, and fails. The owner goes back when its publisher has mended it."""
+        program = CONTAINERS.get(step.service, images.POSTGRESQL)
+        self._home.registry.publish(program, "busybox sleep 2; echo this version is broken; exit 1")
+        yield from self._home.picluster("services", "update")
+        yield from self._home.picluster("up", "--yes")
+        self._home.registry.publish(program)
+        self._afterwards += [self._insist("services", "update"), self._recover_from_update(program.name)]
+
+    def _recover_from_update(self, service: str) -> Task[None]:
+        yield from self._home.picluster("up", "--yes")
+        yield from self._home.picluster("services", "restart", service)
+        yield from self._insist("up", "--yes")
+
+    def _backup(self, _step: Step, _node: str, _length_s: float) -> Task[None]:
+        start_s = self._now()
+        if (yield from self._home.picluster("backup")).code == 0:
+            self._backups.append(start_s)
+
+    def restore_backups(self) -> Task[None]:
+        """Extract the folder from the round's backup. The cluster has to be healthy."""
+        while self._backups:
+            result = yield from self._home.picluster("restore", "folder", "--to", RESTORED, "--yes")
+            listing = " ".join(self._shell(name, f"find {RESTORED} -printf '%f '; rm -rf {RESTORED}") for name in self._all)
+            self._history.backups.append(
+                Backup("folder", self._backups.pop(), None if result.code else clients.records_in(listing))
+            )
+
+    def _insist(self, *words: str) -> Task[None]:
+        """Repeat a command until it succeeds, since a Pi may still be booting."""
+        deadline_s = self._now() + self._patience_s / 2
+        while (yield from self._home.picluster(*words)).code and self._now() < deadline_s:
+            yield from pause(5)
+
+    # ── helpers ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _shell(self, node: str, line: str) -> str:
+        """On a Pi, as root. A Pi without power has nothing to break."""
+        if node not in self._world.powered:
+            return ""
+        try:
+            return self._world.pi(node).run("sh", "-c", line)
+        except LabError as error:
+            self._home.log(str(error))
+            return ""
+
+    def _undo(self, node: str, line: str) -> Task[None]:
+        """A Pi that is off forgets the fault by itself; a frozen one is waited for."""
+        yield from until(lambda: node not in self._world.powered or not self._observer.is_halted(node), self._patience_s)
+        self._shell(node, line)
+
+    def _client(self, action: Callable[[], None]) -> Task[Exception | None]:
+        """Runs a slow request in a thread; returns its error."""
+        with ThreadPoolExecutor(1) as pool:
+            with self._world.controller.entered():
+                future = pool.submit(action)
+            yield from until(future.done, float("inf"))
+        try:
+            return future.result()
+        except clients.ERRORS as error:
+            return error

@@ -1,0 +1,71 @@
+"""Which faults a soak plays, from its seed or from the command line.
+
+A round is a few steps that overlap. It is written as `--faults` takes it, so that a round that failed can be played alone:
+
+    stop-volumes:postgres:successor+move:postgres
+
+A step is KIND[:SERVICE[:ROLE]]. It aims at the node that has this role for the service when the round begins.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from random import Random
+
+SERVICES = ("folder", "home-assistant", "mosquitto", "postgres")
+ROLES = ("holder", "successor", "third")
+OUTAGES = ("power", "power-all", "cable", "freeze", "kill-agent", "stop-agent", "kill-executor", "stop-executor")
+COMMANDS = ("move", "standby", "reboot", "change", "broken-image", "backup")
+BURDENS = (
+    *("burst", "slow-link", "refuse-copies", "full-volume", "full-card"),
+    *("kill-volumes", "stop-volumes", "kill-companion", "stop-companion"),
+)
+KINDS = (*OUTAGES, *COMMANDS, *BURDENS)
+WEIGHTS = {"power": 3, "move": 3, "burst": 3}
+"""Of the kinds that are played more often than the others."""
+
+
+@dataclass(frozen=True)
+class Step:
+    kind: str
+    service: str
+    role: str
+
+    def __str__(self) -> str:
+        return f"{self.kind}:{self.service}:{self.role}"
+
+
+Round = tuple[Step, ...]
+
+
+def seeded_rounds(seed: int) -> Iterator[Round]:
+    """Without end. A round has up to two burdens, and then an outage, a command of the owner, or both."""
+    random = Random(seed)
+    while True:
+        service = random.choice(SERVICES)
+        kinds = list(dict.fromkeys(_choose(random, BURDENS) for _ in range(random.randint(0, 2))))
+        kinds += [_choose(random, group) for group in random.choice([[OUTAGES], [COMMANDS]] * 2 + [[COMMANDS, OUTAGES]])]
+        yield tuple(Step(kind, service, random.choices(ROLES, (5, 3, 1))[0]) for kind in kinds)
+
+
+def _choose(random: Random, kinds: tuple[str, ...]) -> str:
+    return random.choices(kinds, [WEIGHTS.get(kind, 1) for kind in kinds])[0]
+
+
+def parse_rounds(text: str) -> list[Round]:
+    """Rounds with commas between them. Raises ValueError."""
+    return [tuple(map(_parse_step, part.split("+"))) for part in text.split(",")]
+
+
+def _parse_step(text: str) -> Step:
+    words = text.strip().split(":", 2)
+    words += ("", SERVICES[0], ROLES[0])[len(words) :]
+    for word, what, known in zip(words, ("fault", "service", "role"), (KINDS, SERVICES, ROLES), strict=True):
+        if word not in known:
+            raise ValueError(f"there is no {what} {word!r}. Choose from {', '.join(known)}")
+    return Step(*words)
+
+
+def format_round(steps: Round) -> str:
+    return "+".join(map(str, steps))
