@@ -4,6 +4,7 @@ inventory.
     title = "…"
     inventory = '''…'''       appended to the inventory
     then = "…"                what is left to do by hand, such as in the router
+    untested = true           marks it in the list: no test runs it with its real program
     [questions]
     address = { words = "…", kind = "free address" }
     upstream = { words = "…", kind = "addresses", proposal = "9.9.9.9 1.1.1.1" }
@@ -61,6 +62,8 @@ class ServiceRecipe:
     questions: tuple[Question, ...]
     files: Mapping[str, str]
     secrets: Mapping[str, str]
+    untested: bool = False
+    """Whether no test runs it with its real program."""
 
     def filled(self, answers: Mapping[str, str], salt: bytes = b"") -> Filled:
         """`salt` goes into the hashes of passwords, and differs each time."""
@@ -85,7 +88,7 @@ def parse_service_recipe(text: str, source: str) -> ServiceRecipe:
         raise _mistake(source, f"this is no recipe for a service: {error}") from None
     if not all(isinstance(one, str) for one in (*texts, *files.values(), *secrets.values())):
         raise _mistake(source, "this is no recipe for a service: title, inventory, then, files and secrets are texts")
-    recipe = ServiceRecipe(key, texts[0], texts[1], texts[2], questions, files, secrets)
+    recipe = ServiceRecipe(key, texts[0], texts[1], texts[2], questions, files, secrets, bool(table.get("untested")))
     if problem := _problem(recipe):
         raise _mistake(source, problem)
     return recipe

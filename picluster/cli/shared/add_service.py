@@ -47,7 +47,8 @@ KEY_BYTES = 64
 def add_service(arguments: argparse.Namespace) -> int:
     """Without a name: the list of recipes."""
     if arguments.service is None:
-        print("\n".join(f"{recipe.key:<14} {recipe.title}" for recipe in listed(arguments).values()))
+        for recipe in listed(arguments).values():
+            print(f"{recipe.key:<14} {recipe.title}{' (untested)' if recipe.untested else ''}")
         return 0
     path = find_inventory(arguments.inventory)
     recipe, document = recipe_named(arguments.service, path), read_document(path)
