@@ -8,6 +8,7 @@ from __future__ import annotations
 import socket
 import struct
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
@@ -82,18 +83,20 @@ def look(number: int) -> Mirror | None:
     return None
 
 
-def end_wait(volume: str) -> None:
+def end_wait(volume: str, log: Callable[[str], None]) -> None:
     """Complete the writes that wait for an answer about the other node, in a thread of their own: a killed program cannot
     end before. So nobody is told that they are done."""
     number = mirror_number(volume)
 
     def resume() -> None:
-        with suppress(VolumeError):
+        try:
             resume_writes(number)
+        except VolumeError as error:
+            log(f"the writes to {volume} cannot be released: {error}")
 
-    mirror = look(number)
-    if mirror is not None and mirror.suspended:
-        threading.Thread(target=resume, daemon=True).start()
+    mirror, name = look(number), f"resume-{volume}"
+    if mirror is not None and mirror.suspended and all(thread.name != name for thread in threading.enumerate()):
+        threading.Thread(target=resume, name=name, daemon=True).start()
 
 
 def _ask(command: int, number: int, *parts: bytes) -> None:

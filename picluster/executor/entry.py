@@ -6,6 +6,7 @@ import os
 import select
 import sys
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 from picluster.adapters import board_reset
@@ -47,7 +48,7 @@ def run_executor() -> None:
             reset=reset,
             tell=tell,
             volume_note=read_note,
-            end_wait=end_wait,
+            end_wait=partial(end_wait, log=tell),
         )
         executor = Executor(world)
         supervisor.ready()
