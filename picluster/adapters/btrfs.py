@@ -6,6 +6,7 @@
         live         the data, also mounted at the volume's path while a service uses it here
         7-12         a snapshot: the twelfth one of turn 7; `7-12.done` shows that it is complete
         turn         the turn in which `live` was used last
+        spare        space that the service cannot take, so that snapshots of a full volume succeed
         kept/        data that this node had beyond the others, for a week
 
 A power cut leaves the last state that was synced. So whatever a service or another node relies on is synced before a method
@@ -18,15 +19,20 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Iterable, Iterator
-from contextlib import suppress
+import threading
+from collections import defaultdict
+from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from picluster.adapters.disk_commands import COMMAND_S, device_of, find_disk, run, unmount
+from picluster.adapters.btrfs_kernel import changed_bytes, transactions
+from picluster.adapters.disk_commands import COMMAND_S, device_of, find_disk, run, space_of, unmount
 from picluster.adapters.files import force_names
 from picluster.adapters.kept_data import KeptData
+from picluster.adapters.reserved_files import megabytes_of, reserve
 from picluster.errors import DiskMissingError, VolumeError
 from picluster.model.containers import Volume
+from picluster.model.volume_space import Space
 from picluster.replication.snapshots import next_name, sorted_names, turn_of
 
 __all__ = ["PLACE", "VolumeFiles"]
@@ -36,7 +42,12 @@ MIXED_MB = 1_000
 """Smaller file systems have data and metadata in the same blocks (man 8 mkfs.btrfs, --mixed)."""
 LONGEST_COPY_S = 86_400.0
 PIECE_BYTES = 1 << 18
-GENERATION = re.compile(r"^\s*Generation:\s*(\d+)", re.MULTILINE)
+SPARE_MIB, MIB = 8, 1 << 20
+FORMAT = ("--sectorsize=4096", "--nodesize=4096", "--metadata=single", "--nodiscard")
+"""A Pi 5 would choose sectors of 16 KiB, which other Pis cannot mount. Each transaction rewrites some nodes of metadata, so
+small nodes, written once, spare the card."""
+ON_CARD = "noatime,nodiscard,nossd"
+"""A discard would give reserved space of the file back to the card."""
 
 
 class VolumeFiles:
@@ -45,8 +56,10 @@ class VolumeFiles:
     def __init__(self, place: Path = PLACE, node: str = "", kept: KeptData | None = None) -> None:
         """`node` is the name of this node."""
         self._place, self._node, self._kept = place, node, kept or KeptData()
-        self._generations: dict[str, int] = {}
-        """By volume, that of the data at the last snapshot."""
+        self._locks: dict[str, threading.RLock] = defaultdict(threading.RLock)
+        """By volume. Held while snapshots are deleted."""
+        self._unfinished: set[Path] = set()
+        """Snapshots that are being taken or received."""
 
     def prepare(self, volume: Volume) -> None:
         """Make the file system if there is none, and mount it. A volume that has a file on the card stays there."""
@@ -65,13 +78,28 @@ class VolumeFiles:
         except OSError as error:
             raise VolumeError(f"{file} cannot be written: {error.strerror}") from error
         if file.exists():
-            run("mount", "-o", "loop,noatime", str(file), str(top))
+            run("mount", "-o", f"loop,{ON_CARD}", str(file), str(top))
         else:
             self._mount_disk(volume, serial)
-        for name in _names(top):
-            if sorted_names([name]) and not (top / f"{name}.done").exists():
-                self._delete(top, name)  # its transfer was interrupted
         (top / "kept").mkdir(exist_ok=True)
+
+    def grow(self, volume: Volume) -> None:
+        """Give a prepared volume on the card the size that the inventory names, also while it is in use. It never shrinks.
+        Any step may be repeated after a power cut."""
+        top, file = self._top(volume), self._place / f"{volume.name}.btrfs"
+        if not file.exists():
+            return  # it has the whole disk
+        run("mount", "-o", f"remount,{ON_CARD}", str(top))  # an earlier version may have mounted it
+        reserve(file, volume.size_mb * 1_000_000)
+        run("losetup", "--set-capacity", str(device_of(top)))
+        run("btrfs", "filesystem", "resize", "max", str(top))
+
+    def size_mb(self, volume: Volume) -> int:
+        """The size of its file on the card; 0 if it has none."""
+        return megabytes_of(self._place / f"{volume.name}.btrfs")
+
+    def space(self, volume: Volume) -> Space:
+        return space_of(self._top(volume))
 
     def turn(self, volume: Volume) -> int:
         """The turn of the newest data here; 0: there is none."""
@@ -96,12 +124,15 @@ class VolumeFiles:
             about = "its own newest data"
         else:
             about = self._begin(volume)
-        _note_turn(top, turn)
+        _with_spare(top, lambda: _note_turn(top, turn))
         if not path.is_mount():
             path.mkdir(parents=True, exist_ok=True)
             run("mount", "--bind", str(live), str(path))
-        self._generations.pop(volume.name, None)
         return about
+
+    def is_mounted(self, volume: Volume) -> bool:
+        """Whether the data is at the volume's path."""
+        return Path(volume.path).is_mount()
 
     def close(self, volume: Volume) -> None:
         """Take the data from the volume's path."""
@@ -126,7 +157,7 @@ class VolumeFiles:
         card.mkdir(exist_ok=True)
         unmount(top, lazily=False)
         # Not read-only: if the move fails, the next mount may get the same loop device, which would be read-only still.
-        run("mount", "-o", "loop,noatime", str(file), str(card))
+        run("mount", "-o", f"loop,{ON_CARD}", str(file), str(card))
         try:
             self._mount_disk(volume, serial)
             if (top / "live").exists():  # an earlier attempt was interrupted
@@ -149,8 +180,11 @@ class VolumeFiles:
             return False
         if name not in self.snapshots(volume) or turn_of(name) != self._live_turn(volume):
             return True
+        live, snapshot = top / "live", transactions(top / name)
+        if transactions(live).changed > snapshot.changed:
+            return True  # known without a sync, which would write to the card
         _sync(top)
-        return self._generation(top / "live") > self._generation(top / name)
+        return transactions(live).committed > snapshot.committed
 
     def set_aside(self, volume: Volume) -> str:
         """Another node has written since: keep what this one had beyond it for a week. Returns where; empty: nothing."""
@@ -162,31 +196,47 @@ class VolumeFiles:
         (top / "turn").unlink(missing_ok=True)
         return str(kept)
 
+    def drop_live(self, volume: Volume) -> None:
+        """Delete the data that a service has used here. The caller knows that a snapshot has all of it."""
+        top = self._top(volume)
+        if (top / "live").exists():
+            self.close(volume)
+            run("btrfs", "subvolume", "delete", str(top / "live"))
+            (top / "turn").unlink(missing_ok=True)
+
     def tidy(self, volume: Volume) -> None:
-        """Delete what was set aside a week ago. What cannot be deleted stays, and harms no service."""
+        """Delete incomplete snapshots, and what was set aside a week ago. What cannot be deleted stays until the next call,
+        and harms no service."""
+        top = self._top(volume)
+        with suppress(OSError, VolumeError), self._locks[volume.name]:
+            for name in sorted_names(_names(top)):
+                if top / name not in self._unfinished and not (top / f"{name}.done").exists():
+                    self.delete(volume, [name])
         with suppress(OSError, VolumeError):
-            self._kept.delete_old(self._top(volume) / "kept")
+            self._kept.delete_old(top / "kept")
 
     # ── copies ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def snapshot(self, volume: Volume, turn: int) -> str:
         """The name of a snapshot with the present data. There is a new one only if something has changed."""
         top, names = self._top(volume), self.snapshots(volume)
-        _sync(top)
-        generation = self._generation(top / "live")
-        if names and turn_of(names[-1]) == turn and self._generations.get(volume.name) == generation:
+        if names and turn_of(names[-1]) == turn and not self.has_more_than(volume, names[-1]):
             return names[-1]
         name = next_name(names, turn)
-        run("btrfs", "subvolume", "snapshot", "-r", str(top / "live"), str(top / name))
-        (top / f"{name}.done").touch()
-        self._generations[volume.name] = self._generation(top / "live")
+
+        def take() -> None:
+            with self._making(volume, name):
+                # The kernel writes the page cache out first, so the snapshot has every write that has returned.
+                run("btrfs", "subvolume", "snapshot", "-r", str(top / "live"), str(top / name), most_s=LONGEST_COPY_S)
+
+        _with_spare(top, take)
         return name
 
-    def send(self, volume: Volume, name: str, parent: str | None) -> Iterator[bytes]:
+    def send(self, volume: Volume, name: str, parent: str | None, *options: str) -> Generator[bytes, None, None]:
         """The snapshot as a stream, or its difference to the parent."""
         top = self._top(volume)
         since = ["-p", str(top / parent)] if parent else []
-        command = ["btrfs", "send", "--quiet", *since, str(top / name)]
+        command = ["btrfs", "send", "--quiet", *options, *since, str(top / name)]
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
             assert process.stdout is not None
             assert process.stderr is not None
@@ -196,27 +246,25 @@ class VolumeFiles:
         if process.returncode != 0:
             raise VolumeError(f"btrfs cannot send {name}: {said}")
 
-    def size(self, volume: Volume, name: str) -> int:
-        """The bytes of all files in a snapshot: about as much is sent of it."""
-        return int(run("du", "--summarize", "--block-size=1", str(self._top(volume) / name), most_s=3_600.0).split()[0])
+    def size(self, volume: Volume, name: str, parent: str | None) -> int:
+        """About how many bytes `send` yields."""
+        return changed_bytes(self.send(volume, name, parent, "--no-data"))
 
     def receive(self, volume: Volume, name: str, pieces: Iterable[bytes]) -> None:
         top = self._top(volume)
-        if (top / name).exists():
-            self._delete(top, name)
-        try:
+        (top / "spare").unlink(missing_ok=True)  # a copy of a full volume needs it
+        with self._making(volume, name):
             _receive(top, name, pieces)
-        except BaseException:
-            with suppress(VolumeError):  # the next attempt has another name, and each would keep its part
-                self._delete(top, name)
-            raise
-        _sync(top, LONGEST_COPY_S)
-        (top / f"{name}.done").touch()
+            _sync(top, LONGEST_COPY_S)
         force_names(top)
 
     def delete(self, volume: Volume, names: Iterable[str]) -> None:
-        for name in names:
-            self._delete(self._top(volume), name)
+        top = self._top(volume)
+        with self._locks[volume.name]:
+            for name in names:
+                (top / f"{name}.done").unlink(missing_ok=True)
+                if (top / name).exists():
+                    run("btrfs", "subvolume", "delete", str(top / name))
 
     # ── inside ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -228,13 +276,33 @@ class VolumeFiles:
             return int((self._top(volume) / "turn").read_text(encoding="ascii"))
         return 0
 
+    @contextmanager
+    def _making(self, volume: Volume, name: str) -> Iterator[None]:
+        """The snapshot counts as complete after this block, and is deleted if the block fails."""
+        top = self._top(volume)
+        with self._locks[volume.name]:
+            self.delete(volume, [name])
+            self._unfinished.add(top / name)
+        try:
+            yield
+            (top / f"{name}.done").touch()
+        except BaseException:
+            with suppress(VolumeError, OSError):  # `tidy` tries again
+                self.delete(volume, [name])
+            raise
+        finally:
+            self._unfinished.discard(top / name)
+
     def _make(self, volume: Volume, file: Path) -> None:
         beside = file.with_suffix(".new")
-        with beside.open("wb") as empty:
-            os.posix_fallocate(empty.fileno(), 0, volume.size_mb * 1_000_000)
+        beside.unlink(missing_ok=True)
         mixed = ["--mixed"] if volume.size_mb < MIXED_MB else []
-        run("mkfs.btrfs", "--quiet", *mixed, f"--label={volume.name}", str(beside))
-        beside.rename(file)
+        try:
+            reserve(beside, volume.size_mb * 1_000_000)
+            run("mkfs.btrfs", "--quiet", *FORMAT, *mixed, f"--label={volume.name}", str(beside))
+            beside.rename(file)
+        finally:
+            beside.unlink(missing_ok=True)
         force_names(self._place)
 
     def _mount_disk(self, volume: Volume, serial: str) -> None:
@@ -270,17 +338,6 @@ class VolumeFiles:
         _sync(part, LONGEST_COPY_S)
         part.rename(target)
 
-    def _generation(self, subvolume: Path) -> int:
-        found = GENERATION.search(run("btrfs", "subvolume", "show", str(subvolume)))
-        if found is None:
-            raise VolumeError(f"btrfs does not tell the generation of {subvolume}")
-        return int(found[1])
-
-    @staticmethod
-    def _delete(top: Path, name: str) -> None:
-        (top / f"{name}.done").unlink(missing_ok=True)
-        run("btrfs", "subvolume", "delete", str(top / name))
-
 
 def _names(directory: Path) -> set[str]:
     return {path.name for path in directory.iterdir()}
@@ -290,6 +347,24 @@ def _time_of(snapshot: Path) -> str:
     """When it was made, by the clock of the node that made it."""
     found = re.search(r"Creation time:\s*(.*)", run("btrfs", "subvolume", "show", str(snapshot)))
     return found[1] if found else "an unknown time"
+
+
+def _with_spare(top: Path, write: Callable[[], None]) -> None:
+    """If the write fails, repeat it with the spare space. Without a new snapshot the old one could not be deleted, and would
+    keep the space of deleted files for ever."""
+    spare = top / "spare"
+    try:
+        write()
+    except (VolumeError, OSError):
+        if not spare.exists():
+            raise
+        spare.unlink()
+        _sync(top)
+        write()
+    finally:
+        with suppress(OSError), spare.open("ab") as file:  # as much as there is; the next call takes the rest
+            for offset in range(file.tell(), SPARE_MIB * MIB, MIB):
+                os.posix_fallocate(file.fileno(), offset, MIB)
 
 
 def _note_turn(top: Path, turn: int) -> None:

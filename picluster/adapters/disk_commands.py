@@ -12,8 +12,9 @@ from pathlib import Path
 
 from picluster.errors import DiskMissingError, PiclusterError, VolumeError
 from picluster.model.containers import disk_label
+from picluster.model.volume_space import Space
 
-__all__ = ["COMMAND_S", "device_of", "end_users", "find_disk", "run", "unmount"]
+__all__ = ["COMMAND_S", "device_of", "end_users", "find_disk", "run", "space_of", "unmount"]
 
 COMMAND_S = 60.0
 UNMOUNT_TRIES = 20
@@ -46,6 +47,15 @@ def device_of(place: Path) -> Path:
     """The device that is mounted there (man 5 proc, mounts)."""
     mounts = (line.split() for line in Path("/proc/mounts").read_text(encoding="utf-8").splitlines())
     return Path(next((words[0] for words in mounts if words[1] == str(place)), "/"))
+
+
+def space_of(place: Path) -> Space:
+    """Of the file system that is mounted there. Raises VolumeError."""
+    try:
+        found = os.statvfs(place)
+    except OSError as error:
+        raise VolumeError(f"{place} cannot be looked at: {error.strerror}") from error
+    return Space((found.f_blocks - found.f_bfree) * found.f_frsize, found.f_bavail * found.f_frsize)
 
 
 def unmount(place: Path, *, lazily: bool = True) -> None:

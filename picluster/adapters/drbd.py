@@ -18,16 +18,19 @@ import hashlib
 import os
 import shutil
 import threading
+from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
 from picluster.adapters import drbd_kernel
-from picluster.adapters.disk_commands import device_of, end_users, find_disk, run, unmount
+from picluster.adapters.disk_commands import device_of, end_users, find_disk, run, space_of, unmount
 from picluster.adapters.drbd_kernel import End
 from picluster.adapters.files import force_names
+from picluster.adapters.reserved_files import megabytes_of, reserve
 from picluster.errors import VolumeError, VolumeWaitsError
 from picluster.model.containers import VOLUME_CLIENT, Volume, mirror_number
+from picluster.model.volume_space import Space
 from picluster.replication.mirror import Mirror
 
 __all__ = ["DrbdDisks"]
@@ -63,7 +66,7 @@ class DrbdDisks:
     def __init__(self, place: Path, key: Path, ends: Ends, node: str) -> None:
         """`key` is a file that both nodes have, and nobody else; `node` is the name of this one."""
         self._place, self._key, self._ends, self._node = place, key, ends, node
-        self._lock = threading.Lock()
+        self._locks: dict[str, threading.Lock] = defaultdict(threading.Lock)
         self._connected: dict[str, tuple[End, End]] = {}
         """By volume, the addresses with which it was connected."""
 
@@ -71,7 +74,7 @@ class DrbdDisks:
 
     def prepare(self, volume: Volume) -> Mirror:
         """Attach the disk if necessary. If the address of a node has changed, the connection is closed, to be made anew."""
-        with self._lock:  # a service may start while its volume is looked at
+        with self._locks[volume.name]:  # a service may start while its volume is looked at
             mirror = self._look(volume)
             if mirror is None or mirror.disk == "Diskless":
                 self._configure(volume, self._disk(volume))
@@ -91,6 +94,14 @@ class DrbdDisks:
 
     def state(self, volume: Volume) -> Mirror:
         return self._look(volume) or Mirror()
+
+    def size_mb(self, volume: Volume) -> int:
+        """The size of its file; 0 if it has none."""
+        return megabytes_of(self._file(volume))
+
+    def space(self, volume: Volume) -> Space:
+        """Of a volume that is open."""
+        return space_of(Path(volume.path))
 
     def connect(self, volume: Volume, *, gives_way: bool) -> None:
         """`gives_way`: if both have other data, that of this node is replaced."""
@@ -237,26 +248,27 @@ class DrbdDisks:
     def _make(volume: Volume, file: Path, *, on_btrfs: bool) -> None:
         beside = file.with_suffix(".new")
         beside.unlink(missing_ok=True)
-        beside.touch()
-        if on_btrfs:
-            run("chattr", "+C", str(beside))  # written in place: every write is on the disk, and the file stays in one piece
         try:
-            with beside.open("r+b") as empty:
-                os.posix_fallocate(empty.fileno(), 0, volume.size_mb * 1_000_000 // BLOCK * BLOCK)
+            beside.touch()
+            if on_btrfs:  # written in place: every write is on the disk, and the file stays in one piece
+                run("chattr", "+C", str(beside))
+            reserve(beside, volume.size_mb * 1_000_000 // BLOCK * BLOCK)
+            loop = run("losetup", "--find", "--show", str(beside)).strip()
+            try:
+                run("drbdmeta", "--force", str(mirror_number(volume.name)), "v08", loop, "internal", "create-md")
+            finally:
+                run("losetup", "--detach", loop)
+            beside.replace(file)
         except OSError as error:
             raise VolumeError(f"{beside} cannot be written: {error.strerror}") from error
-        loop = run("losetup", "--find", "--show", str(beside)).strip()
-        try:
-            run("drbdmeta", "--force", str(mirror_number(volume.name)), "v08", loop, "internal", "create-md")
         finally:
-            run("losetup", "--detach", loop)
-        beside.replace(file)
+            beside.unlink(missing_ok=True)
         force_names(file.parent)
 
     def _fill(self, volume: Volume, device: str) -> str:
         """Make the file system, with what the directory has had so far."""
         path, place = Path(volume.path), RUN_DIR / f"{volume.name}.first"
-        run("mkfs.ext4", "-q", "-F", "-m", "0", "-L", volume.name[:16], device, most_s=600.0)
+        run("mkfs.ext4", "-q", "-F", "-m", "0", "-E", "nodiscard", "-L", volume.name[:16], device, most_s=600.0)
         place.mkdir(exist_ok=True)
         run("mount", device, str(place))
         try:

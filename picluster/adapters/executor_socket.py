@@ -16,14 +16,16 @@ from typing import TYPE_CHECKING
 
 from picluster.adapters.service_processes import ServiceProcesses
 from picluster.errors import KernelError
-from picluster.model.executor_messages import Answer, Drained, Hold, Left, Request, Status, read, written
+from picluster.model.executor_messages import Answer, Hold, Request, SendData, read, written
 
 if TYPE_CHECKING:  # the executor does not need netlink
     from picluster.adapters.service_gate import ServiceGate
 
-__all__ = ["AGENT_SOCKET", "EXECUTOR_SOCKET", "AgentEnd", "ExecutorEnd"]
+__all__ = ["AGENT_SOCKET", "EXECUTOR_SOCKET", "REPLICATOR_SOCKET", "AgentEnd", "ExecutorEnd"]
 
 EXECUTOR_SOCKET = Path("/run/picluster-executor/socket")
+REPLICATOR_SOCKET = Path("/run/picluster-volumes/agent.sock")
+"""The replicator listens to the agent in the same way."""
 AGENT_SOCKET, LAB_SOCKET = "answers.sock", "executor.sock"
 """In the agent's run directory; the second only exists if an executor listens there, as on the virtual Pis of a lab."""
 LONGEST = 1 << 16
@@ -55,7 +57,7 @@ class AgentEnd:
         if isinstance(request, Hold) and request.tasks and self._make_gate is not None:
             self._open_gate(self._make_gate, request)
         datagram = written(request)
-        for place in (self._near, self._executor):
+        for place in (str(REPLICATOR_SOCKET),) if isinstance(request, SendData) else (self._near, self._executor):
             with suppress(OSError):
                 self._socket.sendto(datagram, place)
                 return True
@@ -74,7 +76,7 @@ class AgentEnd:
         for datagram, _ in _waiting(self._socket):
             with suppress(ValueError):
                 message = read(datagram)
-                if isinstance(message, Left | Drained | Status):
+                if isinstance(message, Answer):
                     found.append(message)
         return found
 
@@ -104,7 +106,7 @@ class ExecutorEnd:
         for datagram, sender in _waiting(self._socket):
             with suppress(ValueError):
                 message = read(datagram)
-                if not isinstance(message, Left | Drained | Status):
+                if not isinstance(message, Answer):
                     self._agent = sender
                     found.append(message)
         return found

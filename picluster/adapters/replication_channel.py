@@ -20,15 +20,21 @@ from typing import Any, BinaryIO
 
 from picluster.errors import VolumeError
 
-__all__ = ["ANSWER_S", "Answer", "ReplicationServer", "call", "own_address"]
+__all__ = ["ANSWER_S", "TRANSFER_S", "Answer", "ReplicationServer", "call", "own_address"]
 
 LENGTH = struct.Struct("!I")
 LONGEST_PIECE = 1 << 20
 LONGEST_LINE = 1 << 16
 CONNECT_S = 2.0
 ANSWER_S = 60.0
-IDLE_S = 8.0
-"""A sender that is silent for so long has gone. Until then the volume cannot be opened by the receiver."""
+REQUEST_S = 8.0
+"""How long a caller may take to send its request."""
+TRANSFER_S = 900.0
+"""How long a node that is alive may pause during a transfer: a card can take minutes to write what is in memory."""
+KEEPALIVE = (("TCP_KEEPIDLE", 3), ("TCP_KEEPINTVL", 1), ("TCP_KEEPCNT", 8))
+"""A node that has died is noticed after 11 s, unless data waits to be sent to it (man 7 tcp)."""
+UNSENT_MS = 60_000
+"""How long data may wait to be sent."""
 MOST_CALLERS = 32
 
 Answer = dict[str, Any]
@@ -47,6 +53,8 @@ def call(
         context.load_verify_locations(key)
         with socket.create_connection(place, CONNECT_S) as plain, context.wrap_socket(plain) as channel:
             channel.settimeout(answer_s)
+            _keep_alive(channel)
+            channel.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNSENT_MS)
             channel.sendall(json.dumps(request).encode() + b"\n")
             for piece in pieces:
                 channel.sendall(LENGTH.pack(len(piece)) + piece)
@@ -82,7 +90,9 @@ class ReplicationServer:
         self._context.verify_mode = ssl.CERT_REQUIRED
         self._handle = handle
         self._room = threading.Semaphore(MOST_CALLERS)
-        self._listener = socket.create_server(("", port), family=socket.AF_INET6, dualstack_ipv6=True)
+        has_ipv6 = socket.has_dualstack_ipv6()
+        family = socket.AF_INET6 if has_ipv6 else socket.AF_INET
+        self._listener = socket.create_server(("", port), family=family, dualstack_ipv6=has_ipv6)
         self.port: int = self._listener.getsockname()[1]
         threading.Thread(target=self._listen, daemon=True).start()
 
@@ -97,7 +107,7 @@ class ReplicationServer:
                 plain, _ = self._listener.accept()
             except OSError:
                 return
-            plain.settimeout(IDLE_S)
+            plain.settimeout(REQUEST_S)
             if not self._room.acquire(blocking=False):
                 plain.close()
                 continue
@@ -113,6 +123,8 @@ class ReplicationServer:
     def _answer(self, channel: ssl.SSLSocket) -> None:
         with channel.makefile("rb") as incoming:
             request, pieces = json.loads(incoming.readline(LONGEST_LINE)), _pieces(incoming)
+            channel.settimeout(TRANSFER_S)
+            _keep_alive(channel)
             try:
                 answer = self._handle(request, pieces)
             except VolumeError as error:
@@ -120,6 +132,13 @@ class ReplicationServer:
             for _ in pieces:
                 pass  # closing before everything was read would reset the connection, and lose the answer
             channel.sendall(json.dumps(answer).encode() + b"\n")
+
+
+def _keep_alive(channel: socket.socket) -> None:
+    channel.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # the end of a request is a small write of its own
+    channel.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for option, value in KEEPALIVE:
+        channel.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
 
 
 def _pieces(incoming: BinaryIO) -> Iterator[bytes]:

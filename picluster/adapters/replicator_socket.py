@@ -16,6 +16,7 @@ from picluster.errors import VolumeError
 __all__ = ["RUN_DIR", "ask_replicator", "read_note", "serve_locally", "write_note"]
 
 RUN_DIR = Path(RUN_PLACE)
+_WRITING = threading.Lock()
 
 
 def ask_replicator(asked: Mapping[str, str], run_dir: Path = RUN_DIR, answer_s: float = 3_600.0) -> dict[str, Any]:
@@ -43,7 +44,7 @@ def serve_locally(handle: Callable[[Mapping[str, Any]], Mapping[str, Any]], run_
             request = json.loads(incoming.readline(LONGEST_LINE))
             try:
                 told = handle(request)
-            except VolumeError as error:
+            except (VolumeError, OSError) as error:
                 told = {"error": str(error)}
             connection.sendall(json.dumps(told).encode() + b"\n")
 
@@ -60,10 +61,11 @@ def serve_locally(handle: Callable[[Mapping[str, Any]], Mapping[str, Any]], run_
 def write_note(volume: str, text: str, run_dir: Path = RUN_DIR) -> None:
     """Why services cannot use this node's copy, for the executor; an empty text: they can."""
     path = run_dir / f"{volume}.note"
-    if not path.exists() or path.read_text(encoding="utf-8") != text:
-        beside = path.with_suffix(".new")
-        beside.write_text(text, encoding="utf-8")
-        beside.replace(path)
+    with _WRITING:
+        if not path.exists() or path.read_text(encoding="utf-8") != text:
+            beside = path.with_suffix(".new")
+            beside.write_text(text, encoding="utf-8")
+            beside.replace(path)
 
 
 def read_note(volume: str, run_dir: Path = RUN_DIR) -> str | None:

@@ -6,11 +6,13 @@
     {"do": "standby"}  {"do": "active"}           → {"ok": true}: until the next such request, or the next boot
     {"do": "standby", "until": "restart"}         → {"ok": true}: until the agent restarts
     {"do": "move", "address": "web", "to": "pi3"} → {"ok": true}, or {"ok": false, "error": "…"}
+    {"do": "move", …, "force": "yes"}             → the same, also to a node that may not run its services
     {"do": "measure", "seconds": 60}              → {"ok": true}, {"measuring": {…}} each second, at last {"measured": {…}}
     {"do": "self"}                                → {"ok": true, "node": {…}}: only this node's part of the status
     {"do": "feel", "vitals": "{…}"}               → {"ok": true}: the board's sensor readings, for the next heartbeats
     {"do": "power-is-off", "node": "pi1"}         → {"ok": true}: answers the event `fencing`; with "problem": it failed
     {"do": "data-kept", "volume": "home", "place": "…"}  → {"ok": true}: becomes the event `data-kept`
+    {"do": "low-space", "text": "…"}              → {"ok": true}: becomes the event `low-space`
     {"do": "identify", "seconds": 30}             → {"ok": true}: the board's LEDs blink
     {"do": "checked", "service": "dns", "problem": "…"}  → {"ok": true}: the result of a check; an empty problem: healthy
     {"do": "checked", …, "passed": "no"}          → {"ok": true}: the same, but the last check has failed
@@ -74,12 +76,12 @@ class Control:
             case "active":
                 self._set_standby(False)
             case "move":
-                agent.move(request.get("address", ""), request.get("to", ""))
+                agent.move(request.get("address", ""), request.get("to", ""), force=request.get("force") == "yes")
             case "measure":
                 agent.measure(seconds_of(request), lambda words: self._say(caller, words))
             case "self":
                 return {"node": plain(agent.view())}
-            case "feel" | "checked" | "power-is-off" | "data-kept" as what:
+            case "feel" | "checked" | "power-is-off" | "data-kept" | "low-space" as what:
                 self._hear_daemon(what, request)
             case "stop-service" | "start-service" | "restart-service" | "maintenance" as deed:
                 self._do_to_services(deed, request)
@@ -89,7 +91,7 @@ class Control:
                 self._reload()
             case unknown:
                 known = "status, events, standby, active, move, measure, self, feel, checked, power-is-off, identify, "
-                known += "stop-service, start-service, restart-service, maintenance, data-kept, reload"
+                known += "stop-service, start-service, restart-service, maintenance, data-kept, low-space, reload"
                 raise ValueError(f"cannot do {unknown!r}; there are: {known}")
         return {}
 
@@ -112,13 +114,15 @@ class Control:
             agent.services.checked(now_ns, request.get("service", ""), request.get("problem", ""), passed=passed)
         elif what == "data-kept":
             agent.tell(_data_kept(request))
+        elif what == "low-space":
+            agent.tell(Event(EventKind.LOW_SPACE, Severity.WARNING, request.get("text", "a volume runs full")))
         else:
             agent.power_is_off(request.get("node", ""), request.get("problem", ""))
 
     def _set_standby(self, standby: bool, *, lasting: bool = True) -> None:
         self._agent.set_standby(standby)
         try:
-            self._agent.ports.boot.remember_standby(standby and lasting)
+            self._agent.ports.boot.remember_standby(self._agent.member.standby and lasting)
         except OSError as error:
             raise ValueError(f"done, but lost when the agent restarts, since it cannot be recorded: {error}") from error
 
@@ -195,6 +199,8 @@ def status_of(agent: Agent) -> Plain:
         "incarnation": f"{identity.incarnation:016x}",
         "epoch": agent.inventory.configuration.epoch,
         "standby": agent.member.standby,
+        "leaving": {address: agent.services.handovers.progress(address) for address in agent.member.leaving()},
+        "stayed": dict(agent.stayed),
         "problems": plain(agent.member.fitness.problems),
         "not_believed": plain(dict(agent.messenger.counters)),
         "health": snapshot.health.value,

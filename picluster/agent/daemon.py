@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from random import Random
 
@@ -50,9 +51,10 @@ from picluster.ports import (
     GatewayAnswered,
     Observation,
 )
+from picluster.texts.services import told_refusal
 
 EVENTS_KEPT = 200
-MOVES = (EventKind.TOOK, EventKind.LOST, EventKind.RELEASED)
+MOVES = (EventKind.TOOK, EventKind.LOST, EventKind.RELEASED, EventKind.STAYED)
 """What everybody should hear of soon, and not with the next heartbeat."""
 LOOK_NS = 1_000_000_000
 """How often the peers are looked at where none has come, gone, or said anything new."""
@@ -113,7 +115,12 @@ class Agent:
             self.placement,
             self._terms,
             self.tell,
+            self._refusal,
         )
+        self.stayed: dict[str, str] = {}
+        """By address, why its last handover was cancelled."""
+        self._forced: dict[str, str] = {}
+        """By address, the node that a user wants it on, although its services may not run there."""
         self._obey = self._effects.run
         self._silence = Silence(self.messenger, self.member, self.services.maintains)
         self.surveyor = Surveyor(ports.clock, self.messenger, self.member)
@@ -177,10 +184,7 @@ class Agent:
                 break
         for observation in ports.keeper.observations(readable):
             self._obey(self._observe(clock.now_ns(), observation))
-        for address in self.services.left(clock.now_ns(), readable):
-            self._obey(self.member.services_stopped(clock.now_ns(), address))
-        for address in self.services.drained():
-            self._obey(self.member.requests_ended(clock.now_ns(), address))
+        self._continue_handovers(readable)
         if self.services.news:
             self._tell_services(clock.now_ns())
         if readable:
@@ -190,6 +194,16 @@ class Agent:
             self._beat(now_ns)
         elif self.messenger.news:
             self._look_around(now_ns)
+
+    def _continue_handovers(self, readable: Collection[int]) -> None:
+        """With the answers of the executor and the replicator."""
+        clock = self.ports.clock
+        for address in self.services.left(clock.now_ns(), readable):
+            self._obey(self.member.services_stopped(clock.now_ns(), address))
+        for address, problem in self.services.handovers.results().items():
+            self._obey(self.member.data_copied(clock.now_ns(), address, problem))
+        for address in self.services.drained():
+            self._obey(self.member.requests_ended(clock.now_ns(), address))
 
     def _note_surroundings(self, readable: Collection[int]) -> None:
         """This machine's own addresses may have changed, and mDNS may have seen somebody."""
@@ -227,12 +241,38 @@ class Agent:
     # ── what people ask ─────────────────────────────────────────────────────────────────────────────────────────────
 
     def set_standby(self, standby: bool) -> None:
+        """ValueError if no other node could run a service whose data is copied."""
+        now_ns = self.ports.clock.now_ns()
+        for held in self.member.held(now_ns) if standby else ():
+            floating, moving = self.inventory.configuration.floating(held.address), self.services.moving(held.address)
+            self._forced.pop(held.address, None)
+            if floating and moving and (refusal := self._refusal(held.address, self.member.heir(now_ns, floating))):
+                raise ValueError(f"{refusal}. To go on without it: picluster services stop {moving[0].name}")
+            self.stayed.pop(held.address, None)
         self._obey(self.member.set_standby(self.ports.clock.now_ns(), standby))
         self._heartbeats.hurry(self.ports.clock.now_ns())
 
-    def move(self, address: str, to: str) -> None:
-        """ValueError, with the reason, where that cannot be done."""
+    def move(self, address: str, to: str, *, force: bool = False) -> None:
+        """ValueError, with the reason, where that cannot be done. `force`: also if its services may not run there."""
+        self._forced[address] = to if force else ""
+        is_well = address not in self.member.fitness.unable  # otherwise nothing can get worse
+        floating = self.inventory.configuration.floating(address)
+        is_held = any(held.address == address for held in self.member.held(self.ports.clock.now_ns()))
+        if is_held and is_well and floating and to in floating.candidate_names and (refusal := self._refusal(address, to)):
+            raise ValueError(f"{refusal}. To try it anyway, add --force")
+        self.stayed.pop(address, None)
         self._obey(self.member.move(self.ports.clock.now_ns(), address, to))
+
+    def _refusal(self, address: str, heir: str) -> str:
+        """Why that node could not run the services of the address; empty if it could."""
+        services = [service for service in self.inventory.services if service.address == address]
+        if not services or (heir and self._forced.get(address) == heir):
+            return ""
+        if not heir:
+            return f"no other node can take {address} over"
+        if away := next((service for service in services if service.data_elsewhere(heir)), None):
+            return f"{heir} cannot run {away.name}: {away.data_elsewhere(heir)}"
+        return told_refusal(self.snapshot(""), address, heir)
 
     def power_is_off(self, node: str, problem: str) -> None:
         """The companion has switched that node off, as an event had asked it to; or why it could not."""
@@ -326,6 +366,10 @@ class Agent:
         self.events.append(logged)
         for listener in self.listeners:
             listener(logged)
+        if event.kind is EventKind.STAYED:
+            self.stayed[event.address] = event.reason
+            with suppress(OSError):  # then the next agent of this boot begins on standby, which is safe
+                self.ports.boot.remember_standby(False)
         if event.kind in MOVES:
             self._heartbeats.hurry(self.ports.clock.now_ns())
 

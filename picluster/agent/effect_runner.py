@@ -16,6 +16,7 @@ from picluster.failover.effects import (
     Announce,
     Answer,
     AskGateway,
+    CopyData,
     Effect,
     EndRequests,
     Hold,
@@ -23,6 +24,7 @@ from picluster.failover.effects import (
     Prepare,
     Probe,
     RememberTerm,
+    ResumeServices,
     Send,
     StopServices,
     Tell,
@@ -52,7 +54,10 @@ class EffectRunner:
         placement: Placement,
         terms: Terms,
         tell: Callable[[Event], None],
+        refusal: Callable[[str, str], str],
     ) -> None:
+        """`refusal` tells why a node could not run the services of an address."""
+        self._refusal = refusal
         self._clock = clock
         self._keeper = keeper
         self._member = member
@@ -102,20 +107,36 @@ class EffectRunner:
                     self._tell(effect.event)
             elif isinstance(effect, RememberTerm):
                 self._member.term_remembered(self._terms.remember(effect.term_us, effect.address), effect.address)
-            elif isinstance(effect, StopServices | EndRequests):
+            elif isinstance(effect, CopyData | StopServices | ResumeServices | EndRequests):
                 self._wind_down(effect)
             elif effect.address not in failed and not self._run_on_keeper(effect):
                 failed.add(effect.address)
 
-    def _wind_down(self, effect: StopServices | EndRequests) -> None:
+    def _wind_down(self, effect: CopyData | StopServices | ResumeServices | EndRequests) -> None:
         """If nobody here can do it, there is nothing to wait for."""
         services, member, address = self._services, self._member, effect.address
+        if isinstance(effect, CopyData):
+            self._copy_data(effect)
+            return
+        if isinstance(effect, ResumeServices):
+            services.resume(address)
+            return
         if isinstance(effect, StopServices):
             waits, ended = services.stop(address), member.services_stopped
         else:
             waits, ended = services.end_requests(address), member.requests_ended
         if not waits:
             self.run(ended(self._clock.now_ns(), address))
+
+    def _copy_data(self, effect: CopyData) -> None:
+        now_ns, address, services = self._clock.now_ns(), effect.address, self._services
+        volumes = tuple(dict.fromkeys(name for service in services.moving(address) for name in service.moving_volumes))
+        problem = self._refusal(address, effect.heir) if volumes else ""
+        if volumes and not problem:
+            services.handovers.begin(now_ns, address, effect.heir, volumes)
+        else:
+            services.handovers.forget(address)
+            self.run(self._member.data_copied(now_ns, address, problem))
 
     def _run_on_keeper(self, effect: Prepare | Hold | Announce | Probe | AskGateway) -> bool:
         """Whether what comes after it for the same address makes sense."""

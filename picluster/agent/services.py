@@ -7,13 +7,14 @@ from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import replace
 
-from picluster.failover.leaving import LONGEST_END_NS
+from picluster.agent.data_handovers import DataHandovers
+from picluster.failover.leaving import LONGEST_COPY_NS, LONGEST_END_NS
 from picluster.model import messages
 from picluster.model.containers import IMAGES
 from picluster.model.events import Event, EventKind, Severity
-from picluster.model.executor_messages import Drain, Drained, Guard, Leave, Left, Restart, Status, Task
+from picluster.model.executor_messages import DataSent, Drain, Drained, Guard, Leave, Left, Restart, Status, Task
 from picluster.model.inventory import Inventory
-from picluster.model.services import Run, Service, ServiceReport, ServiceState, drain_unit
+from picluster.model.services import NOT_ANSWERING_YET, Run, Service, ServiceReport, ServiceState, drain_unit
 from picluster.ports import BootRecord, Executor
 from picluster.services.executor_requests import Requests
 from picluster.services.maintenance import Maintenance
@@ -50,6 +51,7 @@ class LocalServices:
         self.maintained = self._maintenance.of(node)
         """Whether this node is in maintenance: picluster starts, stops and moves nothing here, but continues to monitor."""
         self._requests = Requests(self._once_with)
+        self.handovers = DataHandovers(executor.ask)
         self._unanswered: dict[str, Leave] = {}
         self._draining: dict[str, int] = {}
         """By address, the number of the request to let its requests end."""
@@ -95,6 +97,7 @@ class LocalServices:
         if now_ns < self._remind_ns:
             return
         self._remind_ns = now_ns + REMIND_NS
+        self.handovers.repeat(now_ns)
         tasks = self._guarded()
         if tasks or self._heard_ns:
             self._executor.ask(Guard(tasks, self.maintained))
@@ -116,6 +119,7 @@ class LocalServices:
     def let_go(self, address: str) -> None:
         """The address is no longer held."""
         self._holding.discard(address)
+        self.handovers.forget(address)
         self._unanswered.pop(address, None)
         request = self._requests.let_go(address)
         if request is not None:
@@ -124,9 +128,27 @@ class LocalServices:
     def stop(self, address: str) -> bool:
         """Stop the services of the address; `left` reports when that is done. False: there has never been an executor that
         could have started one."""
+        self.handovers.forget(address)
         leave = self._requests.stop(address)
         self._unanswered[address] = leave
         return self._executor.ask(leave) or self._heard_ns > 0
+
+    def resume(self, address: str) -> None:
+        """The address stays here, so its services run again."""
+        self.handovers.forget(address)
+        self._unanswered.pop(address, None)
+        self._abandoned = [other for other in self._abandoned if other != address]
+        request = self._requests.resume(address)
+        if request is not None:
+            self._executor.ask(request)
+
+    def moving(self, address: str) -> list[Service]:
+        """The services of the address whose data the next holder needs from this node. For those that a user has stopped or
+        that cannot run here, the voters' record suffices."""
+        missing = {report.service for report in self._reports if report.state is ServiceState.MISSING}
+        here = (service for service in self._here() if service.address == address and service.moving_volumes)
+        able = (service for service in here if service.name not in missing and not service.data_elsewhere(self._node))
+        return [service for service in able if not self._orders.stopped(service.name)]
 
     def end_requests(self, address: str) -> bool:
         """Let requests to the address end; `drained` reports when that is done. False: nobody here can."""
@@ -149,6 +171,9 @@ class LocalServices:
         if not readable or self._executor.fileno() not in readable:
             return addresses
         for answer in self._executor.answers():
+            if isinstance(answer, DataSent):
+                self.handovers.receive(now_ns, answer)
+                continue
             self._heard_ns = now_ns
             if isinstance(answer, Status):
                 self._take_reports(answer.reports)
@@ -164,6 +189,7 @@ class LocalServices:
     def longest_stop_ns(self) -> int:
         """How long it may take to stop all services that may not run twice, and to end the requests to sites."""
         stop_ns = sum(service.stop_s for service in self._here() if service.run is Run.ONCE) * 1_000_000_000
+        stop_ns += 2 * LONGEST_COPY_NS * any(service.moving_volumes for service in self._here())  # before and after
         return stop_ns + LONGEST_END_NS * any(service.answers_at for service in self._here())
 
     # ── orders of users ─────────────────────────────────────────────────────────────────────────────────────────────
@@ -268,6 +294,7 @@ class LocalServices:
             self.news = True
         self._checks[service] = (problem, now_ns)
         if passed and not problem:
+            self.news = self.news or service not in self._passed_ns
             self._passed_ns[service] = now_ns
 
     def reports(self, now_ns: int) -> tuple[ServiceReport, ...]:
@@ -365,7 +392,10 @@ class LocalServices:
         if problem:
             return replace(said, state=ServiceState.UNWELL, note=problem)
         passed_ns = self._passed_ns.get(service.name)
-        return said if passed_ns is None else replace(said, passed_s=(now_ns - passed_ns) / 1e9)
+        is_new = passed_ns is None and service.check is not None and service.run is Run.ONCE
+        notes = (NOT_ANSWERING_YET if is_new else "", self.handovers.progress(service.address or ""), said.note)
+        passed_s = None if passed_ns is None else (now_ns - passed_ns) / 1e9
+        return replace(said, note="; ".join(filter(None, notes)), passed_s=passed_s)
 
     def _here(self) -> list[Service]:
         """The services that may run on this node."""

@@ -13,9 +13,11 @@ not reached, or the new one is unhealthy; 2: not done.
 from __future__ import annotations
 
 import argparse
-from collections.abc import Iterator, Mapping
+import math
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -217,7 +219,7 @@ class Place:
     def hand_over(self, node: Node) -> bool:
         """Put the node on standby; returns whether it was reached."""
         pool = self.session.pool
-        outcome = pool.each([node], lambda one, shell: stand_by(shell, one.name), HAND_OVER_S, "handing over")[node.name]
+        outcome = pool.each([node], lambda one, shell: stand_by(shell, one.name), math.inf, "handing over")[node.name]
         if isinstance(outcome.failure, AccessError):
             return False
         if outcome.failure is not None:
@@ -281,23 +283,30 @@ def at_work(path: Path, newcomer: str = "") -> Iterator[Place]:
 def ask_there(arguments: argparse.Namespace, name: str, **request: str) -> dict[str, Any]:
     """Send a request to the agent of one node, over SSH. Raises AccessError, and ControlError with the agent's reason if it
     refuses."""
+    with agent_of(arguments, name) as ask:
+        return ask(**request)
+
+
+@contextmanager
+def agent_of(arguments: argparse.Namespace, name: str) -> Iterator[Callable[..., dict[str, Any]]]:
+    """Yields a function that does the same, for several requests in one session."""
     path, inventory = opened(arguments)
     with session(path, inventory, watcher_for(chosen(inventory, (name,)))) as there:
-        return ask_in(there, name, **request)
+        yield partial(ask_in, there, name)
 
 
 def ask_in(there: Session, name: str, **request: str) -> dict[str, Any]:
     """The same within a session."""
-    nodes = chosen(there.inventory, (name,))
-    outcome = there.pool.each(nodes, lambda _, shell: ask_agent(shell, **request), HAND_OVER_S)[name]
+    nodes, is_poll = chosen(there.inventory, (name,)), request.get("do") == "status"
+    outcome = there.pool.each(nodes, lambda _, shell: ask_agent(shell, **request), HAND_OVER_S, quietly=is_poll)[name]
     if outcome.value is None:
         raise PiclusterError(f"{name}: {outcome.failure}")
     return outcome.value
 
 
-def move_there(arguments: argparse.Namespace) -> None:
-    """Find the holder of the address and let it hand over, in one session, so that a password is asked for once. Raises
-    PiclusterError without a holder, and if the holder refuses."""
+@contextmanager
+def holder_of(arguments: argparse.Namespace) -> Iterator[Callable[..., dict[str, Any]]]:
+    """As `agent_of`, for the holder of the address. Raises PiclusterError if it has none."""
     path, inventory = opened(arguments)
     name = arguments.address
     if inventory.configuration.floating(name) is None:
@@ -308,7 +317,7 @@ def move_there(arguments: argparse.Namespace) -> None:
         if holder is None:
             silent = "".join(f"\n  {line}" for line in by_reason(rolling.silent))
             raise PiclusterError(f"{name} is held by nobody, as the reached agents report{silent}")
-        ask_in(there, holder, do="move", address=name, to=arguments.to)
+        yield partial(ask_in, there, holder)
 
 
 def make_host_key(path: Path, name: str) -> None:

@@ -42,4 +42,4 @@ def question(rolling: bool, inventory: Inventory, nodes: Sequence[Node]) -> str:
 def reboot(rolling: bool, there: Session, nodes: Sequence[Node]) -> Mapping[str, Outcome[None]]:
     if rolling:
         return reboot_rolling(Rolling(there.pool, there.inventory), there.pool, nodes)
-    return reboot_all(there.pool, nodes)
+    return reboot_all(there.pool, nodes, inventory=there.inventory)

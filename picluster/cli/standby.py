@@ -1,13 +1,20 @@
 """Put this node, or the named one, on standby: it holds no address, but keeps voting.
 
-Its addresses move to other nodes at once. `picluster active` or the next boot ends the standby.
+Its addresses move to other nodes. If no other node gets all data of a service, the standby is refused. `picluster active` or
+the next boot ends the standby.
 """
 
 from __future__ import annotations
 
 import argparse
+from collections.abc import Callable
+from functools import partial
+from typing import Any
 
 from picluster.cli.shared.agent_commands import add_far, add_run_dir, tell_agent
+from picluster.cli.shared.handover_progress import progress_line
+from picluster.controller.cluster.handover import held_by, until_released
+from picluster.model.status import AgentStatus, read_status
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -17,6 +24,23 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    tell_agent(arguments, arguments.node, do="standby")
+    if arguments.node is None:
+        stand_by(partial(tell_agent, arguments))
+    else:
+        from picluster.cli.node import agent_of  # noqa: PLC0415  SSH is loaded only if needed
+
+        with agent_of(arguments, arguments.node) as ask:
+            stand_by(ask)
     print("on standby; `picluster active` ends it")
     return 0
+
+
+def stand_by(ask: Callable[..., dict[str, Any]]) -> None:
+    """`ask` sends a request to the node's agent. Raises PiclusterError."""
+
+    def status() -> AgentStatus:
+        return read_status(ask(do="status").get("status"))
+
+    ask(do="standby")
+    with progress_line() as show:
+        until_released(status, held_by(status()), show)

@@ -73,5 +73,7 @@ def lines_of(name: str, volume: Mapping[str, Any]) -> Iterator[str]:
     for node, age_s in volume["copies_s"].items():
         old = "" if node in volume["current"] else ", too old to take over"
         yield f"  {node} has a copy of {duration(age_s)} ago{old}"
+    for node, problem in volume.get("problems", {}).items():
+        yield f"  {node} gets no copy: {problem}"
     for node, sending in volume["sending"].items():
         yield f"  {node} gets what it lacks: {told_sending(sending)}"

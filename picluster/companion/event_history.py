@@ -37,6 +37,7 @@ KEPT = frozenset(
         *(EventKind.STARTED, EventKind.STOPPED, EventKind.TOOK, EventKind.HELD, EventKind.VACANT, EventKind.LOST),
         *(EventKind.RELEASED, EventKind.PEER_DOWN, EventKind.QUORUM_LOST, EventKind.QUORUM_REGAINED, EventKind.CONFLICT),
         *(EventKind.SERVICE_UP, EventKind.SERVICE_DOWN, EventKind.POWER, EventKind.DATA_KEPT),
+        *(EventKind.STAYED, EventKind.LOW_SPACE),
     }
 )
 """They show who held an address when, why it moved, which services ran, and when a node was up."""

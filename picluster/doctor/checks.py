@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from picluster.doctor import cluster, name_servers, network, secret_checks, services, shared_folders, system
+from picluster.doctor import cluster, name_servers, network, secret_checks, services, shared_folders, system, volumes
 from picluster.doctor.board import readings, sensors
 from picluster.doctor.evidence import Evidence
 from picluster.doctor.findings import Finding, Look
@@ -107,6 +107,8 @@ CHECKS: Sequence[Check] = (
     Check(
         "second node", "services", "a service survives the failure of its Pi only if another one can run it", services.spare
     ),
+    Check("volume space", "services", "a service cannot write to a full volume", volumes.space),
+    Check("card wear", "services", "SD cards wear out by what is written to them", volumes.wear),
     Check("kernel modules", "services", "the data of a service cannot move to a node without them", services.kernels),
     Check("DNS devices", "services", "devices ask the DNS server that the router names", name_servers.clients),
     Check(

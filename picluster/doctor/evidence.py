@@ -138,6 +138,8 @@ class Signs:
     """The MACs of devices that asked the node for names, as `nft` lists them; None where nobody counts."""
     databases: tuple[str, ...] = ()
     """SQLite databases on folders that the node shares at the moment."""
+    card_written_bytes: int | None = None
+    """What was written to its SD card since the boot; None if it has none."""
 
 
 @dataclass(frozen=True, slots=True)

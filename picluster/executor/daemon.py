@@ -24,10 +24,12 @@ from picluster.model.executor_messages import (
     Left,
     Request,
     Restart,
+    SendData,
     Status,
     Task,
 )
 from picluster.model.services import ServiceReport, ServiceState
+from picluster.model.volume_notes import closing_note
 from picluster.services.lifecycle import GONE, Effect, Kill, Permit, Reset, Start, Stop, Tenancies, UnitView
 
 __all__ = ["Executor", "World"]
@@ -153,6 +155,8 @@ class Executor:
                 return ()
             case Restart():
                 return self._restart(request.service)
+            case SendData():
+                return ()  # it is for the replicator
 
     def _maintain(self, *, on: bool) -> None:
         if on != self._maintenance:
@@ -195,8 +199,13 @@ class Executor:
             draining = (drain.unit for drain in self._draining.values())
             systemd.look([*(task.unit for task in self._tasks.values()), *draining])
         return {
-            name: UnitView(systemd.state(task.unit) or UNKNOWN, processes.pids(name)) for name, task in self._tasks.items()
+            name: UnitView(systemd.state(task.unit) or UNKNOWN, processes.pids(name), self._is_sending(task, now_ns))
+            for name, task in self._tasks.items()
         }
+
+    def _is_sending(self, task: Task, now_ns: int) -> bool:
+        notes = (self._world.volume_note(closing_note(volume)) or "" for volume in task.volumes)
+        return any(note.isdecimal() and now_ns < int(note) for note in notes)
 
     def _obey(self, effects: Collection[Effect]) -> None:
         world = self._world
@@ -213,13 +222,19 @@ class Executor:
                 case Kill(task=task):
                     world.tell(f"kills {task.name}: its lease ends")
                     world.processes.kill(task.name)
-                    for volume in task.volumes:
-                        world.end_wait(volume)
                 case Reset():
                     world.tell(f"resets this board: {effect.reason}")
                     world.reset(effect.reason)
                 case Left():
                     world.agent.say(effect)
+        self._release_writes([effect.task for effect in effects if isinstance(effect, Kill)])
+
+    def _release_writes(self, killed: Collection[Task]) -> None:
+        """Only if no program is left that could be told of a write which the other node lacks."""
+        for volume in {volume for task in killed for volume in task.volumes}:
+            others = (task for task in self._tasks.values() if volume in task.volumes and task not in killed)
+            if not any(self._world.processes.pids(task.name) for task in others):
+                self._world.end_wait(volume)
 
     def _permit(self, permit: Permit) -> None:
         try:
@@ -243,12 +258,12 @@ class Executor:
         missing = [f"no {device}" for device in task.devices if not self._world.exists(device)]
         if task.image and not self._world.exists(task.image):
             missing.append("no image; run picluster up")
-        notes = map(self._world.volume_note, task.volumes)
-        missing += filter(None, (UNCHECKED if note is None else note for note in notes))
         if task.memory_mb > self._world.memory_mb:
             missing.append(f"needs {task.memory_mb} MB of memory, and this board has {self._world.memory_mb}")
+        notes = map(self._world.volume_note, task.volumes)  # last, since a planned move can bring a copy up to date
+        missing += filter(None, (UNCHECKED if note is None else note for note in notes))
         if not missing:
-            copies = next(filter(None, (self._world.volume_note(copies_note(one)) for one in task.volumes)), "")
+            copies = "; ".join(dict.fromkeys(filter(None, map(self._world.volume_note, map(copies_note, task.volumes)))))
             return replace(report, note=copies) if copies and report.state is ServiceState.RUNNING else report
         self._tenancies.forgive(report.service)
         return replace(report, state=ServiceState.MISSING, note=missing[0])

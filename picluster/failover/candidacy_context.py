@@ -15,6 +15,7 @@ class CandidacyContext(Protocol):
     """The part of `Member` that its candidacies use."""
 
     me: Holder
+    standby: bool
     configuration: Configuration
     pulse: RenewalSchedule
 

@@ -62,6 +62,22 @@ class StopServices:
 
 
 @dataclass(frozen=True, slots=True)
+class CopyData:
+    """Send the data of the address's services to the heir, and call the member's `data_copied`: when little is left if they
+    run, and when the heir has everything if they have stopped. It replaces an earlier request for this address."""
+
+    address: str
+    heir: str
+
+
+@dataclass(frozen=True, slots=True)
+class ResumeServices:
+    """The handover is cancelled: forget `StopServices` and `CopyData`, and let the services of the address run again."""
+
+    address: str
+
+
+@dataclass(frozen=True, slots=True)
 class EndRequests:
     """Let requests to the address end, and call the member's `requests_ended`. The address is held until then, and new
     requests wait for the next holder."""
@@ -111,5 +127,18 @@ class Tell:
 
 
 Effect = (
-    Send | Answer | Prepare | Hold | LetGo | StopServices | EndRequests | Announce | Probe | AskGateway | RememberTerm | Tell
+    Send
+    | Answer
+    | Prepare
+    | Hold
+    | LetGo
+    | CopyData
+    | StopServices
+    | ResumeServices
+    | EndRequests
+    | Announce
+    | Probe
+    | AskGateway
+    | RememberTerm
+    | Tell
 )

@@ -7,7 +7,18 @@ from picluster.model.inventory import FloatingAddress
 from picluster.model.messages import Cause
 from picluster.model.timing import NANOSECONDS_PER_MS
 
-__all__ = ["conflict", "given_up", "in_use", "leaving", "majority_lost", "other_term", "released", "restored", "taken"]
+__all__ = [
+    "conflict",
+    "given_up",
+    "in_use",
+    "leaving",
+    "majority_lost",
+    "other_term",
+    "released",
+    "restored",
+    "stayed",
+    "taken",
+]
 
 
 def taken(floating: FloatingAddress, previous: str, cause: Cause, outage_ns: int) -> Event:
@@ -29,6 +40,12 @@ def leaving(floating: FloatingAddress, cause: Cause, heir: str) -> Event:
     """To be given up on purpose, once its services have stopped."""
     text = f"{floating.name} is leaving ({cause.value}): its services stop" + (f", then {heir} takes over" if heir else "")
     return Event(EventKind.LEAVING, Severity.INFO, text, floating.name, heir, cause.value)
+
+
+def stayed(floating: FloatingAddress, cause: Cause, heir: str, problem: str) -> Event:
+    """A planned handover was cancelled."""
+    text = f"{floating.name} stays here ({cause.value} cancelled): {problem}"
+    return Event(EventKind.STAYED, Severity.WARNING, text, floating.name, heir, problem)
 
 
 def given_up(floating: FloatingAddress, why: str, heir: str) -> Event:

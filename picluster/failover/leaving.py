@@ -2,6 +2,14 @@
 
 In each case it stops answering first, and then sends the release (`silence_then_release`). Where a service or the kernel's
 gate may go on for longer, nothing is released, and the node does not claim the address again before that has ended.
+
+A planned handover of services with copied data loses nothing, or does not happen:
+
+    copying ──▶ stopping ──▶ confirming ──▶ offer and release
+       └───────────┴─────────────┴──▶ cancelled: the services run here again
+
+The services run during `copying`, until little is left to send. `confirming` ends when the heir has everything. A node that
+stops or is unfit cannot cancel: there the voters' record keeps a copy that lacks something from being used.
 """
 
 from __future__ import annotations
@@ -12,7 +20,7 @@ from picluster.failover import event_text
 from picluster.failover.ballot import GATEWAY, NEVER_NS
 from picluster.failover.candidacy_context import CandidacyContext
 from picluster.failover.claims import Claims
-from picluster.failover.effects import Answer, EndRequests, LetGo, Send, StopServices, Tell
+from picluster.failover.effects import Answer, CopyData, EndRequests, LetGo, ResumeServices, Send, StopServices, Tell
 from picluster.failover.handover import PATIENCE_NS, Handover, decide_alone
 from picluster.failover.lease import Lease
 from picluster.failover.previous_holder import PreviousHolder
@@ -22,10 +30,16 @@ from picluster.failover.voter import Holder
 from picluster.model.inventory import FloatingAddress
 from picluster.model.messages import Cause, Claim, Offer, Release
 
-__all__ = ["LONGEST_END_NS", "Leaving"]
+__all__ = ["LONGEST_COPY_NS", "LONGEST_END_NS", "Leaving"]
 
 LONGEST_END_NS = 10_000_000_000
 """How long a planned handover waits for requests under way, even if nobody says that they have ended."""
+LONGEST_COPY_NS = 240_000_000_000
+"""How long an agent that stops lets its services run while their data is sent."""
+OPTIONAL = (Cause.MOVED, Cause.STANDBY, Cause.FAILBACK)
+"""Handovers that can be cancelled."""
+FAILBACK_PAUSE_NS, MOST_DOUBLINGS = 15_000_000_000, 8
+"""After a cancelled handover the address does not fail back for so long; the pause doubles each time."""
 
 
 class Leaving:
@@ -45,6 +59,12 @@ class Leaving:
         """Whether a service may run here that must have ended before anybody else holds the address."""
         self.stopping: Handover | None = None
         """Set while that service is being stopped, so that the address can be handed over."""
+        self.copying: Handover | None = None
+        """Set while its data is sent before it stops."""
+        self.confirming: Handover | None = None
+        """Set after it has stopped, until the heir has all its data."""
+        self.failback_from_ns = 0
+        self._cancellations = 0
         self.visited = False
         """Whether requests may be under way that end before the address is handed over."""
         self.ending: Handover | None = None
@@ -67,18 +87,25 @@ class Leaving:
     @property
     def under_way(self) -> bool:
         """Whether the address is being handed over."""
-        return bool(self.stopping or self.ending or self.offer)
+        return bool(self.copying or self.stopping or self.confirming or self.ending or self.offer)
+
+    @property
+    def awaited_heir(self) -> str:
+        """The node for whose sake the services are stopped, if the handover can still be cancelled."""
+        handover = self.stopping or self.confirming
+        return handover.heir if handover is not None and self._is_optional(handover) else ""
 
     @property
     def due_ns(self) -> int:
         """When `tick` has something to do next, while the address is held."""
-        if self.ending is None and self.offer is None:
+        if self.ending is None and self.offer is None and self.copying is None:
             return self._unfit_ns
-        return min([self._unfit_ns, *(one.until_ns for one in (self.ending, self.offer) if one is not None)])
+        return min([self._unfit_ns, *(one.until_ns for one in (self.copying, self.ending, self.offer) if one is not None)])
 
     def begin(self) -> None:
         """This node takes the address."""
         self.occupied, self.visited, self._unfit_ns = self.floating.once, self.floating.drained, NEVER_NS
+        self.failback_from_ns = self._cancellations = 0
         self.releases.end()
 
     def reconfigure(self, floating: FloatingAddress) -> None:
@@ -94,6 +121,8 @@ class Leaving:
             self.stand_down(now_ns, self.offer.cause, self.offer.heir)
         elif self.ending is not None and now_ns >= self.ending.until_ns:
             self.requests_ended(now_ns)
+        elif self.copying is not None and now_ns >= self.copying.until_ns:
+            self.data_copied(now_ns, "it takes too long")
         elif now_ns >= self._unfit_ns:
             self._unfit_ns = NEVER_NS
             if not self._member.may_hold(self.floating.name):
@@ -105,10 +134,7 @@ class Leaving:
         """Let go on purpose and in good order. First the services stop that may not run twice, and requests end; then the
         heir claims, where it can (`handover`)."""
         if self.occupied:
-            if self.stopping is None:
-                self._member.do(StopServices(self.floating.name))
-                self._member.do(Tell(event_text.leaving(self.floating, cause, heir)))
-            self.stopping = Handover(heir, cause, NEVER_NS)
+            self._vacate(now_ns, Handover(heir, cause, NEVER_NS))
             return
         if self.visited and cause is not Cause.UNFIT:
             if self.ending is None:
@@ -123,10 +149,70 @@ class Leaving:
         self.offer = Handover(heir, cause, now_ns + PATIENCE_NS)
         self._member.do(Send(heir, Offer(self.floating.name, cause)))
 
+    def _vacate(self, now_ns: int, handover: Handover) -> None:
+        """Begin to stop the services, or give the step that is under way another cause or heir."""
+        before = self.copying or self.stopping or self.confirming
+        if before is not None and not self._is_optional(before) and self._is_optional(handover):
+            return
+        if self.confirming is not None:
+            self._confirm(now_ns, handover)
+        elif self.stopping is not None:
+            self.stopping = handover
+        elif self._is_optional(handover) or (self.floating.copied and handover.cause is Cause.STOPPED and handover.heir):
+            until_ns = NEVER_NS if self._is_optional(handover) else now_ns + LONGEST_COPY_NS
+            self.copying = Handover(handover.heir, handover.cause, until_ns)
+            self._member.do(CopyData(self.floating.name, handover.heir))
+        else:
+            self._stop_services(handover)
+
+    def _is_optional(self, handover: Handover) -> bool:
+        return self.floating.copied and handover.cause in OPTIONAL
+
+    def _stop_services(self, handover: Handover) -> None:
+        self.copying, self.stopping = None, Handover(handover.heir, handover.cause, NEVER_NS)
+        self._member.do(StopServices(self.floating.name))
+        self._member.do(Tell(event_text.leaving(self.floating, handover.cause, handover.heir)))
+
     def services_stopped(self, now_ns: int) -> None:
         """Nothing runs here any more that may not run twice."""
-        stopping, self.stopping, self.occupied = self.stopping, None, False
-        self._go_on(now_ns, stopping)
+        stopping, self.stopping = self.stopping, None
+        if stopping is not None:
+            self._confirm(now_ns, stopping)
+
+    def _confirm(self, now_ns: int, handover: Handover) -> None:
+        if self._is_optional(handover):
+            self.confirming = handover
+            self._member.do(CopyData(self.floating.name, handover.heir))
+        else:
+            self._vacated(now_ns, handover)
+
+    def _vacated(self, now_ns: int, handover: Handover) -> None:
+        self.confirming, self.occupied = None, False
+        self._go_on(now_ns, handover)
+
+    def data_copied(self, now_ns: int, problem: str) -> None:
+        """The answer to the last `CopyData`; `problem` is empty if it has succeeded."""
+        handover = self.copying or self.confirming
+        if handover is None:
+            return
+        if problem and self._is_optional(handover):
+            self.cancel(now_ns, problem)
+        elif self.copying is not None:
+            self._stop_services(handover)
+        else:
+            self._vacated(now_ns, handover)
+
+    def cancel(self, now_ns: int, problem: str) -> None:
+        """Keep the address, if the handover can still be cancelled. That ends a standby too."""
+        handover = self.copying or self.stopping or self.confirming
+        if handover is None or not self._is_optional(handover):
+            return
+        self.copying = self.stopping = self.confirming = None
+        self.failback_from_ns = now_ns + (FAILBACK_PAUSE_NS << min(self._cancellations, MOST_DOUBLINGS))
+        self._cancellations += 1
+        self._member.standby = False
+        self._member.do(ResumeServices(self.floating.name))
+        self._member.do(Tell(event_text.stayed(self.floating, handover.cause, handover.heir, problem)))
 
     def requests_ended(self, now_ns: int) -> None:
         """No request is under way any more, or they took too long."""
@@ -136,7 +222,7 @@ class Leaving:
     def _go_on(self, now_ns: int, after: Handover | None) -> None:
         """With the handover that has waited, if any."""
         if after is not None and self._lease.end_ns:
-            asked = after.cause in (Cause.MOVED, Cause.FAILBACK)
+            asked = after.cause in (Cause.MOVED, Cause.FAILBACK) or self._is_optional(after)
             heir = after.heir if asked else self._member.heir(now_ns, self.floating)
             self.hand_over(now_ns, after.cause, heir)
 
@@ -205,7 +291,8 @@ class Leaving:
             # that said by a new claim of this node that comes to nothing.
             self._claims.ballot.void_claims()
             self.barred_until_ns = max(self.barred_until_ns, self._lease.end_ns)
-            self.occupied, self.stopping = False, None
+            self.occupied = False
+            self.copying = self.stopping = self.confirming = None
             return
         self._release(now_ns, cause, heir, answer)
 

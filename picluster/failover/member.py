@@ -109,6 +109,10 @@ class Member:
         """Whether it holds something for no longer than until its services have stopped and its successor claims it."""
         return any(candidacy.leaving.under_way for candidacy in self._candidacies.values())
 
+    def leaving(self) -> tuple[str, ...]:
+        """The addresses that it is handing over."""
+        return tuple(address for address, candidacy in self._candidacies.items() if candidacy.leaving.under_way)
+
     def held(self, now_ns: int) -> tuple[Held, ...]:
         return tuple(candidacy.lease.held(now_ns) for candidacy in self._candidacies.values() if candidacy.holding)
 
@@ -174,6 +178,8 @@ class Member:
             if returned:
                 # Neighbours that were cut off along with this peer have missed what was announced meanwhile.
                 candidacy.lease.announcements.begin(now_ns)
+            if (heir := candidacy.leaving.awaited_heir) and heir not in ranking.eligible(candidacy.floating, peers):
+                candidacy.leaving.cancel(now_ns, f"{heir} cannot take over any more")
             better = self._failback_target(now_ns, candidacy)
             if better:
                 candidacy.leaving.hand_over(now_ns, Cause.FAILBACK, better)
@@ -190,6 +196,14 @@ class Member:
         candidacy = self._candidacies.get(address)
         if candidacy:
             candidacy.leaving.services_stopped(now_ns)
+        return self._flush()
+
+    def data_copied(self, now_ns: int, address: str, problem: str) -> list[Effect]:
+        """The last `CopyData` for this address has been obeyed, or has failed with this problem."""
+        self._expire(now_ns)
+        candidacy = self._candidacies.get(address)
+        if candidacy:
+            candidacy.leaving.data_copied(now_ns, problem)
         return self._flush()
 
     def requests_ended(self, now_ns: int, address: str) -> list[Effect]:
@@ -266,6 +280,10 @@ class Member:
         self.standby = standby
         if standby:
             self._stand_down(now_ns, Cause.STANDBY, self._candidacies.values())
+        else:
+            for leaving in (candidacy.leaving for candidacy in self._holding()):
+                if leaving.copying is not None and leaving.copying.cause is Cause.STANDBY:
+                    leaving.cancel(now_ns, "the standby has ended")
         return self._flush()
 
     def set_problem(self, now_ns: int, kind: str, problem: str) -> list[Effect]:
@@ -451,6 +469,8 @@ class Member:
         at once, and one whose preferred holder is heard, and yet wins no majority, would be dark again and again."""
         settled_ns = now_ns - self.configuration.timing.settle_ns
         if self.maintained or not candidacy.floating.failback or candidacy.lease.taken_ns > settled_ns:
+            return None
+        if candidacy.floating.copied and (candidacy.leaving.under_way or now_ns < candidacy.leaving.failback_from_ns):
             return None
         return ranking.preferred(candidacy.floating, self.me.node, self._peers, settled_ns)
 

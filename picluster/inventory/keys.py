@@ -47,7 +47,7 @@ OWN_KEYS: Schema = {
         *("memory_mb", "start_s", "stop_s"),
         *("image", "command", "network", "ports", "environment", "volumes", "options", "dump"),
     ),
-    "volumes.*": ("nodes", "path", "keep", "size_mb", "disks"),
+    "volumes.*": ("nodes", "path", "keep", "size", "size_mb", "disks"),
     "backup": ("to", "at", "days", "weeks", "months", "without"),
     "services.*.check": ("tcp", "http", "dns", "command", "every_s", "timeout_s", "failures"),
 }

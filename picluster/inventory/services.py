@@ -58,10 +58,12 @@ def with_leases(
 ) -> tuple[FloatingAddress, ...]:
     """The addresses with what their services require: timers of their own, and the nodes that keep the data."""
     alone = {service.address for service in services if service.run is Run.ONCE}
+    copied = {service.address for service in services if service.moving_volumes}
     return tuple(
         replace(
             floating,
             once=floating.name in alone,
+            copied=floating.name in copied,
             timing=_own_timing(floating, sections[floating.name], alone, timing),
             homes=_homes(floating, [service for service in services if service.address == floating.name]),
         )

@@ -18,7 +18,9 @@ SECONDS = {"s": 1, "min": 60, "h": 3_600}
 SHORTEST_S, LONGEST_S = 4, 86_400
 ALONE_S = 60
 """For a volume on a disk that has no copies: it is opened and closed with its service like one that has."""
-SMALLEST_MB, DEFAULT_MB = 150, 4_000
+SIZE = re.compile(r"(\d{1,8}(?:\.\d{1,3})?) ?(MB|GB|TB)", re.ASCII | re.IGNORECASE)
+MEGABYTES = {"MB": 1, "GB": 1_000, "TB": 1_000_000}
+SMALLEST_MB, DEFAULT_MB, LARGEST_MB = 150, 4_000, 16_000_000
 """The smallest is that of btrfs."""
 
 
@@ -30,7 +32,7 @@ def read_volumes(sections: Mapping[str, Table], members: Sequence[str]) -> dict[
         disks = _read_disks(section, nodes, copied=copy_s > 0 or mirrored)
         if disks and not mirrored:
             copy_s = copy_s or ALONE_S
-        size_mb = section.whole("size_mb", SMALLEST_MB, 16_000_000, DEFAULT_MB) if copy_s or mirrored else 0
+        size_mb = _read_size(section) if copy_s or mirrored else 0
         volume = Volume(name, _read_path(name, section), nodes, copy_s, size_mb, mirrored, disks)
         if mirrored:
             _check_mirrored(section, volume, volumes)
@@ -67,6 +69,23 @@ def _read_keep(section: Table) -> tuple[int, bool]:
         )
         section.add("keep", f"{quoted(text)} is no such time", mend)
     return seconds, text == EVERY_WRITE
+
+
+def _read_size(section: Table) -> int:
+    """In MB, from `size` or `size_mb`."""
+    text = section.text("size", '"20 GB"')
+    if text is None:
+        return section.whole("size_mb", SMALLEST_MB, LARGEST_MB, DEFAULT_MB)
+    if "size_mb" in section:
+        section.add("size_mb", "the size is given twice", "Delete either size or size_mb")
+    found = SIZE.fullmatch(text)
+    size_mb = round(float(found[1]) * MEGABYTES[found[2].upper()]) if found else 0
+    if SMALLEST_MB <= size_mb <= LARGEST_MB:
+        return size_mb
+    section.add(
+        "size", f"{quoted(text)} is no size of a volume", f'Write one such as "20 GB", from {SMALLEST_MB} MB to 16 TB'
+    )
+    return DEFAULT_MB
 
 
 def _read_disks(section: Table, nodes: Sequence[str], *, copied: bool) -> tuple[tuple[str, str], ...]:

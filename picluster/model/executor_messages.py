@@ -1,15 +1,20 @@
-"""The messages between the agent and the executor of one node: a datagram each, over a Unix socket."""
+"""The messages between the agent and the executor of one node: a datagram each, over a Unix socket.
+
+`SendData` and its answer are exchanged with the replicator instead.
+"""
 
 from __future__ import annotations
 
 import json
 from dataclasses import dataclass
+from typing import get_args
 
 from picluster.model.serialization import plain, rebuilt
 from picluster.model.services import ServiceReport
 
 __all__ = [
     "Answer",
+    "DataSent",
     "Drain",
     "Drained",
     "Extend",
@@ -19,6 +24,7 @@ __all__ = [
     "Left",
     "Request",
     "Restart",
+    "SendData",
     "Status",
     "Task",
     "read",
@@ -124,11 +130,30 @@ class Status:
     reports: tuple[ServiceReport, ...]
 
 
-Request = Guard | Hold | Extend | Leave | Drain | Restart
-Answer = Left | Drained | Status
-KINDS: dict[str, type[Request | Answer]] = {
-    kind.__name__: kind for kind in (Guard, Hold, Extend, Leave, Drain, Restart, Left, Drained, Status)
-}
+@dataclass(frozen=True, slots=True)
+class SendData:
+    """Send these volumes to the next holder of the address, and answer with this number."""
+
+    address: str
+    number: int
+    heir: str
+    volumes: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class DataSent:
+    """An answer to the `SendData` with this number."""
+
+    address: str
+    number: int
+    done: bool
+    text: str = ""
+    """The progress; when it is done, the problem, if there was one."""
+
+
+Request = Guard | Hold | Extend | Leave | Drain | Restart | SendData
+Answer = Left | Drained | Status | DataSent
+KINDS: dict[str, type[Request | Answer]] = {kind.__name__: kind for kind in (*get_args(Request), *get_args(Answer))}
 
 
 def written(message: Request | Answer) -> bytes:

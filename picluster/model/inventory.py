@@ -71,6 +71,8 @@ class FloatingAddress:
     """The candidates that keep the data of its services; empty where each of them can run these."""
     fence: bool = False
     """Whether the power of a silent holder is switched off, so that the takeover need not wait for the end of its lease."""
+    copied: bool = False
+    """Whether its services have data that other nodes get: the next holder has to have all of it before a planned move."""
 
     @cached_property
     def candidate_names(self) -> tuple[str, ...]:

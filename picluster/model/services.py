@@ -10,6 +10,7 @@ from picluster.model.containers import Container, Port, Volume
 __all__ = [
     "LEASES",
     "LEAVING",
+    "NOT_ANSWERING_YET",
     "ORDERS_FILE_NAME",
     "Check",
     "CheckKind",
@@ -106,6 +107,11 @@ class Service:
     """A shell line that writes its data to a file in a volume before each backup; empty where a copy of its files is
     enough."""
 
+    @property
+    def moving_volumes(self) -> tuple[str, ...]:
+        """The names of its volumes that are copied to another node."""
+        return tuple(volume.name for volume in self.volumes if volume.is_copied and len(volume.nodes) > 1)
+
     def data_elsewhere(self, node: str) -> str:
         """Why the service cannot run on this node for want of its data: `its data is only on pi1`. Empty where it can."""
         away = next((volume for volume in self.volumes if node not in volume.nodes), None)
@@ -191,6 +197,8 @@ def drain_unit(service: str) -> str:
     return f"picluster-drain-{service}.service"
 
 
+NOT_ANSWERING_YET = "it has not passed its check yet"
+"""The note of a service that has just started."""
 LEAVING = "/run/picluster-drain"
 """Here is a file for each service that is about to stop, and waits until its requests have ended."""
 LEASES = "/run/picluster-executor/leases"

@@ -21,6 +21,10 @@ class AgentStatus:
     """The digest of the files that the agent runs with."""
     not_believed: Mapping[str, int] = field(default_factory=dict, hash=False)
     """How many datagrams it dropped, by reason."""
+    leaving: Mapping[str, str] | None = field(default=None, hash=False)
+    """The addresses that it is handing over, each with the progress of its data. None: agents of 0.2.0 do not tell."""
+    stayed: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """The addresses whose last handover was cancelled, each with the reason."""
 
 
 def read_status(words: object) -> AgentStatus:
@@ -34,6 +38,8 @@ def read_status(words: object) -> AgentStatus:
             str(status.get("node", "")),
             str(status.get("configuration", "")),
             {str(reason): int(count) for reason, count in counted.items()} if isinstance(counted, Mapping) else {},
+            dict(status["leaving"]) if "leaving" in status else None,
+            dict(status.get("stayed", {})),
         )
     except (LookupError, TypeError, ValueError) as error:
         raise ControlError(

@@ -11,6 +11,7 @@ from picluster.provision.executor import Retired
 from picluster.provision.node_context import NodeContext
 from picluster.provision.resources import Absent, Dependency, Resource, TextFile
 from picluster.provision.restarts import Service
+from picluster.provision.volume_sizes import VolumeSize
 
 __all__ = ["copied_volumes", "resources"]
 
@@ -35,3 +36,4 @@ def resources(context: NodeContext, needed: tuple[Dependency, ...]) -> Iterator[
     key = TextFile(PART, KEY, context.material.volume_key, 0o600, secret=True)
     unit = TextFile(PART, PATH, context.material.units[UNIT].encode())
     yield from (key, unit, Service(PART, UNIT, (*needed, key, unit)))
+    yield from (VolumeSize(PART, volume) for volume in volumes if name in volume.nodes)

@@ -69,6 +69,7 @@ def examine(
         "dns_devices": node.commands.ask("nft", "list", "set", "inet", "dns_devices", "asked"),
         "databases": [name for path in shared for name in databases(str(node.at(path)))],
         "fixed": [{"file": file, "address": address} for file, address in _fixed(node, floating)],
+        "card_written_bytes": _card_written_bytes(node),
         # Last, since the agent was asked for its facts a second ago.
         "status": ask_status(node),
     }
@@ -112,6 +113,12 @@ def _wishes(interfaces: Collection[Fact], floating: Collection[str]) -> Iterator
             wished = [one for one in (free if address in taken else [address]) if one]
             offered = offers(interface, wished, OFFER_S)
             yield {"address": address, "wished": wished, "offered": [offered.get(one, "") for one in wished]}
+
+
+def _card_written_bytes(node: Node) -> int | None:
+    """The seventh number counts sectors of 512 bytes (Documentation/block/stat.rst of Linux)."""
+    counters = (node.text("/sys/block/mmcblk0/stat") or "").split()
+    return 512 * int(counters[6]) if len(counters) > 6 else None
 
 
 def _saves_power(node: Node, interface: str) -> bool | None:

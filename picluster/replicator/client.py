@@ -25,7 +25,7 @@ def obey(do: str, volume: str, service: str = "") -> int:
     except NoReplicatorError as error:
         answer = {"error": error}
     if "error" in answer:
-        print(f"{volume} cannot be used here: {answer['error']}", file=sys.stderr)
+        print(f"{volume} cannot {'grow' if do == 'grow' else 'be used here'}: {answer['error']}", file=sys.stderr)
         return 1
     if "data" in answer:
         print(f"{volume}: {answer['data']}", file=sys.stderr)

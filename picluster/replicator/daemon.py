@@ -11,18 +11,21 @@ from __future__ import annotations
 
 import threading
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
+from dataclasses import asdict
 from typing import Any
 
 from picluster.errors import DataElsewhereError, DiskMissingError, VolumeError, VolumeWaitsError
 from picluster.model.containers import Volume, copies_note
+from picluster.model.volume_notes import size_note
+from picluster.replication import messages
 from picluster.replication.record import Writer
 from picluster.replicator.majority_record import MajorityRecord
 from picluster.replicator.mirrors import Mirrors
-from picluster.replicator.node import Answer, Node, S
+from picluster.replicator.node import LocalNode, S
 from picluster.replicator.snapshot_copies import SnapshotCopies
-from picluster.texts.copies import told_copies
+from picluster.texts.copies import told_copies, told_space
 
 __all__ = ["LOOK_S", "Replicator"]
 
@@ -33,7 +36,7 @@ PATIENCE_S = 50
 
 
 class Replicator:
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: LocalNode) -> None:
         self._node = node
         self._record = MajorityRecord(node)
         self._copies = SnapshotCopies(node, self._record)
@@ -46,7 +49,10 @@ class Replicator:
         """Volumes whose services run or start: the others must not be opened by an attempt that has waited meanwhile."""
         self._errors: dict[str, str] = {}
         """By volume, what went wrong at the last look."""
-        self._copies_told: dict[str, str] = {}
+        self._grown: set[str] = set()
+        """Volumes that this process has tried to give the size in the inventory."""
+        self._space_warnings: dict[str, int] = {}
+        """By volume, what users were warned of: 1, that it runs full; 2, that it is full."""
         self._checked: set[str] = set()
         """Volumes of which this process has found out whether the copy here is current."""
 
@@ -67,18 +73,18 @@ class Replicator:
             except VolumeWaitsError as error:
                 if node.now_ns() >= end_ns or node.lease_ns(name) <= node.now_ns() or name not in self._wanted:
                     raise
-                node.tell(f"{name} {error}")
+                node.log(f"{name} {error}")
             except (DataElsewhereError, DiskMissingError) as error:
-                node.mark(name, str(error))  # before its service fails, which counts for an hour if it lacks nothing
+                node.write_note(name, str(error))  # before its service fails, which counts for an hour if it lacks nothing
                 raise
             threading.Event().wait(RETRY_S)
         try:
             node.fit_owners(volume)
         except OSError as error:
-            node.tell(f"{name}: files may belong to another user than before: {error}")
+            node.log(f"{name}: files may belong to another user than before: {error}")
         self._checked.add(name)
-        node.mark(name, "")
-        node.tell(f"opened {name}: {about}")
+        node.write_note(name, "")
+        node.log(f"opened {name}: {about}")
         return about
 
     def close(self, name: str, service: str = "") -> None:
@@ -87,7 +93,7 @@ class Replicator:
         with self._locks[name]:
             self._stopped.add(service)
             if service and (others := set(self._node.users(name)) - self._stopped):
-                self._node.tell(f"{name} stays open for {', '.join(sorted(others))}")
+                self._node.log(f"{name} stays open for {', '.join(sorted(others))}")
                 return
             self._wanted.discard(name)
             self._way(volume).close(volume)
@@ -107,8 +113,8 @@ class Replicator:
         before = self._record.read(volume)
         self._record.write(volume, Writer(self._node.name, before.turn + 1, before.current), (self._node.name,))
         self._way(volume).accept(volume)
-        self._node.mark(name, "")
-        self._node.tell(f"a user accepted the copy of {name} here; before, {' and '.join(before.current)} had the newest")
+        self._node.write_note(name, "")
+        self._node.log(f"a user accepted the copy of {name} here; before, {' and '.join(before.current)} had the newest")
 
     def move(self, name: str) -> None:
         """A user wants the data of this node on the disk that the inventory names. Raises VolumeError."""
@@ -116,6 +122,21 @@ class Replicator:
         if volume.mirrored:
             raise VolumeError("a volume with keep = “every write” stays on the card if it began there")
         self._copies.move(volume)
+
+    def grow(self, name: str) -> None:
+        """Give the volume the size that the inventory names. Raises VolumeError."""
+        volume = self._volume(name)
+        try:
+            self._way(volume).grow(volume)
+        finally:
+            self._node.write_note(size_note(name), str(self._way(volume).size_mb(volume) or ""))
+
+    def send_to(self, name: str, heir: str, report: Callable[[str], None]) -> None:
+        """Before a planned move, send that node the data: nearly all while a service uses it, and all after that. `report`
+        gets the progress. Raises VolumeError."""
+        volume = self._volume(name)
+        if heir in volume.nodes:
+            self._way(volume).send_to(volume, heir, report)
 
     def strike(self, name: str) -> None:
         """DRBD asks whether it may write without the other node. Raises VolumeError if not."""
@@ -127,36 +148,55 @@ class Replicator:
 
     # ── for other nodes ─────────────────────────────────────────────────────────────────────────────────────────────
 
-    def answer(self, request: Answer, pieces: Iterator[bytes]) -> Answer:
-        """Raises VolumeError."""
-        match request.get("do"):
-            case "have" | "offer" | "take":
-                return self._copies.fed(self._volume(str(request["volume"])), request, pieces)
-            case "accepted" | "discard":
-                return self._mirrors.answer(self._volume(str(request["volume"])), request)
-        return self._record.answer(request)
+    def answer(self, request: messages.Request[Any], pieces: Iterator[bytes]) -> messages.Answer:
+        """Raises VolumeError or OSError."""
+        match request:
+            case messages.ReadRecord() | messages.WriteRecord():
+                return self._record.answer(request)
+            case messages.OfferSnapshot():
+                return self._copies.receive(self._volume(request.volume), request, pieces)
+            case messages.AskAccepted() | messages.DiscardData():
+                return self._mirrors.answer(self._volume(request.volume), request)
+        return self._copies.list_snapshots(self._volume(request.volume))
 
     # ── time ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def look(self) -> None:
-        """Find out which copies here a service cannot use, so that its address goes to another node."""
-        for volume in self._mine():
-            error = ""
+    def look(self, name: str) -> None:
+        """Find out whether a service can use the copy here; if not, its address goes to another node."""
+        volume, error = self._volume(name), ""
+        try:
+            self._note(volume)
+        except VolumeWaitsError as waits:
+            if name not in self._checked:
+                self._node.write_note(name, f"its data {waits}")
+            return  # a voter that cannot be asked proves nothing
+        except (VolumeError, OSError) as failed:
+            error = str(failed)
+            self._node.write_note(name, error)
+        self._checked.add(name)
+        if error != self._errors.get(name, ""):
+            self._errors[name] = error
+            self._node.log(f"{name}: {error or 'usable again'}")
+        if not error and name not in self._grown:
+            self._grown.add(name)
             try:
-                self._note(volume)
-            except VolumeWaitsError as waits:
-                if volume.name not in self._checked:
-                    self._node.mark(volume.name, f"its data {waits}")
-                continue  # a voter that cannot be asked proves nothing
+                self.grow(name)
             except VolumeError as failed:
-                error = str(failed)
-                self._node.mark(volume.name, error)
-            self._checked.add(volume.name)
-            if error != self._errors.get(volume.name, ""):
-                self._errors[volume.name] = error
-                self._node.tell(f"{volume.name}: {error or 'mended'}")
-            with suppress(VolumeError):
-                self._note_copies(volume)
+                self._node.log(f"{name} cannot grow: {failed}")
+        try:
+            self._take_up(volume)
+            self._note_warnings(volume)
+        except (VolumeError, OSError) as failed:
+            if not error:
+                self._node.log(f"{name}: {failed}")
+
+    def _take_up(self, volume: Volume) -> None:
+        """If `resume` has failed, a service writes to a volume that is not copied: try it again. Raises VolumeError."""
+        if volume.mirrored or self._copies.is_open(volume):
+            return
+        with self._locks[volume.name]:
+            if self._node.files.is_mounted(volume) and self._node.lease_ns(volume.name) > self._node.now_ns():
+                self._copies.open(volume)
 
     def _note(self, volume: Volume) -> None:
         way = self._way(volume)
@@ -166,14 +206,19 @@ class Replicator:
         elif note is None:
             current = self._record.read(volume).current
             note = "" if self._node.name in current else f"its newest data is on {' and '.join(current)}"
-        self._node.mark(volume.name, note)
+        self._node.write_note(volume.name, note)
 
-    def _note_copies(self, volume: Volume) -> None:
-        """While there is one copy, the service's state says so."""
-        told = told_copies(volume.nodes, self._way(volume).state(volume))
-        if told != self._copies_told.get(volume.name, ""):
-            self._copies_told[volume.name] = told
-            self._node.mark(copies_note(volume.name), told)
+    def _note_warnings(self, volume: Volume) -> None:
+        """The service's state says so while there is one copy, or little space."""
+        way = self._way(volume)
+        warnings = [told_copies(volume.nodes, way.state(volume))]
+        if way.is_open(volume):
+            space, warned = way.space(volume), self._space_warnings.get(volume.name, 0)
+            warnings.append(told_space(volume.name, space))
+            if (level := space.is_low + space.is_full) > warned:
+                self._node.report_space(warnings[-1])
+            self._space_warnings[volume.name] = 0 if space.is_ample else max(level, warned)
+        self._node.write_note(copies_note(volume.name), "; ".join(filter(None, warnings)))
 
     def end(self) -> None:
         """The replicator ends. Volumes that services use stay, and are copied again after its next start."""
@@ -183,7 +228,14 @@ class Replicator:
 
     def state(self) -> dict[str, Any]:
         """What this node has, for `picluster volumes`."""
-        return {volume.name: self._way(volume).state(volume) for volume in self._mine()}
+        return {volume.name: self._state_of(volume) for volume in self._mine()}
+
+    def _state_of(self, volume: Volume) -> dict[str, Any]:
+        way = self._way(volume)
+        state = way.state(volume)
+        with suppress(VolumeError):
+            state |= asdict(way.space(volume)) if state["open"] else {}
+        return state
 
     # ── inside ──────────────────────────────────────────────────────────────────────────────────────────────────────
 

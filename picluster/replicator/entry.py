@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import select
 import sys
-from collections.abc import Iterable, Mapping
+import threading
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -15,9 +16,10 @@ from picluster.adapters.btrfs import PLACE, VolumeFiles
 from picluster.adapters.clock import BootClock
 from picluster.adapters.control import ask
 from picluster.adapters.drbd import DrbdDisks
+from picluster.adapters.executor_socket import REPLICATOR_SOCKET, ExecutorEnd
 from picluster.adapters.owners import fit_owners, own_accounts
 from picluster.adapters.record_file import RecordFile
-from picluster.adapters.replication_channel import ANSWER_S, ReplicationServer, call, own_address
+from picluster.adapters.replication_channel import ANSWER_S, TRANSFER_S, ReplicationServer, call, own_address
 from picluster.adapters.replicator_socket import RUN_DIR, serve_locally, write_note
 from picluster.adapters.sd_notify import Supervisor
 from picluster.adapters.service_leases import lease_end_ns
@@ -26,16 +28,21 @@ from picluster.adapters.signals import Signals
 from picluster.agent.configuration import Place, read_place
 from picluster.errors import ControlError, VolumeError
 from picluster.model.containers import Volume, copies_note, mirror_number
+from picluster.model.executor_messages import SendData
 from picluster.model.status import read_status
+from picluster.model.volume_notes import closing_note
+from picluster.replication import messages
 from picluster.replicator.daemon import LOOK_S, Replicator
-from picluster.replicator.node import Node
+from picluster.replicator.handovers import Handovers
+from picluster.replicator.node import LocalNode
 
 __all__ = ["run_replicator"]
 
 KEY = "volumes.pem"
 """Beside the agent's configuration."""
 VOTE_S = 5.0
-"""A voter answers sooner than a node that receives data."""
+PATIENCE_S = {messages.ReadRecord: VOTE_S, messages.WriteRecord: VOTE_S, messages.TakeSnapshot: TRANSFER_S}
+"""How long answers may take, where that is not `ANSWER_S`."""
 PORT_STEP = 1
 """It listens on the TCP port after that of the agents."""
 
@@ -47,24 +54,54 @@ def run_replicator(path: Path) -> None:
     place, key = read_place(path), path.with_name(KEY)
     PLACE.mkdir(mode=0o700, parents=True, exist_ok=True)
     RUN_DIR.mkdir(exist_ok=True)
-    for old in RUN_DIR.glob(f"{copies_note('*')}.note"):
+    for old in (*RUN_DIR.glob(f"{copies_note('*')}.note"), *RUN_DIR.glob(f"{closing_note('*')}.note")):
         old.unlink()
-    reports = Reports(place)
-    replicator = Replicator(node_of(place, key, reports))
-    server = ReplicationServer(place.node.port + PORT_STEP, key, replicator.answer)
-    local = serve_locally(partial(obey, replicator))
+    reports, ended = Reports(place), threading.Event()
+    node = node_of(place, key, reports)
+    replicator = Replicator(node)
+    server = ReplicationServer(place.node.port + PORT_STEP, key, partial(answer, replicator))
+    local, agent = serve_locally(partial(obey, replicator)), ExecutorEnd(REPLICATOR_SOCKET)
+    handovers = Handovers(replicator.send_to, agent.say)
     supervisor.ready()
-    resume(replicator, place)
-    replicator.look()
-    while not select.select([signals], [], [], LOOK_S)[0]:
-        replicator.look()
-        reports.deliver()
-    local.close()
-    server.close()
+    mine = [volume for volume in node.volumes().values() if node.name in volume.nodes]
+    watchers = [threading.Thread(target=watch, args=(replicator, volume, ended), daemon=True) for volume in mine]
+    for thread in (*watchers, threading.Thread(target=reports.deliver_until, args=(ended,), daemon=True)):
+        thread.start()
+    while signals.fileno() not in select.select([signals.fileno(), agent.fileno()], [], [], LOOK_S)[0]:
+        if not all(watcher.is_alive() for watcher in watchers):
+            raise VolumeError("a volume is not watched any more; see the error above")
+        for request in agent.requests():
+            if isinstance(request, SendData):
+                handovers.handle(request)
+    ended.set()
+    for listener in (agent, local, server):
+        listener.close()
+    for watcher in watchers:
+        watcher.join(LOOK_S)  # or it would mount its volume again
     replicator.end()
 
 
-def node_of(place: Place, key: Path, reports: Reports) -> Node:
+def watch(replicator: Replicator, volume: Volume, ended: threading.Event) -> None:
+    """Each volume has a thread, so that a slow disk delays no other volume."""
+    try:
+        if Path(volume.path).is_mount():
+            replicator.resume(volume.name)
+    except (VolumeError, OSError) as error:
+        tell(f"{volume.name}: {error}")
+    while not ended.is_set():
+        replicator.look(volume.name)
+        ended.wait(LOOK_S)
+
+
+def answer(replicator: Replicator, request: Mapping[str, Any], pieces: Iterator[bytes]) -> dict[str, Any]:
+    """For another node. Raises VolumeError."""
+    try:
+        return messages.encode(replicator.answer(messages.read_request(request), pieces))
+    except OSError as error:
+        raise VolumeError(str(error)) from error
+
+
+def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
     clock, places = BootClock(), Endpoints(place)
     volumes = {volume.name: volume for service in place.inventory.services for volume in service.volumes if volume.is_copied}
     services = {
@@ -74,11 +111,11 @@ def node_of(place: Place, key: Path, reports: Reports) -> Node:
     processes = ServiceProcesses()
     in_containers = {volume.name for service in place.inventory.services if service.container for volume in service.volumes}
 
-    def send(node: str, request: Mapping[str, Any], pieces: Iterable[bytes]) -> dict[str, Any]:
-        answer_s = VOTE_S if request["do"] in ("read", "write") else ANSWER_S
-        return call(places.of(node), key, dict(request), pieces, answer_s)
+    def send(node: str, request: messages.Request[messages.AnswerKind], pieces: Iterable[bytes] = ()) -> messages.AnswerKind:
+        answer_s = PATIENCE_S.get(type(request), ANSWER_S)
+        return messages.read_answer(request, call(places.of(node), key, messages.encode(request), pieces, answer_s))
 
-    return Node(
+    return LocalNode(
         place.node.name,
         lambda: place.inventory.configuration.voters,
         lambda: volumes,
@@ -94,6 +131,7 @@ def node_of(place: Place, key: Path, reports: Reports) -> Node:
         reset,
         lambda volume: [service for service in services.get(volume, ()) if processes.pids(service)],
         reports.kept,
+        reports.space,
     )
 
 
@@ -108,11 +146,16 @@ class Reports:
         tell(f"{volume}: what this node had beyond the others is in {place} for a week")
         self._waiting.append({"do": "data-kept", "volume": volume, "place": place})
 
-    def deliver(self) -> None:
-        with suppress(ControlError):
-            while self._waiting:
-                ask(self._run_dir, self._waiting[0])
-                del self._waiting[0]
+    def space(self, text: str) -> None:
+        tell(text)
+        self._waiting.append({"do": "low-space", "text": text})
+
+    def deliver_until(self, ended: threading.Event) -> None:
+        while not ended.wait(LOOK_S):
+            with suppress(ControlError):
+                while self._waiting:
+                    ask(self._run_dir, self._waiting[0])
+                    del self._waiting[0]
 
 
 class Endpoints:
@@ -146,37 +189,24 @@ class Endpoints:
 
 
 def obey(replicator: Replicator, request: Mapping[str, Any]) -> Mapping[str, Any]:
-    match request.get("do"):
-        case "open":
-            return {"data": replicator.open(str(request["volume"]), str(request.get("service", "")))}
-        case "close":
-            replicator.close(str(request["volume"]), str(request.get("service", "")))
-            return {}
-        case "accept":
-            replicator.accept(str(request["volume"]))
-            return {}
-        case "move":
-            replicator.move(str(request["volume"]))
-            return {}
-        case "strike":
-            replicator.strike(str(request["volume"]))
-            return {}
-        case "discard":
-            replicator.discard(str(request["volume"]))
-            return {}
-        case "state":
-            return {"volumes": replicator.state()}
-    raise VolumeError(f"unknown request {request.get('do')}")
-
-
-def resume(replicator: Replicator, place: Place) -> None:
-    """After a restart: go on with volumes that services use, and unmount the others."""
-    for volume in {one for service in place.inventory.services for one in service.volumes if one.is_copied}:
-        if Path(volume.path).is_mount() and place.node.name in volume.nodes:
-            try:
-                replicator.resume(volume.name)
-            except VolumeError as error:
-                tell(f"{volume.name}: {error}")
+    """For a program of this node (`picluster.replicator.client`). Raises VolumeError."""
+    do, volume, service = (str(request.get(field, "")) for field in ("do", "volume", "service"))
+    commands: dict[str, Callable[[str], None]] = {
+        "close": partial(replicator.close, service=service),
+        "accept": replicator.accept,
+        "move": replicator.move,
+        "grow": replicator.grow,
+        "strike": replicator.strike,
+        "discard": replicator.discard,
+    }
+    if do == "state":
+        return {"volumes": replicator.state()}
+    if do == "open":
+        return {"data": replicator.open(volume, service)}
+    if do not in commands:
+        raise VolumeError(f"unknown request {do}")
+    commands[do](volume)
+    return {}
 
 
 def fit(in_containers: frozenset[str], volume: Volume) -> None:

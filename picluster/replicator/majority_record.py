@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Mapping
-from typing import Any
 
 from picluster.errors import VolumeError, VolumeWaitsError
 from picluster.model.containers import Volume
+from picluster.replication.messages import ReadRecord, Recorded, WriteRecord
 from picluster.replication.record import Record, Writer, is_majority, newest
-from picluster.replicator.node import Answer, Node
+from picluster.replicator.node import LocalNode
 
 __all__ = ["MajorityRecord"]
 
@@ -17,13 +17,13 @@ __all__ = ["MajorityRecord"]
 class MajorityRecord:
     """Of all volumes of a node."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: LocalNode) -> None:
         self._node = node
 
     def read(self, volume: Volume) -> Record:
         """Returns as soon as enough voters have answered. Raises VolumeWaitsError."""
         voters = self._node.voters()
-        answers = self._answers({"do": "read", "volume": volume.name}, lambda so_far: _suffices(so_far, voters, volume))
+        answers = self._answers(ReadRecord(volume.name), lambda so_far: _suffices(so_far, voters, volume))
         return newest(answers, voters, volume.nodes)
 
     def write(self, volume: Volume, writer: Writer, current: tuple[str, ...]) -> bool:
@@ -33,7 +33,7 @@ class MajorityRecord:
         if record is None:
             return False
         voters = self._node.voters()
-        request = {"do": "write", "volume": volume.name, "record": _plain(record)}
+        request = WriteRecord(volume.name, record)
 
         def agreed(answers: Mapping[str, Record]) -> bool:
             return is_majority(sum(answer == record for answer in answers.values()), voters)
@@ -50,19 +50,20 @@ class MajorityRecord:
         a voter that has just lost its power keeps everybody waiting."""
 
         def compare() -> None:
-            if writer.is_unknown_to(self._answers({"do": "read", "volume": volume.name}, lambda _answers: False)):
+            if writer.is_unknown_to(self._answers(ReadRecord(volume.name), lambda _answers: False)):
                 writer.repeat()
 
         threading.Thread(target=compare, daemon=True).start()
 
-    def answer(self, request: Answer) -> Answer:
-        """As one of the voters."""
-        name = str(request.get("volume"))
-        if request.get("do") == "write":
-            self._node.records.write(name, _record(request["record"]))
-        return {"record": _plain(self._node.records.read(name))}
+    def answer(self, request: ReadRecord | WriteRecord) -> Recorded:
+        """As one of the voters. Raises OSError."""
+        if isinstance(request, WriteRecord):
+            self._node.records.write(request.volume, request.record)
+        return Recorded(self._node.records.read(request.volume))
 
-    def _answers(self, request: Answer, enough: Callable[[Mapping[str, Record]], bool]) -> dict[str, Record]:
+    def _answers(
+        self, request: ReadRecord | WriteRecord, enough: Callable[[Mapping[str, Record]], bool]
+    ) -> dict[str, Record]:
         """Ask all voters at once, and return when the answers are enough, or no more can come."""
         voters, change = self._node.voters(), threading.Condition()
         answers: dict[str, Record] = {}
@@ -71,7 +72,7 @@ class MajorityRecord:
         def ask(voter: str) -> None:
             try:
                 answer = self._asked(voter, request)
-            except (VolumeError, OSError, ValueError, TypeError, LookupError):  # a full disk, or another version
+            except (VolumeError, OSError):  # it is silent, or its disk is full
                 answer = None
             with change:
                 if answer is None:
@@ -86,9 +87,8 @@ class MajorityRecord:
             change.wait_for(lambda: len(answers) + len(failed) == len(voters) or enough(answers))
             return dict(answers)
 
-    def _asked(self, voter: str, request: Answer) -> Record:
-        answer = self.answer(request) if voter == self._node.name else self._node.call(voter, request, ())
-        return _record(answer["record"])
+    def _asked(self, voter: str, request: ReadRecord | WriteRecord) -> Record:
+        return (self.answer(request) if voter == self._node.name else self._node.call(voter, request)).record
 
 
 def _suffices(answers: Mapping[str, Record], voters: tuple[str, ...], volume: Volume) -> bool:
@@ -97,12 +97,3 @@ def _suffices(answers: Mapping[str, Record], voters: tuple[str, ...], volume: Vo
     except VolumeWaitsError:
         return False
     return True
-
-
-def _plain(record: Record) -> list[Any]:
-    return [record.turn, record.count, record.writer, record.current]
-
-
-def _record(words: list[Any]) -> Record:
-    turn, count, writer, current = words
-    return Record(int(turn), int(count), str(writer), tuple(map(str, current)))

@@ -13,16 +13,20 @@ that has lost its lease gets none. Its writes stay unconfirmed until its program
 from __future__ import annotations
 
 import threading
+from collections import defaultdict
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
 from picluster.errors import DataElsewhereError, VolumeError, VolumeWaitsError
 from picluster.model.containers import Volume
+from picluster.model.volume_space import Space
+from picluster.replication.messages import Accepted, AskAccepted, DiscardData
 from picluster.replication.mirror import Mirror
 from picluster.replication.record import Writer
 from picluster.replicator.majority_record import MajorityRecord
-from picluster.replicator.node import Answer, Node, S
+from picluster.replicator.node import LocalNode, S
 
 __all__ = ["Mirrors"]
 
@@ -51,9 +55,9 @@ class Use:
 class Mirrors:
     """All mirrored volumes of a node."""
 
-    def __init__(self, node: Node, record: MajorityRecord) -> None:
+    def __init__(self, node: LocalNode, record: MajorityRecord) -> None:
         self._node, self._record = node, record
-        self._lock = threading.RLock()
+        self._locks: dict[str, threading.RLock] = defaultdict(threading.RLock)
         self._uses: dict[str, Use] = {}
 
     # ── for services ────────────────────────────────────────────────────────────────────────────────────────────────
@@ -61,7 +65,7 @@ class Mirrors:
     def open(self, volume: Volume) -> str:
         """Raises VolumeError."""
         node, disks, name = self._node, self._node.disks, volume.name
-        with self._lock:
+        with self._locks[name]:
             if name in self._uses:
                 return "open already"
             mirror = disks.prepare(volume)
@@ -86,7 +90,7 @@ class Mirrors:
 
     def close(self, volume: Volume) -> None:
         """The service has stopped, or was killed since its lease ends. Raises VolumeError."""
-        with self._lock:
+        with self._locks[volume.name]:
             use, released = self._uses.get(volume.name), threading.Event()
             if use is not None:
                 use.closing = True
@@ -99,7 +103,7 @@ class Mirrors:
                     use.over.set()
                     del self._uses[volume.name]
             if use is not None:
-                self._node.tell(f"closed {volume.name}")
+                self._node.log(f"closed {volume.name}")
 
     def _release_disk(self, volume: Volume) -> None:
         end_ns = self._node.now_ns() + DEMOTE_S * S
@@ -107,7 +111,7 @@ class Mirrors:
             try:
                 self._node.disks.close(volume)
             except VolumeError as error:
-                self._node.tell(f"{volume.name}: {error}")
+                self._node.log(f"{volume.name}: {error}")
                 if self._node.now_ns() > end_ns:
                     raise
             else:
@@ -136,15 +140,29 @@ class Mirrors:
             raise VolumeError(f"no service uses {volume.name} here")
         if node.disks.state(volume).disk in NO_DISK:
             raise VolumeError(f"the disk of {volume.name} has failed here, and {peer} is silent")
-        node.tell(f"{volume.name}: {peer} is silent, writes wait")
+        node.log(f"{volume.name}: {peer} is silent, writes wait")
         while not use.over.is_set() and node.lease_ns(volume.name) > node.now_ns():
             with suppress(VolumeError):
                 with use.lock:
                     self._record.write(volume, use.writer, (node.name,))
-                node.tell(f"{volume.name}: current on {node.name} alone, writes continue")
+                node.log(f"{volume.name}: current on {node.name} alone, writes continue")
                 return
             use.over.wait(AGAIN_S)
         raise VolumeError(f"this node may not write to {volume.name} any more")
+
+    def send_to(self, volume: Volume, heir: str, report: Callable[[str], None]) -> None:
+        """Before a planned move. Returns when that node's copy is current, and waits while it is brought up to date. Raises
+        VolumeError."""
+        while (use := self._uses.get(volume.name)) is not None:
+            mirror = self._node.disks.state(volume)
+            if not mirror.is_connected or mirror.peer_disk in NO_DISK:
+                raise VolumeError(f"the disk of {heir} is not connected")
+            if mirror.peer_disk == "UpToDate" and heir in use.writer.current:
+                return
+            report("" if mirror.done_percent is None else f"{mirror.done_percent:.0f} %")
+            use.over.wait(WATCH_S)
+        if heir not in self._record.read(volume).current:
+            raise VolumeError(f"{heir} lacks the last changes")
 
     def check_copy(self, volume: Volume) -> None:
         """Raises VolumeError if the copy here is useless, since it was being replaced by a newer one."""
@@ -157,7 +175,7 @@ class Mirrors:
 
     def discard(self, volume: Volume) -> None:
         """A user gives up the data here, which is newer than what was accepted on the other node. Raises VolumeError."""
-        self._node.call(_peer(volume, self._node.name), {"do": "discard", "volume": volume.name}, ())
+        self._node.call(_peer(volume, self._node.name), DiscardData(volume.name))
 
     # ── time ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -176,7 +194,7 @@ class Mirrors:
                     current = _current(volume, node.name, node.disks.state(volume))
                     changed = bool(current) and self._record.write(volume, use.writer, current)
                 if changed:
-                    node.tell(f"{volume.name}: current on {' and '.join(current)}")
+                    node.log(f"{volume.name}: current on {' and '.join(current)}")
                     if current == volume.nodes:
                         node.disks.forget(volume)
 
@@ -198,7 +216,7 @@ class Mirrors:
     def _take_up(self, volume: Volume) -> None:
         """The disk is in use, and this process does not know it: it has restarted, or could not release the disk. Raises
         VolumeError."""
-        with self._lock:
+        with self._locks[volume.name]:
             if self._node.disks.state(volume).role != "Primary" or volume.name in self._uses:
                 return  # a service stopped or started meanwhile
             if self._node.lease_ns(volume.name) > self._node.now_ns():
@@ -216,7 +234,7 @@ class Mirrors:
         gives_way = node.name not in (record := self._record.read(volume)).current and record.turn > 0
         if gives_way:
             try:
-                accepted = node.call(peer, {"do": "accepted", "volume": volume.name}, ())["accepted"]
+                accepted = node.call(peer, AskAccepted(volume.name)).accepted
             except VolumeError:
                 return None  # it is silent, and there is nothing to connect to
             if accepted:
@@ -226,11 +244,11 @@ class Mirrors:
 
     # ── what it has ─────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def answer(self, volume: Volume, request: Answer) -> Answer:
+    def answer(self, volume: Volume, request: AskAccepted | DiscardData) -> Accepted:
         """For the other node."""
-        if request["do"] == "discard":
+        if isinstance(request, DiscardData):
             self._node.disks.forget(volume)
-        return {"accepted": self._node.disks.was_accepted(volume)}
+        return Accepted(self._node.disks.was_accepted(volume))
 
     def is_open(self, volume: Volume) -> bool:
         return volume.name in self._uses
@@ -240,6 +258,16 @@ class Mirrors:
         use, mirror = self._uses.get(volume.name), self._node.disks.state(volume)
         found = {"open": use is not None, "mirror": _words(mirror), "done_percent": mirror.done_percent}
         return found if use is None else {**found, "turn": use.writer.turn, "current": use.writer.current}
+
+    def space(self, volume: Volume) -> Space:
+        """Of a volume that is open. Raises VolumeError."""
+        return self._node.disks.space(volume)
+
+    def size_mb(self, volume: Volume) -> int:
+        return self._node.disks.size_mb(volume)
+
+    def grow(self, volume: Volume) -> None:
+        """A mirrored volume keeps its size, and `up` says so: DRBD's metadata lies at the end of its file."""
 
     def release(self, volume: Volume) -> None:
         """The replicator ends. Disks that services use stay. Raises VolumeError."""

@@ -1,18 +1,19 @@
-"""The outside of the replicator: this node's disks, the other nodes, the lease, and the clock."""
+"""Dependencies of the replicator: this node's disks, the other nodes, the lease, and the clock."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Generator, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Protocol
 
 from picluster.model.containers import Volume
+from picluster.model.volume_space import Space
+from picluster.replication.messages import AnswerKind, Request
 from picluster.replication.mirror import Mirror
 from picluster.replication.record import Record
 
-__all__ = ["Answer", "Disks", "Files", "Node", "Records", "S"]
+__all__ = ["Call", "Disks", "Files", "LocalNode", "Records", "S"]
 
-Answer = dict[str, Any]
 S = 1_000_000_000
 
 
@@ -20,6 +21,10 @@ class Files(Protocol):
     """The volumes on this node's disk: `picluster.adapters.btrfs`. Every method raises VolumeError."""
 
     def prepare(self, volume: Volume) -> None: ...
+    def grow(self, volume: Volume) -> None: ...
+    def size_mb(self, volume: Volume) -> int: ...
+    def space(self, volume: Volume) -> Space: ...
+    def is_mounted(self, volume: Volume) -> bool: ...
     def turn(self, volume: Volume) -> int: ...
     def snapshots(self, volume: Volume) -> list[str]: ...
     def open(self, volume: Volume, turn: int) -> str: ...
@@ -28,10 +33,11 @@ class Files(Protocol):
     def move(self, volume: Volume) -> None: ...
     def has_more_than(self, volume: Volume, name: str) -> bool: ...
     def set_aside(self, volume: Volume) -> str: ...
+    def drop_live(self, volume: Volume) -> None: ...
     def tidy(self, volume: Volume) -> None: ...
     def snapshot(self, volume: Volume, turn: int) -> str: ...
-    def send(self, volume: Volume, name: str, parent: str | None) -> Iterator[bytes]: ...
-    def size(self, volume: Volume, name: str) -> int: ...
+    def send(self, volume: Volume, name: str, parent: str | None) -> Generator[bytes, None, None]: ...
+    def size(self, volume: Volume, name: str, parent: str | None) -> int: ...
     def receive(self, volume: Volume, name: str, pieces: Iterable[bytes]) -> None: ...
     def delete(self, volume: Volume, names: Iterable[str]) -> None: ...
 
@@ -41,6 +47,8 @@ class Disks(Protocol):
 
     def prepare(self, volume: Volume) -> Mirror: ...
     def state(self, volume: Volume) -> Mirror: ...
+    def size_mb(self, volume: Volume) -> int: ...
+    def space(self, volume: Volume) -> Space: ...
     def connect(self, volume: Volume, *, gives_way: bool) -> None: ...
     def begin(self, volume: Volume) -> None: ...
     def open(self, volume: Volume) -> str: ...
@@ -59,9 +67,15 @@ class Records(Protocol):
     def write(self, volume: str, record: Record) -> None: ...
 
 
+class Call(Protocol):
+    """Sends a request, and data after it, to another node's replicator. Raises VolumeError."""
+
+    def __call__(self, node: str, request: Request[AnswerKind], pieces: Iterable[bytes] = (), /) -> AnswerKind: ...
+
+
 @dataclass(frozen=True, slots=True)
-class Node:
-    """The outside of the replicator."""
+class LocalNode:
+    """The node on which the replicator runs."""
 
     name: str
     voters: Callable[[], tuple[str, ...]]
@@ -70,14 +84,14 @@ class Node:
     files: Files
     disks: Disks
     records: Records
-    call: Callable[[str, Answer, Iterable[bytes]], Answer]
-    """Sends a request to another node. Raises VolumeError."""
+    call: Call
     lease_ns: Callable[[str], int]
     """Until when the services of a volume may run here (`now_ns`); 0: they may not."""
     now_ns: Callable[[], int]
-    tell: Callable[[str], None]
-    mark: Callable[[str, str], None]
-    """Notes for the executor why services cannot use this node's copy of a volume; an empty text: they can."""
+    log: Callable[[str], None]
+    write_note: Callable[[str, str], None]
+    """Writes a text under a name, for the executor and for `up`. The note with a volume's name says why services cannot use
+    this node's copy; an empty text: they can."""
     fit_owners: Callable[[Volume], None]
     """Gives the files of a volume that was opened to the users whom they had on the other node. Raises OSError."""
     reset: Callable[[str], None]
@@ -86,3 +100,5 @@ class Node:
     """The services of a volume that have processes here."""
     report_kept: Callable[[str, str], None] = lambda _volume, _place: None
     """Tells users that data of a volume was set aside that the other nodes lack, and where it is."""
+    report_space: Callable[[str], None] = lambda _text: None
+    """Warns users that a volume runs full."""

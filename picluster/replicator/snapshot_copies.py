@@ -1,83 +1,43 @@
 """Copies volumes between nodes by snapshots: at most the changes of the last seconds are lost when a node dies.
 
-open     refuse unless this node's copy is current; begin a new turn; mount the data
-copy     twice within the time that may be lost, send what has changed; strike out copies that are older than that
-close    send the last changes, so that a planned move loses nothing; unmount
+    open      refuse unless this node's copy is current; begin a new turn; mount the data; start a `Sender`
+    close     unmount; the sender sends the last changes
+    receive   take the snapshots of the node that has opened the volume
+
+Each volume has its own locks, and a transfer holds none that opening needs.
 """
 
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator
-from contextlib import suppress
-from dataclasses import dataclass, field
+from collections import defaultdict
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from picluster.errors import DataElsewhereError, VolumeError, VolumeWaitsError
 from picluster.model.containers import Volume
-from picluster.replication.progress import Progress
-from picluster.replication.record import Writer
-from picluster.replication.snapshots import obsolete, parent_of, sorted_names
+from picluster.model.volume_space import Space
+from picluster.replication.messages import ListSnapshots, OfferSnapshot, Snapshots, TakeSnapshot
+from picluster.replication.record import Record, Writer
+from picluster.replication.snapshots import obsolete, sorted_names, turn_of
 from picluster.replicator.majority_record import MajorityRecord
-from picluster.replicator.node import Answer, Node, S
+from picluster.replicator.node import LocalNode, S
+from picluster.replicator.sender import Sender
 
 __all__ = ["SnapshotCopies"]
-
-REFRESH_S = 30
-AGAIN_S = 5.0
-
-
-@dataclass
-class Work:
-    """A volume that a service uses here."""
-
-    volume: Volume
-    writer: Writer
-    base: str = ""
-    """The newest snapshot when it was opened: the others have it, or an older one."""
-    over: threading.Event = field(default_factory=threading.Event)
-    due: threading.Event = field(default_factory=threading.Event)
-    """Set when there is something to record before the next look at the data is due."""
-    change: threading.Condition = field(default_factory=threading.Condition)
-    """Notified of each new look at the data, and of the end."""
-    latest: str = ""
-    """The newest snapshot."""
-    taken_ns: int = 0
-    """When it was known to have all data."""
-    confirmed_ns: dict[str, int] = field(default_factory=dict)
-    """By other node, the age of the data that it has: it has everything until then."""
-    there: dict[str, str] = field(default_factory=dict)
-    """By other node, its newest snapshot."""
-
-    sending: dict[str, Progress] = field(default_factory=dict)
-    """By other node, what is sent to it now."""
-
-    def looked(self, latest: str, taken_ns: int) -> None:
-        with self.change:
-            self.latest, self.taken_ns = latest, taken_ns
-            self.change.notify_all()
-
-    def next_look(self, seen_ns: int) -> tuple[str, int]:
-        """Wait until the data was looked at after that time, or the end; returns the newest snapshot and the time."""
-        with self.change:
-            self.change.wait_for(lambda: self.over.is_set() or self.taken_ns > seen_ns)
-            return self.latest, self.taken_ns
-
-    def end(self) -> None:
-        with self.change:
-            self.over.set()
-            self.due.set()
-            self.change.notify_all()
 
 
 class SnapshotCopies:
     """All volumes of a node that are copied by snapshots."""
 
-    def __init__(self, node: Node, record: MajorityRecord) -> None:
+    def __init__(self, node: LocalNode, record: MajorityRecord) -> None:
         self._node, self._record = node, record
-        self._lock = threading.RLock()
-        self._open: dict[str, Work] = {}
-        self._fed_ns: dict[str, int] = {}
+        self._locks: dict[str, threading.RLock] = defaultdict(threading.RLock)
+        """By volume. Held while it is mounted, opened or closed, and while its data is replaced."""
+        self._receiving: dict[str, threading.Lock] = defaultdict(threading.Lock)
+        self._senders: dict[str, Sender] = {}
+        """By volume, the sender of its last turn here, which may have ended."""
+        self._received_ns: dict[str, int] = {}
         """By volume, when another node last confirmed that the copy here is current."""
 
     # ── for services ────────────────────────────────────────────────────────────────────────────────────────────────
@@ -85,27 +45,42 @@ class SnapshotCopies:
     def open(self, volume: Volume) -> str:
         """Raises VolumeError."""
         node, name = self._node, volume.name
-        with self._lock:
-            if name in self._open:
+        with self._locks[name]:
+            if self.is_open(volume):
                 return "open already"
             node.files.prepare(volume)
-            before = self._record.read(volume)
-            if node.name not in before.current:
-                raise DataElsewhereError(f"the newest data of {name} is on {' and '.join(before.current)}")
-            if before.turn and not node.files.turn(volume):
-                self._check_others(volume, before.current)
+            before = self._read_current(volume)
+            last = self._senders.get(name)
+            if last is not None and (before.turn, before.writer) != (last.writer.turn, node.name):
+                last.end()
+                last = None
+            complete = last.complete() if last else (before.writer,)
+            if last is not None and last.reopen():
+                return f"turn {before.turn}, {self._mount(volume, last)}"
             writer = Writer(node.name, max(before.turn, node.files.turn(volume)) + 1, before.current)
             self._record.write(volume, writer, before.current)
-            base = node.files.snapshots(volume)[-1:]
-            about = node.files.open(volume, writer.turn)
-            now_ns = node.now_ns()
-            others = {other: now_ns for other in writer.current if other != node.name}
-            self._open[name] = work = Work(volume, writer, "".join(base), confirmed_ns=others)
-        threading.Thread(target=self._copy, args=(work,), daemon=True).start()
-        for other in volume.nodes:
-            if other != node.name:
-                threading.Thread(target=self._feed, args=(work, other), daemon=True).start()
+            sender = Sender(node, self._record, volume, writer)
+            about = self._mount(volume, sender)
+            self._senders[name] = sender
+            sender.start(set(complete) & set(before.current), lambda: self._lease_ended(volume, sender))
         return f"turn {writer.turn}, {about}"
+
+    def _read_current(self, volume: Volume) -> Record:
+        """The record. Raises VolumeError unless the copy here is current."""
+        before = self._record.read(volume)
+        if self._node.name not in before.current:
+            self._received_ns.pop(volume.name, None)
+            raise DataElsewhereError(f"the newest data of {volume.name} is on {' and '.join(before.current)}")
+        if before.turn and not self._node.files.turn(volume):
+            self._check_others(volume, before.current)
+        return before
+
+    def _mount(self, volume: Volume, sender: Sender) -> str:
+        try:
+            return self._node.files.open(volume, sender.writer.turn)
+        except (VolumeError, OSError):
+            sender.end()
+            raise
 
     def _check_others(self, volume: Volume, current: tuple[str, ...]) -> None:
         """This node should have the data, and has none: its disk was replaced, or its first start failed. Raises VolumeError
@@ -114,7 +89,7 @@ class SnapshotCopies:
             if other == self._node.name:
                 continue
             try:
-                have = self._node.call(other, {"do": "have", "volume": volume.name}, ())["have"]
+                have = self._node.call(other, ListSnapshots(volume.name)).have
             except VolumeError as error:
                 raise VolumeWaitsError(f"waits for {other}: this node has lost its data") from error
             if have and other in current:
@@ -124,174 +99,135 @@ class SnapshotCopies:
                 raise DataElsewhereError(f"this node has lost its data. On {other}: {accept}")
 
     def close(self, volume: Volume) -> None:
-        """The service has stopped."""
-        with self._lock:
-            work = self._open.pop(volume.name, None)
-        if work is not None:
-            work.end()
-            with suppress(VolumeError, OSError):
-                self._flush(work)
-            self._node.tell(f"closed {volume.name}")
-        self._node.files.close(volume)
-
-    def _flush(self, work: Work) -> None:
-        """Bring the last changes to the nodes that have a copy, as long as the lease lasts."""
-        node, volume = self._node, work.volume
-        if node.lease_ns(volume.name) <= node.now_ns() or len(volume.nodes) == 1:
-            return
-        latest = node.files.snapshot(volume, work.writer.turn)
-        for other in sorted({*work.writer.current, *work.there} - {node.name}):
-            with suppress(VolumeError):
-                self._bring(work, other, latest)
-
-    # ── copying ─────────────────────────────────────────────────────────────────────────────────────────────────────
-
-    def _copy(self, work: Work) -> None:
-        """Take snapshots, and keep the record of whose copy is current."""
-        node, volume, refresh_ns = self._node, work.volume, 0
-        while not work.over.is_set():
-            if node.lease_ns(volume.name) <= node.now_ns():
-                self.close(volume)
-                return
-            deeds = [self._look_at_data, self._strike, self._tidy]
-            if node.now_ns() >= refresh_ns:
-                refresh_ns = node.now_ns() + REFRESH_S * S
-                deeds.insert(1, self._refresh)
-            for deed in deeds:
-                try:
-                    deed(work)
-                except (VolumeError, OSError) as error:  # the others go on: old copies have to be struck out above all
-                    node.tell(f"{volume.name}: {error}")
-            work.due.wait(volume.copy_s / 2)
-            if not work.over.is_set():
-                work.due.clear()
-
-    def _look_at_data(self, work: Work) -> None:
-        if len(work.volume.nodes) == 1:
-            return  # a snapshot would only keep deleted files
-        taken_ns = self._node.now_ns()
-        work.looked(self._node.files.snapshot(work.volume, work.writer.turn), taken_ns)
-
-    def _tidy(self, work: Work) -> None:
-        """Delete snapshots that no difference will rest on."""
-        files, volume = self._node.files, work.volume
-        needed = [*work.there.values(), work.latest]
-        needed += [work.base] if len(work.there) < len(volume.nodes) - 1 else []
-        files.delete(volume, obsolete(files.snapshots(volume), needed))
-
-    def _refresh(self, work: Work) -> None:
-        """A voter that has missed the record gets it: the next opening may depend on it."""
-        self._record.refresh(work.volume, work.writer)
-
-    def _strike(self, work: Work) -> None:
-        """Change the record if a copy has become too old, or current again."""
+        """The service has stopped. Raises VolumeError."""
         node = self._node
-        oldest_ns = node.now_ns() - work.volume.copy_s * S
-        fresh = [name for name in work.volume.nodes if name == node.name or work.confirmed_ns.get(name, 0) > oldest_ns]
-        if self._record.write(work.volume, work.writer, tuple(fresh)):
-            node.tell(f"{work.volume.name}: current on {', '.join(fresh)}")
-
-    def _feed(self, work: Work, other: str) -> None:
-        """Bring the changes to one other node, whenever the data was looked at."""
-        said, seen_ns = "there is no copy yet", 0
-        while True:
-            latest, seen_ns = work.next_look(seen_ns)
-            if work.over.is_set():
-                return
+        with self._locks[volume.name]:
+            has_lease = node.lease_ns(volume.name) > node.now_ns()
             try:
-                self._bring(work, other, latest)
-                work.confirmed_ns[other], work.there[other], problem = seen_ns, latest, ""
-            except (VolumeError, OSError) as error:
-                problem = str(error)
-            if problem != said:
-                said = problem
-                self._node.tell(f"{work.volume.name}: {problem or f'{other} has a copy'}")
-                if not problem:
-                    work.due.set()  # the voters should know it at once
-            if problem:
-                seen_ns = 0
-                work.over.wait(min(AGAIN_S, work.volume.copy_s / 2))
-
-    def _bring(self, work: Work, other: str, latest: str) -> None:
-        """Raises VolumeError."""
-        node, volume = self._node, work.volume
-        request = {"volume": volume.name, "turn": work.writer.turn, "name": latest}
-        there = node.call(other, {"do": "offer", **request}, ())["have"]
-        if latest not in there:
-            parent = parent_of(latest, node.files.snapshots(volume), there)
-            total_bytes = 0 if parent else node.files.size(volume, latest)
-            work.sending[other] = progress = Progress(total_bytes, node.now_ns())
-            pieces = _counted(node.files.send(volume, latest, parent), progress)
-            try:
-                node.call(other, {"do": "take", "parent": parent or "", **request}, pieces)
+                if has_lease and volume.name not in self._senders and node.files.is_mounted(volume):
+                    self.open(volume)  # an earlier process had opened it, and the last changes have to be sent
             finally:
-                work.sending.pop(other, None)
+                if self.is_open(volume):
+                    node.log(f"closed {volume.name}")
+                if (sender := self._senders.get(volume.name)) is not None:
+                    (sender.close if has_lease else sender.end)()
+                node.files.close(volume)
+
+    def _lease_ended(self, volume: Volume, sender: Sender) -> None:
+        with self._locks[volume.name]:
+            was_open = sender.is_open
+            sender.end()
+            try:
+                if was_open:
+                    self._node.log(f"closed {volume.name}: its lease has ended")
+                    self._node.files.close(volume)
+            except VolumeError as error:
+                self._node.log(f"{volume.name}: {error}")
+
+    def send_to(self, volume: Volume, heir: str, report: Callable[[str], None]) -> None:
+        """Before a planned move. Returns when that node lacks little of a volume that is open, or nothing of one that is
+        closed. Raises VolumeError."""
+        sender = self._senders.get(volume.name)
+        if sender is not None and not sender.has_ended:
+            sender.catch_up(heir, report)
+            if not sender.has_ended:
+                return
+        if sender is not None and heir in sender.complete():
+            return
+        files = self._node.files
+        newest = "".join(self._node.call(heir, ListSnapshots(volume.name)).have[-1:])
+        is_newer = turn_of(newest) > files.turn(volume)
+        if (not is_newer and files.has_more_than(volume, newest)) or heir not in self._record.read(volume).current:
+            problem = sender.state()["problems"].get(heir) if sender else ""
+            raise VolumeError(problem or f"{heir} lacks the last changes")
 
     # ── for other nodes ─────────────────────────────────────────────────────────────────────────────────────────────
 
-    def fed(self, volume: Volume, request: Answer, pieces: Iterator[bytes]) -> Answer:
-        """Another node has opened the volume, and sends its data. Raises VolumeError."""
-        if request["do"] == "have":
+    def list_snapshots(self, volume: Volume) -> Snapshots:
+        """Raises VolumeError."""
+        with self._locks[volume.name]:
             self._node.files.prepare(volume)
-            return {"have": self._node.files.snapshots(volume)}
-        node, turn, name = self._node, int(request["turn"]), str(request["name"])
-        if not sorted_names([name]):
-            raise VolumeError(f"{name!r} is no name of a snapshot")
-        with self._lock:
-            node.files.prepare(volume)
-            work = self._open.get(volume.name)
-            if turn < node.files.turn(volume) or (work and turn <= work.writer.turn):
-                raise VolumeError(f"{node.name} has newer data of {volume.name}")
-            if work is not None:
-                work.end()
-                del self._open[volume.name]
-            if request["do"] == "take":
-                node.files.receive(volume, name, pieces)
-                had_more = node.files.has_more_than(volume, str(request.get("parent", "")))
-                if (kept := node.files.set_aside(volume)) and had_more:
-                    node.report_kept(volume.name, kept)
-            have = node.files.snapshots(volume)
-            if name in have:
-                node.files.delete(volume, obsolete(have, have[-2:]))
-                self._fed_ns[volume.name] = node.now_ns()
-        return {"have": have}
+            return Snapshots(tuple(self._node.files.snapshots(volume)))
+
+    def receive(self, volume: Volume, request: OfferSnapshot, pieces: Iterator[bytes]) -> Snapshots:
+        """Another node has opened the volume, and offers or sends its data. Raises VolumeError."""
+        files, lock = self._node.files, self._locks[volume.name]
+        if not sorted_names([request.name]):
+            raise VolumeError(f"{request.name!r} is no name of a snapshot")
+        with self._receiving[volume.name]:
+            with lock:
+                files.prepare(volume)
+                self._yield_to(volume, request.turn)
+                if isinstance(request, TakeSnapshot):  # the sender has deleted them, and may have used their space
+                    files.delete(volume, obsolete(files.snapshots(volume), [request.parent]))
+            if isinstance(request, TakeSnapshot):
+                files.receive(volume, request.name, pieces)
+                with lock:
+                    self._yield_to(volume, request.turn)  # this node may have taken over meanwhile
+                    self._retire_own_data(volume, request.parent)
+            have = files.snapshots(volume)
+            if request.name in have:
+                self._received_ns[volume.name] = self._node.now_ns()
+        return Snapshots(tuple(have))
+
+    def _yield_to(self, volume: Volume, turn: int) -> None:
+        """Raises VolumeError if this node has a later turn."""
+        sender = self._senders.get(volume.name)
+        if turn < self._node.files.turn(volume) or (sender and turn <= sender.writer.turn):
+            raise VolumeError(f"{self._node.name} has newer data of {volume.name}")
+        if sender is not None:
+            self._senders.pop(volume.name).end()
+
+    def _retire_own_data(self, volume: Volume, parent: str) -> None:
+        """Another node has continued from this snapshot. What a service wrote here beyond it is kept for a week."""
+        files = self._node.files
+        if files.has_more_than(volume, parent):
+            self._node.report_kept(volume.name, files.set_aside(volume))
+        else:
+            files.drop_live(volume)
 
     # ── what it has ─────────────────────────────────────────────────────────────────────────────────────────────────
 
     def is_open(self, volume: Volume) -> bool:
-        return volume.name in self._open
+        sender = self._senders.get(volume.name)
+        return sender is not None and sender.is_open
 
     def note(self, volume: Volume) -> str | None:
         """Why a service cannot use the copy here; empty: it can; None: the record tells. Raises VolumeError if its disk is
         gone."""
-        if self._lock.acquire(blocking=False):  # otherwise a copy arrives
-            try:
-                self._node.files.prepare(volume)
-                self._node.files.tidy(volume)
-            finally:
-                self._lock.release()
-        age_ns = self._node.now_ns() - self._fed_ns.get(volume.name, -volume.copy_s * S)
-        return "" if age_ns < volume.copy_s * S else None
+        with self._locks[volume.name]:
+            self._node.files.prepare(volume)
+        self._node.files.tidy(volume)
+        received_ns = self._received_ns.get(volume.name)
+        return "" if received_ns is not None and self._node.now_ns() - received_ns < volume.copy_s * S else None
 
     def state(self, volume: Volume) -> dict[str, Any]:
         """For `picluster volumes`."""
-        now_ns, work = self._node.now_ns(), self._open.get(volume.name)
-        if work is None:
-            fed_ns = self._fed_ns.get(volume.name)
-            return {"open": False, "copied_s": None if fed_ns is None else (now_ns - fed_ns) / S}
-        ages = {other: (now_ns - at_ns) / S for other, at_ns in work.confirmed_ns.items() if other in work.there}
-        sending = {
-            other: {"sent_bytes": one.sent_bytes, "percent": one.percent, "left_s": one.left_s(now_ns)}
-            for other, one in dict(work.sending).items()
-        }
-        about = {"turn": work.writer.turn, "current": work.writer.current}
-        return {"open": True, **about, "copies_s": ages, "sending": sending}
+        sender, received_ns = self._senders.get(volume.name), self._received_ns.get(volume.name)
+        if sender is not None and sender.is_open:
+            return {"open": True, **sender.state()}
+        return {"open": False, "copied_s": None if received_ns is None else (self._node.now_ns() - received_ns) / S}
+
+    def space(self, volume: Volume) -> Space:
+        """Of a volume that is open. Raises VolumeError."""
+        return self._node.files.space(volume)
+
+    def size_mb(self, volume: Volume) -> int:
+        return self._node.files.size_mb(volume)
+
+    def grow(self, volume: Volume) -> None:
+        """Raises VolumeError."""
+        with self._locks[volume.name]:
+            self._node.files.prepare(volume)
+            self._node.files.grow(volume)
 
     def move(self, volume: Volume) -> None:
         """Bring the data of this node from the card to its disk. Raises VolumeError while a service uses it."""
-        with self._lock:
-            if volume.name in self._open:
+        with self._receiving[volume.name], self._locks[volume.name]:
+            if self.is_open(volume):
                 raise VolumeError("a service uses it. Move that to another node, or stop it: picluster services stop NAME")
+            if (sender := self._senders.pop(volume.name, None)) is not None:
+                sender.end()
             self._node.files.move(volume)
 
     def check_copy(self, volume: Volume) -> None:
@@ -303,9 +239,3 @@ class SnapshotCopies:
     def release(self, volume: Volume) -> None:
         """The replicator ends. Raises VolumeError."""
         self._node.files.release(volume)
-
-
-def _counted(pieces: Iterator[bytes], progress: Progress) -> Iterator[bytes]:
-    for piece in pieces:
-        yield piece
-        progress.sent_bytes += len(piece)

@@ -35,6 +35,11 @@ class Requests:
         self._waiting[address] = leave.number
         return leave
 
+    def resume(self, address: str) -> Request | None:
+        """Let the services of the address run again after `stop`."""
+        self._waiting.pop(address, None)
+        return self._told.get(address)
+
     def let_go(self, address: str) -> Request | None:
         """The address is no longer held, even if services still run. None where it has none."""
         hold = self._told.pop(address, None)

@@ -57,6 +57,9 @@ MOST_STARTS = 3
 """A service that ends at once without a failure is started so often before that counts as a failure."""
 FORGET_NS = 3_600_000_000_000
 """After so long a failure is forgotten."""
+RETRY_NS, LONGEST_RETRY_NS = 12_000_000_000, 300_000_000_000
+"""A failed service is started again after a pause that doubles each time. The first is longer than systemd's limit on
+starts (StartLimitIntervalSec)."""
 STATES = {
     "active": ServiceState.RUNNING,
     "reloading": ServiceState.RUNNING,
@@ -76,6 +79,8 @@ class UnitView:
     """ActiveState (man 5 org.freedesktop.systemd1)."""
     pids: frozenset[int] = frozenset()
     """Its processes."""
+    sending: bool = False
+    """Whether its last changes are still being sent to other nodes; that needs the lease."""
 
     @property
     def alive(self) -> bool:
@@ -140,6 +145,18 @@ class _Tenancy:
     """The number of the request to stop all its services; 0 where there is none."""
     asked: dict[str, tuple[type[Start | Stop], int, int]] = field(default_factory=dict)
     """The last request to systemd, when it was sent, and how often, by service."""
+    retries: dict[str, tuple[int, int]] = field(default_factory=dict)
+    """By service that has failed here, when it is started again, and after which pause."""
+
+    def is_retry_due(self, service: str, now_ns: int) -> bool:
+        """For a service that was started and has failed."""
+        due_ns, pause_ns = self.retries.get(service, (NOBODY, 0))
+        if due_ns == NOBODY:
+            has_run_long = now_ns - self.asked[service][1] > FORGET_NS
+            pause_ns = RETRY_NS if has_run_long or not pause_ns else min(2 * pause_ns, LONGEST_RETRY_NS)
+            due_ns = now_ns + pause_ns
+        self.retries[service] = (NOBODY if now_ns >= due_ns else due_ns, pause_ns)
+        return now_ns >= due_ns
 
     def stops_for_ns(self, service: str, now_ns: int) -> int:
         """How long ago systemd was asked to stop it; 0 where it was not."""
@@ -319,7 +336,7 @@ class Tenancies:
     def _stop(self, address: str, tenancy: _Tenancy, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[Effect]:
         """Stop the services in reverse order of their start."""
         running = [task for task in tenancy.tasks if views.get(task.name, GONE).lives]
-        if not running:
+        if not running and not any(views.get(task.name, GONE).sending for task in tenancy.tasks):
             del self._addresses[address]
             yield from (self._permit(task, 0, 0) for task in tenancy.tasks)
             yield Left(address, tenancy.leaving)
@@ -360,13 +377,14 @@ class Tenancies:
 
 
 def _start(tenancy: _Tenancy, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[Effect]:
-    """Start each service as soon as those run that it comes after. A failed service is started once: its failure may be an
-    earlier kill. If it fails again, another node or a user has to act."""
+    """Start each service as soon as those run that it comes after. A failed service is started at once, since its failure
+    may be an earlier kill. If it fails again it is reported, and retried as long as no other node takes it."""
     wanted = [task for task in tenancy.tasks if not task.stopped]
     states = {task.name: views.get(task.name, GONE).state for task in wanted}
     ready = [task for task in wanted if all(states.get(name, "active") == "active" for name in task.after)]
     tried = {service for service, (what, _, _) in tenancy.asked.items() if what is Start}
-    fresh = [task for task in ready if states[task.name] == "failed" and task.name not in tried]
+    failed = [task for task in ready if states[task.name] == "failed"]
+    fresh = [task for task in failed if task.name not in tried or tenancy.is_retry_due(task.name, now_ns)]
     return _ask(tenancy, Start, [*(task for task in ready if states[task.name] == "inactive"), *fresh], now_ns)
 
 

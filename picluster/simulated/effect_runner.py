@@ -10,15 +10,18 @@ from picluster.failover.ballot import GATEWAY
 from picluster.failover.effects import (
     Answer,
     AskGateway,
+    CopyData,
     Effect,
     EndRequests,
     Hold,
     Probe,
     RememberTerm,
+    ResumeServices,
     Send,
     StopServices,
     Tell,
 )
+from picluster.failover.leaving import OPTIONAL
 from picluster.failover.member import Member
 from picluster.model.events import Event, EventKind
 from picluster.model.executor_messages import Request, Task
@@ -73,6 +76,7 @@ class EffectRunner:
         self._requests = Requests(self._tasks_of)
         self._unanswered: dict[str, Request] = {}
         """Requests to stop services without an answer yet, by address. They are repeated."""
+        self._copying: dict[str, CopyData] = {}
 
     def carry_out(self, effect: Effect) -> list[Effect]:
         """All but `LetGo`. Returns the effects that result, which come next."""
@@ -89,11 +93,8 @@ class EffectRunner:
             case RememberTerm():
                 self._host.terms_us[effect.address] = max(self._host.terms_us.get(effect.address, 0), effect.term_us)
                 member.term_remembered(effect.term_us, effect.address)
-            case StopServices():
-                self._unanswered[effect.address] = self._requests.stop(effect.address)
-                self._host.executor.ask(self._unanswered[effect.address])
-            case EndRequests():
-                self._end_requests(effect.address)
+            case CopyData() | StopServices() | ResumeServices() | EndRequests():
+                self._wind_down(effect)
             case AskGateway() | Probe():
                 self._ask_the_wire(effect)
             case Tell():
@@ -112,6 +113,8 @@ class EffectRunner:
             self._member.could_not_let_go()
             return False
         self._stuck.discard(address)
+        self._copying.pop(address, None)
+        self._unanswered.pop(address, None)
         kernel.let_go(address)
         self._shared.oracle.shut(address, self._host.name)
         self._host.executor.ask(self._requests.let_go(address))
@@ -127,15 +130,52 @@ class EffectRunner:
     def send(self, to: str, message: LeaseMessage | FencingMessage | Beat) -> None:
         if isinstance(message, Release):
             self._shared.oracle.said_released(self._timeline.now_ns, message.address, self._host.name)
+            floating = self._member.configuration.floating(message.address)
+            if floating is not None and floating.copied and message.cause in OPTIONAL:
+                self._shared.oracle.handed_over(self._timeline.now_ns, message.address, self._host.name, message.successor)
         self._shared.send(to, Packet(self._host.name, self._run, self._member.me.incarnation, message))
 
     def services_left(self, address: str, number: int) -> None:
         """The executor has stopped the services of the address."""
-        if self._requests.answered(address, number):
+
+        def give(member: Member, local_ns: int) -> list[Effect]:
+            if not self._requests.answered(address, number):
+                return []  # the handover was cancelled meanwhile
             self._unanswered.pop(address, None)
-            self._order("services stopped", lambda member, local_ns: member.services_stopped(local_ns, address))
+            return member.services_stopped(local_ns, address)
+
+        if self._requests.answered(address, number):
+            self._order("services stopped", give)
 
     # ── inside ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _wind_down(self, effect: CopyData | StopServices | ResumeServices | EndRequests) -> None:
+        address, executor = effect.address, self._host.executor
+        if isinstance(effect, EndRequests):
+            self._end_requests(address)
+            return
+        self._copying.pop(address, None)
+        if isinstance(effect, CopyData):
+            self._copying[address] = effect
+            delay_ms = self._shared.chance.choice((1, 50, 500, 4_000))
+            self._timeline.after(delay_ms * NANOSECONDS_PER_MS, self._data_copied, effect)
+        elif isinstance(effect, StopServices):
+            self._unanswered[address] = self._requests.stop(address)
+            executor.ask(self._unanswered[address])
+        else:
+            self._unanswered.pop(address, None)
+            executor.ask(self._requests.resume(address))
+
+    def _data_copied(self, effect: CopyData) -> None:
+        def give(member: Member, local_ns: int) -> list[Effect]:
+            if self._copying.get(effect.address) is not effect:
+                return []
+            if self._shared.chance.random() < self._host.executor.copy_failures:
+                return member.data_copied(local_ns, effect.address, "the transfer has failed")
+            self._shared.oracle.data_copied(effect.address, self._host.name, effect.heir)
+            return member.data_copied(local_ns, effect.address, "")
+
+        self._order("data copied", give)
 
     def _hold(self, effect: Hold) -> list[Effect]:
         now_ns, kernel = self._timeline.now_ns, self._host.kernel

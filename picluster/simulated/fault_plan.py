@@ -113,7 +113,8 @@ def _occupied(chance: Random, timing: Timing, floating: FloatingAddress) -> Floa
     lease_ms = chance.choice((3_000, 4_000, 5_000))
     if chance.random() >= 0.8:
         return floating
-    return replace(floating, once=True, fence=chance.random() < 0.5, timing=own_timing(timing, lease_ms))
+    draw = chance.random()
+    return replace(floating, once=True, fence=draw < 0.5, copied=0.2 < draw < 0.8, timing=own_timing(timing, lease_ms))
 
 
 def draw_timing(chance: Random) -> Timing:

@@ -29,6 +29,8 @@ class Breach(enum.Enum):
     SPOKE_TOO_SOON = "spoke too soon"
     STILL_THERE = "still there"
     TWO_COPIES = "two copies"
+    DATA_LOST = "data lost"
+    """An address was handed over on purpose to a node that lacked some of its data."""
     DARK = "dark"
     """After the faults: an address was not held within the promised time."""
     RESTLESS = "restless"
@@ -81,6 +83,8 @@ class Oracle:
         self._promises: dict[tuple[str, str], Promise] = {}
         self._openings: dict[str, dict[str, Opening]] = {}
         self._running: dict[str, set[str]] = {}
+        self._complete: dict[tuple[str, str], set[str]] = {}
+        """By service and the node that has run it, the nodes that have all that it wrote there."""
 
     # ── promises ────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -138,9 +142,19 @@ class Oracle:
     def service_started(self, now_ns: int, service: str, node: str) -> None:
         running = self._running.setdefault(service, set())
         running.add(node)
+        self._complete[service, node] = set()
         if len(running) > 1:
             text = f"{service} runs on {' and on '.join(sorted(running))}"
             self.violations.append(Violation(Breach.TWO_COPIES, now_ns, text))
+
+    def data_copied(self, service: str, node: str, heir: str) -> None:
+        """The heir has got what that node has now; a service that runs there writes more at once."""
+        if node not in self._running.get(service, ()):
+            self._complete.setdefault((service, node), set()).add(heir)
+
+    def handed_over(self, now_ns: int, service: str, node: str, heir: str) -> None:
+        if heir not in self._complete.get((service, node), {heir}):
+            self.violations.append(Violation(Breach.DATA_LOST, now_ns, f"{service} moves to {heir} without data of {node}"))
 
     def service_ended(self, service: str, node: str) -> None:
         self._running.get(service, set()).discard(node)

@@ -71,10 +71,12 @@ class Executor:
         self._due_ns = 0
         self._survivors = 0.02
         """The share of programs that survive SIGKILL."""
+        self.copy_failures = 0.25
+        """The share of transfers of data that fail."""
 
     def calm_down(self) -> None:
         """From now on every program ends on SIGKILL."""
-        self._survivors = 0.0
+        self._survivors = self.copy_failures = 0.0
         for program in self._programs.values():
             program.immortal = False
 

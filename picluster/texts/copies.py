@@ -1,4 +1,4 @@
-"""How many copies of a volume there are, and how far the next one is."""
+"""How many copies of a volume there are, how far the next one is, and how full the volume is."""
 
 from __future__ import annotations
 
@@ -6,9 +6,13 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from picluster.model.readable_sizes import size
+from picluster.model.volume_space import Space
 from picluster.texts.amounts import duration
 
-__all__ = ["told_copies", "told_sending"]
+__all__ = ["LOW_SPACE", "told_copies", "told_sending", "told_space"]
+
+LOW_SPACE = r"volume (\S+) is (\d+ % )?full"
+"""Matches what `told_space` returns."""
 
 
 def told_copies(nodes: Sequence[str], state: Mapping[str, Any]) -> str:
@@ -21,6 +25,13 @@ def told_copies(nodes: Sequence[str], state: Mapping[str, Any]) -> str:
     if state.get("done_percent") is not None:
         coming = [f"{others[0]} gets one: {state['done_percent']:.0f} %"]
     return "; ".join(["one copy of its data", *coming])
+
+
+def told_space(volume: str, space: Space) -> str:
+    """`volume home is 85 % full`; empty if it has enough space."""
+    if space.is_full:
+        return f"volume {volume} is full"
+    return f"volume {volume} is {space.percent} % full" if space.is_low else ""
 
 
 def told_sending(sending: Mapping[str, Any]) -> str:

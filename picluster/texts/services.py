@@ -10,7 +10,7 @@ from picluster.model.snapshot import ClusterSnapshot, FloatingView, NodeState, S
 from picluster.texts.amounts import duration
 from picluster.texts.moves import told_cause
 
-__all__ = ["running_notes", "severity", "told_place", "told_reason", "told_state", "told_successor"]
+__all__ = ["running_notes", "severity", "told_place", "told_reason", "told_refusal", "told_state", "told_successor"]
 
 MOST_TELLING = (
     ServiceState.STARTING,
@@ -96,6 +96,19 @@ def told_successor(snapshot: ClusterSnapshot, service: ServiceView) -> str:
     others = [name for name in floating.candidates if name != floating.holder]
     reasons = _joined(_told_hindrance(snapshot, name, states.get(name), able=name in floating.successors) for name in others)
     return f"nobody: {reasons or f'{floating.name} has no other candidate'}"
+
+
+def told_refusal(snapshot: ClusterSnapshot, address: str, heir: str) -> str:
+    """Why that node could not run the services of the address; empty if nothing is known against it. An old copy is no
+    reason, since a planned move sends the data first."""
+    for service in snapshot.services:
+        there = next((report for report in service.nodes if report.node == heir), None)
+        if service.address != address or service.stopped or there is None:
+            continue
+        is_absent = service.run is Run.EVERYWHERE and there.state is ServiceState.STOPPED
+        if is_absent or not (there.state.able or there.note.startswith("its newest data is on ")):
+            return f"{heir} cannot run {service.name}: {there.note or f'it is {there.state.value} there'}"
+    return ""
 
 
 def _told_hindrance(snapshot: ClusterSnapshot, name: str, there: ServiceNodeView | None, *, able: bool) -> str:

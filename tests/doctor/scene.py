@@ -137,6 +137,7 @@ def patient(name: str) -> ExaminedNode:
         model="Raspberry Pi 5 Model B Rev 1.0",
         boot_id=f"boot of {name}",
         clock_s=NOW_S,
+        uptime_s=86_400,
         synchronised=True,
         interfaces=(
             InterfaceFact("eth0", mac(name), (f"{address(name)}/24",), wireless=False, up=True),
@@ -163,6 +164,7 @@ def patient(name: str) -> ExaminedNode:
         network_manager="[main]\nplugins=keyfile\n",
         resolver="nameserver 192.168.1.1\n",
         dns_by_ipv6="",
+        card_written_bytes=2_000_000_000,
         dns_devices="elements = { 52:54:00:00:00:66 timeout 1d expires 23h }",
     )
     states = {other: NodeState.HOLDER if other == "pi1" else NodeState.READY for other in NAMES}

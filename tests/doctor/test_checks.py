@@ -152,6 +152,11 @@ CASES = [
         "if pi1 failed: pi2 has no /dev/ttyUSB0",
         serving(replace(HOME, nodes=(HOME.nodes[0], WITHOUT_STICK))),
     ),
+    Case(
+        *("volume space", WARNING, "volume home is 85 % full"),
+        serving(replace(HOME, nodes=(replace(HOME.nodes[0], note="one copy of its data; volume home is 85 % full"),))),
+    ),
+    Case("card wear", WARNING, "the card of pi2 gets 30.0 GB a day", signs(card_written_bytes=30_000_000_000)),
     Case("kernel modules", BAD, "the kernel of pi2 has no module drbd", facts(missing_modules=("drbd", "btrfs"))),
     Case("reached", BAD, "no answer", replace(HEALTHY, unreached={"pi9": Unreached("no answer on port 22")}), "pi9"),
     Case(

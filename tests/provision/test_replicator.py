@@ -2,6 +2,9 @@
 
 from dataclasses import replace
 
+import pytest
+
+from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.provision.compare import plan_for
 from picluster.provision.desired_state import questions
@@ -66,3 +69,21 @@ def test_a_node_whose_kernel_cannot_mirror_gets_no_service_that_needs_it():
     assert not planned("pi1", mirrored).notes
     [note] = planned("pi1", mirrored, replace(BOOKWORM, missing_modules=("drbd",))).notes
     assert note.startswith("cannot run diary: its kernel has no module drbd")
+
+
+def with_size(megabytes):
+    return replace(BOOKWORM, files={**BOOKWORM.files, "/run/picluster-volumes/diary.size.note": a_file(str(megabytes))})
+
+
+def test_a_volume_grows_to_the_size_in_the_inventory():
+    larger = load(INVENTORY + COPIED.replace('keep = "10 s"', 'keep = "10 s"\nsize = "20 GB"'), "home.toml")
+    assert "/run/picluster-volumes/diary.size.note" in questions(larger, larger.node("pi1"), MATERIAL).files
+    [change] = [change for change in planned("pi1", larger, with_size(4_000)).changes if change.what == "volume diary"]
+    assert change.reason == "grows from 4.0 GB to 20.0 GB"
+    assert not any(change.what == "volume diary" for change in planned("pi1", larger, with_size(20_000)).changes)
+
+
+@pytest.mark.parametrize("size", ['size = "20"', 'size = "1 MB"', 'size = "2 GB"\nsize_mb = 300'])
+def test_a_wrong_size_is_refused(size):
+    with pytest.raises(PiclusterError, match=r"no size of a volume|given twice"):
+        load(INVENTORY + COPIED.replace('keep = "10 s"', f'keep = "10 s"\n{size}'), "home.toml")

@@ -1,21 +1,27 @@
 """The replicators of three nodes in one process, with directories in memory: the walks that have to end well."""
 
+import json
+import random
 import threading
 import time
 from contextlib import suppress
+from dataclasses import replace
 
 import pytest
 
 from picluster.errors import DiskMissingError, VolumeError
 from picluster.model.containers import Volume
+from picluster.model.volume_space import Space
+from picluster.replication import messages
 from picluster.replication.record import Record
 from picluster.replication.snapshots import next_name, sorted_names, turn_of
-from picluster.replicator import snapshot_copies
+from picluster.replicator import daemon, sender
 from picluster.replicator.daemon import Replicator
-from picluster.replicator.node import Node
+from picluster.replicator.node import LocalNode
 
 VOTERS = ("pi1", "pi2", "pi3")
 DIARY = Volume("diary", "/srv/diary", ("pi1", "pi2"), copy_s=1, size_mb=150)
+ALBUM = replace(DIARY, name="album")
 
 
 class Disk:
@@ -23,28 +29,41 @@ class Disk:
 
     def __init__(self):
         self.live, self.live_turn, self.kept, self.copies = None, 0, [], {}
+        self.mounted, self.used_percent = False, 0
 
     def prepare(self, _volume):
         pass
+
+    grow = release = tidy = prepare
+
+    def size_mb(self, _volume):
+        return 150
+
+    def space(self, _volume):
+        return Space(self.used_percent * 1_500_000, (100 - self.used_percent) * 1_500_000)
+
+    def is_mounted(self, _volume):
+        return self.mounted
+
+    def drop_live(self, _volume):
+        self.live, self.live_turn = None, 0
 
     def turn(self, volume):
         return max([self.live_turn, *map(turn_of, self.snapshots(volume))])
 
     def snapshots(self, _volume):
-        return sorted_names(self.copies)
+        return sorted_names(list(self.copies))
 
     def open(self, volume, turn):
         names = self.snapshots(volume)
         if names and turn_of(names[-1]) > self.live_turn:
             self.set_aside(volume)
             self.live = list(self.copies[names[-1]])
-        self.live, self.live_turn = self.live or [], turn
+        self.live, self.live_turn, self.mounted = self.live or [], turn, True
         return "data"
 
     def close(self, _volume):
-        pass
-
-    release = tidy = close
+        self.mounted = False
 
     def has_more_than(self, _volume, name):
         return self.live is not None and self.live != self.copies.get(name)
@@ -66,7 +85,7 @@ class Disk:
         assert parent is None or parent in self.copies
         yield repr(self.copies[name]).encode()
 
-    def size(self, _volume, name):
+    def size(self, _volume, name, _parent):
         return 2 * len(repr(self.copies[name]))
 
     def receive(self, _volume, name, pieces):
@@ -74,7 +93,17 @@ class Disk:
 
     def delete(self, _volume, names):
         for name in names:
-            del self.copies[name]
+            self.copies.pop(name, None)
+
+
+class Disks:
+    """A disk for each volume."""
+
+    def __init__(self, **by_volume):
+        self.by_volume = by_volume
+
+    def __getattr__(self, method):
+        return lambda volume, *arguments: getattr(self.by_volume[volume.name], method)(volume, *arguments)
 
 
 class Records:
@@ -89,7 +118,12 @@ class Records:
 
 
 class House:
-    def __init__(self):
+    def __init__(self, diary=DIARY):
+        self.volumes = {"diary": diary, "album": ALBUM}
+        self.albums, self.album_holder = {name: Disk() for name in VOTERS}, ""
+        self.other_notes, self.warnings = {}, []
+        self.refusing = set()
+        """The nodes that take no snapshots, though they vote."""
         self.disks = {name: Disk() for name in VOTERS}
         self.records = {name: Records() for name in VOTERS}
         self.notes, self.up, self.holder = {}, set(VOTERS), ""
@@ -101,29 +135,42 @@ class House:
 
     def replicator(self, name):
         return Replicator(
-            Node(
+            LocalNode(
                 name,
                 lambda: VOTERS,
-                lambda: {"diary": DIARY},
-                self.disks[name],
+                lambda: self.volumes,
+                Disks(diary=self.disks[name], album=self.albums[name]),
                 None,
                 self.records[name],
-                lambda to, request, pieces: self.call(name, to, request, pieces),
-                lambda _volume: time.monotonic_ns() + 10**9 if self.holder == name and name in self.up else 0,
+                lambda to, request, pieces=(): self.call(name, to, request, pieces),
+                lambda volume: time.monotonic_ns() + 10**9 if self.holds(name, volume) else 0,
                 time.monotonic_ns,
                 lambda _text: None,
-                lambda _volume, text: self.notes.update({name: text}),
+                lambda note, text: (
+                    self.notes.update({name: text}) if note == "diary" else self.other_notes.update({(name, note): text})
+                ),
                 lambda _volume: None,
                 pytest.fail,
                 lambda _volume: self.running,
                 lambda _volume, _place: self.kept.append(name),
+                self.warnings.append,
             )
         )
 
+    def holds(self, name, volume):
+        return name in self.up and name == (self.holder if volume == "diary" else self.album_holder)
+
     def call(self, sender, to, request, pieces):
-        if not {sender, to} <= self.up:
+        is_vote = isinstance(request, messages.ReadRecord | messages.WriteRecord)
+        if not {sender, to} <= self.up or (to in self.refusing and not is_vote):
             raise VolumeError(f"{to} does not answer")
-        return self.replicators[to].answer(request, iter(pieces))
+        answer = self.replicators[to].answer(messages.read_request(by_wire(request)), iter(pieces))
+        return messages.read_answer(request, by_wire(answer))
+
+    def stop(self, name):
+        """As the executor does: it keeps the lease while the last changes are sent."""
+        self.replicators[name].close("diary")
+        until(lambda: not self.other_notes.get((name, "diary.closing")))
 
     def cut(self, name):
         """Its power goes, and its lease ends."""
@@ -146,6 +193,24 @@ class House:
         until(lambda: sum(set(one.read("diary").current) == set(names) for one in self.records.values()) >= 2)
 
 
+def by_wire(message):
+    return json.loads(json.dumps(messages.encode(message)))
+
+
+def held_up(disk):
+    """The next transfer to this disk waits at its end; returns the events that it has arrived, and that it may continue."""
+    arrived, go_on, receive = threading.Event(), threading.Event(), disk.receive
+
+    def slowly(volume, name, pieces):
+        pieces = [*pieces]
+        arrived.set()
+        assert go_on.wait(30)
+        receive(volume, name, pieces)
+
+    disk.receive = slowly
+    return arrived, go_on
+
+
 def until(condition, most_s=15.0):
     deadline = time.monotonic() + most_s
     while not condition():
@@ -154,12 +219,15 @@ def until(condition, most_s=15.0):
 
 
 @pytest.fixture
-def house():
-    made = House()
+def house(request):
+    made = House(getattr(request, "param", DIARY))
     yield made
     for name in VOTERS:
         made.cut(name)
     until(lambda: threading.active_count() < 20)
+
+
+rarely_copied = pytest.mark.parametrize("house", [replace(DIARY, copy_s=600)], ids=[""], indirect=True)
 
 
 def test_the_first_data_is_on_the_first_node(house):
@@ -201,7 +269,7 @@ def test_the_last_of_several_services_closes_their_volume(house):
     house.running = {"importer"}
     pi1.close("diary", "importer")
     assert not pi1.state()["diary"]["open"]
-    assert ["a"] in house.disks["pi2"].copies.values(), "the last changes were sent"
+    until(lambda: ["a"] in list(house.disks["pi2"].copies.values()))
 
 
 def test_after_a_service_that_was_killed_the_other_one_closes_the_volume(house):
@@ -215,33 +283,180 @@ def test_after_a_service_that_was_killed_the_other_one_closes_the_volume(house):
 
 
 def test_while_there_is_one_copy_the_service_says_how_far_the_next_one_is(house):
-    arrived, go_on = threading.Event(), threading.Event()
-    receive = house.disks["pi2"].receive
-
-    def slowly(volume, name, pieces):
-        receive(volume, name, [*pieces])
-        arrived.set()
-        assert go_on.wait(10)
-
-    house.disks["pi2"].receive = slowly
-    house.disks["pi1"].live = ["a"] * 1_000
+    arrived, go_on = held_up(house.disks["pi2"])
+    house.disks["pi1"].live = ["a" * 1_999_996]
     house.start("pi1")
     assert arrived.wait(10)
-    house.replicators["pi1"].look()
+
+    def note():
+        house.replicators["pi1"].look("diary")
+        return house.other_notes["pi1", "diary.copies"]
+
+    until(lambda: note() == "one copy of its data; pi2 gets one: 50 %, 2.0 MB so far")
     go_on.set()
-    assert house.notes["pi1"] == "one copy of its data; pi2 gets one: 50 %, 5.0 kB so far"
-    until(lambda: house.replicators["pi1"].look() or house.notes["pi1"] == "")
+    until(lambda: note() == "")
 
 
+def test_the_owner_is_warned_once_at_80_percent_and_once_when_it_is_full(house):
+    house.start("pi1")
+    for percent in (79, 80, 79, 85, 100, 90, 100):
+        house.disks["pi1"].used_percent = percent
+        house.replicators["pi1"].look("diary")
+    assert house.warnings == ["volume diary is 80 % full", "volume diary is full"]
+    assert "volume diary is full" in house.other_notes["pi1", "diary.copies"]
+
+
+@rarely_copied
 def test_a_planned_move_loses_nothing(house):
-    house.start("pi1").append("a")
+    data, pi1 = house.start("pi1"), house.replicators["pi1"]
     house.until_current("pi1", "pi2")
-    house.disks["pi1"].live.append("the last word")
-    house.replicators["pi1"].close("diary")
+    data.append("a")
+    pi1.send_to("diary", "pi2", print)
+    assert ["a"] in house.disks["pi2"].copies.values(), "it was sent while the service ran"
+    data.append("the last word")
+    house.stop("pi1")
+    pi1.send_to("diary", "pi2", print)
     assert house.start("pi2") == ["a", "the last word"]
     until(lambda: house.replicators["pi2"].state()["diary"]["copies_s"])
     assert house.disks["pi1"].live is None
     assert not house.kept, "so nobody is told to look for it"
+    assert not house.disks["pi1"].kept, "and it takes no space"
+
+
+@rarely_copied
+@pytest.mark.parametrize("restarted", [False, True])
+def test_a_copy_without_the_last_changes_of_an_orderly_stop_is_not_used(house, restarted):
+    house.start("pi1")
+    house.until_current("pi1", "pi2")
+    house.disks["pi1"].live.append("confirmed")
+    house.refusing = {"pi2"}
+    if restarted:
+        house.boot("pi1")
+    house.stop("pi1")
+    house.holder = ""
+    with pytest.raises(VolumeError, match="pi2 does not answer"):
+        house.replicators["pi1"].send_to("diary", "pi2", print)
+    with pytest.raises(VolumeError, match="the newest data of diary is on pi1"):
+        house.start("pi2")
+    house.replicators["pi2"].look("diary")
+    assert house.notes["pi2"] == "its newest data is on pi1"
+
+
+@rarely_copied
+def test_the_last_changes_of_a_stopped_service_are_sent_when_the_other_node_returns(house):
+    house.start("pi1")
+    house.until_current("pi1", "pi2")
+    house.disks["pi1"].live.append("a")
+    house.refusing = {"pi2"}
+    house.stop("pi1")
+    house.until_current("pi1")
+    house.refusing = set()
+    house.until_current("pi1", "pi2")
+    house.cut("pi1")
+    assert house.start("pi2") == ["a"]
+
+
+@rarely_copied
+@pytest.mark.parametrize("arriving", ["album", "diary"])
+def test_a_takeover_does_not_wait_for_a_transfer(house, arriving):
+    house.start("pi1")
+    house.until_current("pi1", "pi2")
+    arrived, go_on = held_up((house.albums if arriving == "album" else house.disks)["pi2"])
+    if arriving == "album":
+        house.album_holder = "pi1"
+        house.replicators["pi1"].open("album")
+    else:
+        house.disks["pi1"].live.append("on its way")
+        house.replicators["pi1"].close("diary")
+    assert arrived.wait(10)
+    house.cut("pi1")
+    house.start("pi2").append("b")
+    go_on.set()
+    house.boot("pi1")
+    house.replicators["pi2"].send_to("diary", "pi1", print)
+    assert house.disks["pi2"].live == ["b"]
+    assert ["b"] in house.disks["pi1"].copies.values()
+
+
+def test_a_volume_in_use_is_copied_again_though_the_replicator_could_not_resume_it(house):
+    house.holder, house.disks["pi1"].live, house.disks["pi1"].mounted = "pi1", ["a"], True
+    house.replicators["pi1"].look("diary")
+    until(lambda: ["a"] in list(house.disks["pi2"].copies.values()))
+
+
+def test_a_transfer_may_take_longer_than_keep(house):
+    data = house.start("pi1")
+    house.until_current("pi1", "pi2")
+    arrived, go_on = held_up(house.disks["pi2"])
+    data.append("large")
+    assert arrived.wait(10)
+    during = dict(house.disks["pi1"].copies)
+    data.append("later")
+    house.until_current("pi1")
+    assert house.disks["pi1"].copies == during, "what is being sent stays, and no more snapshots are taken"
+    go_on.set()
+    house.until_current("pi1", "pi2")
+    until(lambda: list(house.disks["pi1"].copies.values()) == [["large", "later"]])
+
+
+def test_a_copy_is_struck_out_while_a_snapshot_hangs(house):
+    house.start("pi1")
+    house.until_current("pi1", "pi2")
+    go_on = threading.Event()
+    house.disks["pi1"].snapshot = lambda _volume, _turn: go_on.wait(30) and "1-1"
+    house.until_current("pi1")
+    go_on.set()
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_no_walk_of_planned_moves_loses_a_write(seed, monkeypatch):
+    """Transfers fail by chance. A move is cancelled then; but a node that shuts down lets go in any case."""
+    monkeypatch.setattr(sender, "WATCH_S", 0.01)
+    monkeypatch.setattr(daemon, "PATIENCE_S", 0)
+    chance, house, written, moves = random.Random(seed), House(replace(DIARY, copy_s=600)), [], 0
+    house.start("pi1")
+
+    def write_and_disturb():
+        written.append(chance.random())
+        house.disks[holder].live.append(written[-1])
+        house.refusing = {heir} if chance.random() < 0.25 else set()
+
+    for _ in range(30):
+        holder, heir = ("pi1", "pi2") if house.holder == "pi1" else ("pi2", "pi1")
+        is_confirmed, shuts_down = False, chance.random() < 0.3
+        with suppress(VolumeError):
+            write_and_disturb()
+            if not shuts_down:
+                house.replicators[holder].send_to("diary", heir, print)
+            write_and_disturb()
+            house.stop(holder)
+            house.holder = ""
+            house.replicators[holder].send_to("diary", heir, print)
+            is_confirmed = True
+        try:
+            data = house.start(heir if is_confirmed or shuts_down else holder)
+        except VolumeError:
+            assert not is_confirmed
+            data = house.start(holder)
+        moves += house.holder == heir
+        assert data == written
+    house.cut(house.holder)
+    assert moves
+
+
+def test_the_messages_are_those_of_0_2_0():
+    record = Record(3, 1, "pi1", ("pi1", "pi2"))
+    assert by_wire(messages.WriteRecord("diary", record)) == {
+        "do": "write",
+        "volume": "diary",
+        "record": [3, 1, "pi1", ["pi1", "pi2"]],
+    }
+    take = {"do": "take", "volume": "diary", "turn": 3, "name": "3-2", "parent": "3-1"}
+    assert by_wire(messages.read_request(take)) == take
+    assert by_wire(messages.Snapshots(("3-1",))) == {"have": ["3-1"]}
+    for wrong in ({"do": "unknown"}, {"do": "take", "volume": "diary"}, {"do": "write", "volume": "diary", "record": 3}):
+        with pytest.raises(VolumeError):
+            messages.read_request(wrong)
 
 
 def test_who_was_away_waits_for_the_newest_data(house):
@@ -255,7 +470,7 @@ def test_who_was_away_waits_for_the_newest_data(house):
     house.holder = "pi2"
     with pytest.raises(VolumeError, match="the newest data of diary is on pi1"):
         house.replicators["pi2"].open("diary")
-    house.replicators["pi2"].look()
+    house.replicators["pi2"].look("diary")
     assert house.notes["pi2"] == "its newest data is on pi1"
     house.boot("pi1")
     assert house.start("pi1") == ["a", "b"]
@@ -268,13 +483,13 @@ def test_a_node_that_boots_says_what_the_check_of_its_copy_waits_for(house):
     house.boot("pi2")
     pi2 = house.replicators["pi2"]
     house.up = {"pi2"}
-    pi2.look()
+    pi2.look("diary")
     assert house.notes["pi2"] == "its data waits for a majority of the voters; silent: pi1, pi3"
     house.up = set(VOTERS)
-    pi2.look()
+    pi2.look("diary")
     assert house.notes["pi2"] == ""
     house.up = {"pi2"}
-    pi2.look()
+    pi2.look("diary")
     assert house.notes["pi2"] == "", "later, silence proves nothing"
 
 
@@ -310,9 +525,9 @@ def test_a_disk_that_comes_late_is_no_failure_of_the_service(house, monkeypatch)
         with pytest.raises(VolumeError, match="not connected"):
             house.replicators["pi1"].open("diary")
         assert house.notes["pi1"] == "its disk S5 is not connected", "so the failed start does not count"
-        house.replicators["pi1"].look()
+        house.replicators["pi1"].look("diary")
         assert house.notes["pi1"] == "its disk S5 is not connected"
-    house.replicators["pi1"].look()
+    house.replicators["pi1"].look("diary")
     assert house.notes["pi1"] == ""
     house.start("pi1")
 
@@ -344,7 +559,7 @@ def test_in_a_minority_nothing_is_opened(house):
 
 
 def test_a_voter_with_a_new_disk_learns_the_record(house, monkeypatch):
-    monkeypatch.setattr(snapshot_copies, "REFRESH_S", 0)
+    monkeypatch.setattr(sender, "REFRESH_S", 0)
     house.start("pi1")
     house.until_current("pi1", "pi2")
     house.records["pi3"].known.clear()

@@ -10,10 +10,11 @@ import pytest
 
 from picluster.errors import VolumeError, VolumeWaitsError
 from picluster.model.containers import Volume
+from picluster.model.volume_space import Space
 from picluster.replication.mirror import Mirror, mirror_of
 from picluster.replicator import daemon, mirrors
 from picluster.replicator.daemon import Replicator
-from picluster.replicator.node import Node
+from picluster.replicator.node import LocalNode
 from tests.replicator.test_daemon import VOTERS, Records, until
 
 DIARY = Volume("diary", "/srv/diary", ("pi1", "pi2"), size_mb=150, mirrored=True)
@@ -74,6 +75,12 @@ class Disk:
         if gives_way:
             self.whole = False
         self.linked = True
+
+    def size_mb(self, _volume):
+        return 150
+
+    def space(self, _volume):
+        return Space(0, 150_000_000)
 
     def begin(self, _volume):
         self.whole = self.other.whole = True
@@ -136,14 +143,14 @@ class House:
 
     def replicator(self, name):
         return Replicator(
-            Node(
+            LocalNode(
                 name,
                 lambda: VOTERS,
                 lambda: {"diary": DIARY},
                 None,
                 self.disks.get(name),
                 self.records[name],
-                lambda to, request, _pieces: self.call(name, to, request),
+                lambda to, request, _pieces=(): self.call(name, to, request),
                 lambda _volume: time.monotonic_ns() + 10**9 if self.holder == name and name in self.up else 0,
                 time.monotonic_ns,
                 lambda _text: None,
@@ -175,7 +182,7 @@ class House:
 
     def look(self):
         for name in self.disks.keys() & self.up:
-            self.replicators[name].look()
+            self.replicators[name].look("diary")
 
     def start(self, name):
         self.holder = name
@@ -323,6 +330,17 @@ def test_a_planned_move_waits_until_the_disk_is_released(house):
     threading.Timer(0.5, lambda: house.replicators["pi1"].close("diary")).start()
     assert house.start("pi2").data == ["a"]
     assert house.current() == {"pi1", "pi2"}
+
+
+def test_a_planned_move_is_refused_while_the_other_disk_is_away(house):
+    house.replicators["pi1"].send_to("diary", "pi2", print)
+    house.cut("pi2")
+    house.disks["pi1"].write("a")
+    with pytest.raises(VolumeError, match="pi2 is not connected"):
+        house.replicators["pi1"].send_to("diary", "pi2", print)
+    house.replicators["pi1"].close("diary")
+    with pytest.raises(VolumeError, match="pi2 lacks the last changes"):
+        house.replicators["pi1"].send_to("diary", "pi2", print)
 
 
 class Walk:

@@ -290,3 +290,10 @@ def test_what_outlives_its_time_to_stop_does_not_keep_the_address_for_ever():
     assert Kill(HOME) in effects
     assert Reset("home survived SIGKILL") in effects
     assert effects.index(Kill(HOME)) < effects.index(Reset("home survived SIGKILL"))
+
+
+def test_an_address_is_left_only_when_the_last_changes_have_been_sent():
+    tenancies = held(database=UP, home=UP)
+    tenancies.leave("home", 1, 4 * S, BOTH)
+    assert not tenancies.tick(S, BOTH, views(home=UnitView(sending=True)))
+    assert Left("home", 1) in tenancies.tick(2 * S, BOTH, views())

@@ -99,8 +99,18 @@ def test_group11_a_member_that_is_disabled_stops_and_earlier_ones_stay():
 def test_order7_what_depends_on_a_failed_service_does_not_start():
     node = Node()
     node.broken = {"first"}
-    assert node.hold().run(30) == [Start(FIRST)]
+    assert set(node.hold().run(30)) == {Start(FIRST)}
     assert node.states()["first"] is ServiceState.FAILED
+
+
+def test_a_failed_start_is_tried_again_ever_more_rarely_until_it_succeeds():
+    node = Node()
+    node.broken = {"first"}
+    assert node.hold().run(10) == [Start(FIRST)]
+    assert node.run(90) == [Start(FIRST)] * 3
+    node.broken = set()
+    node.run(120)
+    assert set(node.states().values()) == {ServiceState.RUNNING}
 
 
 def test_rec_rsc_4_a_stop_that_fails_blocks():

@@ -117,3 +117,22 @@ class KillsTooLate(Tenancies):
 
 def test_an_executor_that_kills_too_late_is_found_out():
     assert seeds_needed(20, executor_rules=KillsTooLate, only={"partition", "pause"}) <= 20
+
+
+class TrustingLeaving(Leaving):
+    def _confirm(self, now_ns, handover):
+        self._vacated(now_ns, handover)
+
+
+class TrustingCandidacy(Candidacy):
+    leaving_kind = TrustingLeaving
+
+
+class DoesNotConfirmTheLastCopy(Member):
+    """An address goes as soon as its services have stopped."""
+
+    candidacy_kind = TrustingCandidacy
+
+
+def test_a_move_without_its_last_copy_is_noticed():
+    assert seeds_needed(20, Breach.DATA_LOST, member_kind=DoesNotConfirmTheLastCopy, only=frozenset({"move"})) <= 20

@@ -71,6 +71,11 @@ def stand_by(shell: Shell, node: str, pause: Callable[[float], None] = time.slee
     ask_agent(shell, do="standby", until="restart")
     deadline = time.monotonic() + LETTING_GO_S
     while holds := _holds(shell, node):
+        status = ask_status(shell)
+        if status.leaving:  # data is copied, or services stop
+            deadline = time.monotonic() + LETTING_GO_S
+        elif reason := next((status.stayed[address] for address in holds if address in status.stayed), ""):
+            raise ControlError(f"it keeps {' and '.join(holds)}, because {reason}")
         if time.monotonic() > deadline:
             raise ControlError(f"it still holds {' and '.join(holds)}; see picluster logs {node}")
         pause(LOOK_S)

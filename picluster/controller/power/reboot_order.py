@@ -5,13 +5,15 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import nullcontext
 
 from picluster.controller.cluster.health import spared
 from picluster.controller.nodes.pool import NodePool, Outcome
 from picluster.controller.nodes.progress import Kind, Progress
 from picluster.controller.nodes.shell import Shell
 from picluster.controller.power.outlets import together
-from picluster.controller.power.rolling import ANSWER_S, Rolling, boot_id, in_order, reboot, request_reboot
+from picluster.controller.power.rolling import ANSWER_S, Rolling, boot_id, in_order, reboot, reporter, request_reboot
+from picluster.controller.power.vacate import vacated
 from picluster.errors import AccessError, ProvisionError, TrustError
 from picluster.model.inventory import Inventory, Node
 
@@ -22,10 +24,17 @@ DOWN_S = 120.0
 
 
 def reboot_all(
-    pool: NodePool, nodes: Iterable[Node], pause: Callable[[float], None] = time.sleep
+    pool: NodePool, nodes: Iterable[Node], pause: Callable[[float], None] = time.sleep, inventory: Inventory | None = None
 ) -> dict[str, Outcome[None]]:
-    """Reboot all at once, and wait until each is back."""
-    return pool.each(nodes, lambda node, shell: reboot(pool, node, shell, pause), math.inf)
+    """Reboot all at once, and wait until each is back. With the inventory, services with copied data first move to nodes
+    that stay."""
+    going = {node.name: node for node in nodes}
+
+    def task(node: Node, shell: Shell) -> None:
+        with vacated(shell, inventory, reporter(pool, node), going=going, pause=pause) if inventory else nullcontext():
+            reboot(pool, node, shell, pause)
+
+    return pool.each(going.values(), task, math.inf)
 
 
 def reboot_rolling(
@@ -52,8 +61,13 @@ def shut_down(
         [node for node in ordered if node.name in holding],
     ]
     outcomes: dict[str, Outcome[None]] = {}
+
+    def task(node: Node, shell: Shell) -> None:
+        with vacated(shell, inventory, reporter(pool, node), going=[other.name for other in nodes], pause=pause):
+            _switch_off(pool, node, shell, pause)
+
     for group in filter(None, groups):
-        outcomes |= pool.each(group, lambda node, shell: _switch_off(pool, node, shell, pause), math.inf)
+        outcomes |= pool.each(group, task, math.inf)
     return {node.name: outcomes[node.name] for node in nodes}
 
 

@@ -16,10 +16,11 @@ from picluster.controller.cluster.health import Account, Standing, abandoned, ju
 from picluster.controller.nodes.pool import NodePool, Outcome, Task
 from picluster.controller.nodes.progress import Kind, Progress
 from picluster.controller.nodes.shell import Shell
+from picluster.controller.power.vacate import vacated
 from picluster.errors import AccessError, PiclusterError, ProvisionError, TrustError
 from picluster.model.inventory import Inventory, Node
 
-__all__ = ["Rolling", "in_order", "reboot", "silent_s", "until_booted"]
+__all__ = ["Rolling", "in_order", "reboot", "reporter", "silent_s", "until_booted"]
 
 Value = TypeVar("Value")
 
@@ -113,7 +114,7 @@ class Rolling:
             if why_not:
                 outcomes[node.name] = self.refusal(node, ProvisionError(f"left as it was: {why_not}"))
                 continue
-            outcomes |= self._pool.each([node], task, silence_s, stage)
+            outcomes |= self._pool.each([node], task if node.name in awake else self._vacating(task), silence_s, stage)
             if outcomes[node.name].ok and node.name not in awake and not self._is_back(node, before):
                 late = f"its agent does not reach a majority within {self._patience_s:.0f} s; see picluster logs {node.name}"
                 outcomes[node.name] = self.refusal(node, ProvisionError(late))
@@ -121,6 +122,16 @@ class Rolling:
                 failed = node.name
             accounts = self.accounts()
         return outcomes
+
+    def _vacating(self, task: Task[Value]) -> Task[Value]:
+        """The same task, after services with copied data have moved to another node."""
+
+        def after_handover(node: Node, shell: Shell) -> Value:
+            report = reporter(self._pool, node)
+            with vacated(shell, self._inventory, report, patience_s=self._patience_s, pause=self._pause):
+                return task(node, shell)
+
+        return after_handover
 
     def refusal(self, node: Node, error: PiclusterError) -> Outcome[Value]:
         """The outcome for a node that is left as it is; also shown as its progress."""
@@ -140,6 +151,19 @@ class Rolling:
         """Whether the node is as healthy as before its turn."""
         self._lost.discard(node.name)
         return node.name in before.unheard or node.name not in self.until_well([node], dark_in(before)).unheard
+
+
+def reporter(pool: NodePool, node: Node) -> Callable[[str], None]:
+    """Shows a text as the node's stage, whenever it changes. For the node's thread."""
+    shown = ""
+
+    def report(text: str) -> None:
+        nonlocal shown
+        if text != shown:
+            shown = text
+            pool.prompts.tell(Progress(node.name, Kind.STAGE, text))
+
+    return report
 
 
 def silent_s(inventory: Inventory) -> float:

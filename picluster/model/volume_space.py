@@ -1,0 +1,37 @@
+"""How full a volume is."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+__all__ = ["Space"]
+
+WARN_PERCENT, AMPLE_PERCENT = 80, 75
+FULL_BYTES = 5_000_000, 100_000_000
+"""A volume is full if less than one percent is free, but within these limits."""
+
+
+@dataclass(frozen=True, slots=True)
+class Space:
+    """As `df` reports it."""
+
+    used_bytes: int
+    free_bytes: int
+
+    @property
+    def percent(self) -> int:
+        return 100 * self.used_bytes // max(1, self.used_bytes + self.free_bytes)
+
+    @property
+    def is_full(self) -> bool:
+        least, most = FULL_BYTES
+        return self.free_bytes < min(max((self.used_bytes + self.free_bytes) // 100, least), most)
+
+    @property
+    def is_low(self) -> bool:
+        return self.is_full or self.percent >= WARN_PERCENT
+
+    @property
+    def is_ample(self) -> bool:
+        """Whether it is so far from low that a new warning would be news."""
+        return self.percent < AMPLE_PERCENT
