@@ -18,7 +18,6 @@ from typing import Any
 
 from picluster.cli.shared.agent_commands import add_far, add_run_dir, asks_here, tell_agent
 from picluster.cli.shared.handover_progress import progress_line
-from picluster.controller.cluster.handover import until_answering, until_released
 from picluster.model.status import AgentStatus, read_status
 
 
@@ -44,6 +43,8 @@ def run(arguments: argparse.Namespace) -> int:
 
 def move(arguments: argparse.Namespace, ask: Callable[..., dict[str, Any]]) -> None:
     """`ask` sends a request to the holder's agent. Raises PiclusterError."""
+    from picluster.controller.cluster import handover  # noqa: PLC0415  the help does not need it
+
     address, to = arguments.address, arguments.to
 
     def status() -> AgentStatus:
@@ -54,7 +55,7 @@ def move(arguments: argparse.Namespace, ask: Callable[..., dict[str, Any]]) -> N
         print(f"{address} is moving to {to}")
         return
     with progress_line() as show:
-        until_released(status, [address], show)
+        handover.until_released(status, [address], show)
     print(f"{address} released for {to}", flush=True)
-    for service in until_answering(lambda: status().cluster, address, to):
+    for service in handover.until_answering(lambda: status().cluster, address, to):
         print(f"{service} runs on {to}")

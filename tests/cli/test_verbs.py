@@ -405,12 +405,12 @@ def told(answer: bytes, *words: str) -> tuple[object, subprocess.CompletedProces
 @pytest.mark.parametrize(
     ("words", "request_made"),
     [
-        (["standby"], {"do": "standby"}),
+        (["standby", "--no-wait"], {"do": "standby"}),
         (["active"], {"do": "active"}),
         (["reload"], {"do": "reload"}),
         (["identify"], {"do": "identify", "seconds": "60"}),
         (["identify", "--off"], {"do": "identify", "seconds": "0"}),
-        (["move", "web", "--to", "pi2"], {"do": "move", "address": "web", "to": "pi2"}),
+        (["move", "web", "--to", "pi2", "--no-wait"], {"do": "move", "address": "web", "to": "pi2"}),
     ],
     ids=lambda value: value[0] if isinstance(value, list) else "",
 )
