@@ -46,7 +46,7 @@ SPARE_MIB, MIB = 8, 1 << 20
 FORMAT = ("--sectorsize=4096", "--nodesize=4096", "--metadata=single", "--nodiscard")
 """A Pi 5 would choose sectors of 16 KiB, which other Pis cannot mount. Each transaction rewrites some nodes of metadata, so
 small nodes, written once, spare the card."""
-ON_CARD = "noatime,nodiscard,nossd"
+ON_CARD = "noatime,nodiscard,nossd,compress=zstd:1"
 """A discard would give reserved space of the file back to the card."""
 
 

@@ -173,7 +173,7 @@ def test_a_copy_that_does_not_fit_says_so(pis):
     first, second = pis
     with (second.place / "diary/other").open("wb") as other:
         os.posix_fallocate(other.fileno(), 0, 100_000_000)
-    first.write(bytes(70_000_000))
+    first.write(os.urandom(70_000_000))
     with pytest.raises(VolumeError, match=r"cannot receive 1-2.*No space left"):
         first.send(second, 1, "1-1")
     assert not (second.place / "diary/1-2").exists()
