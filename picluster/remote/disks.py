@@ -59,7 +59,7 @@ def format_disk(work: Work, step: dict[str, Any]) -> bool:
         os.close(os.open(work.node.at(disk["path"]), os.O_RDWR | os.O_EXCL))
     except OSError as error:
         raise Failure(f"{name} is not formatted: it is in use, or cannot be written ({error.strerror})") from error
-    commands.run("mkfs.btrfs", "--quiet", "--force", "--sectorsize=4096", f"--label={LABEL}{serial}", disk["path"])
+    commands.run("mkfs.btrfs", "--quiet", "--force", f"--label={LABEL}{serial}", disk["path"])
     commands.ask("udevadm", "settle")
     return True
 
