@@ -19,6 +19,7 @@
 #   make bench-cards            ten cards from one image: time and disk beside ten plain decompressing copies
 #   make bench-jobs             one big job on 2 to 8 virtual Pis, beside GNU parallel by hand; needs root
 #   make bench-backups          a backup of 1 GB in 5,000 files with one changed, beside restic by hand; needs root
+#   make bench-wear             bytes that a copied volume writes to the cards, beside plain ext4; needs root
 #   make bench-sites            the front door: requests a second beside HAProxy by hand, requests lost; needs root, wrk
 #   make fleet     what one more node costs all others, in fleets of up to 100 in virtual time
 #   make mutants   small mistakes in the code, which the tests have to notice: a sample, in less than an hour
@@ -47,7 +48,7 @@ WITHOUT_ENSUREPIP := $(PYTHON) -m venv --without-pip $(VENV) && cd $(VENV) && ap
 # Programs are started here by the hundred: Python is to keep what it has compiled, whatever this shell says.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: programs cuts household help demo quick test scenarios machines emulated check format simulate bench bench-provisioning bench-cards bench-jobs bench-backups bench-sites fleet mutants clean
+.PHONY: programs cuts household help demo quick test scenarios machines emulated check format simulate bench bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
 help:
 	@sed -n 's/^#   //p' Makefile
 
@@ -124,6 +125,9 @@ bench-jobs: $(VENV)/console
 
 bench-backups: $(VENV)/console
 	@$(BIN)/python -m benchmarks.backups $(ARGS)
+
+bench-wear: $(VENV)/console
+	@$(BIN)/python -m benchmarks.wear $(ARGS)
 
 bench-sites: $(VENV)/console
 	@$(BIN)/python -m benchmarks.sites $(ARGS)
