@@ -1,6 +1,7 @@
 """Requests between nodes over real TLS: with data, without, refused, and from somebody without the key."""
 
 import contextlib
+import socket
 
 import pytest
 
@@ -33,6 +34,12 @@ def test_every_request_is_answered_whether_its_data_is_read_or_not(key):
         for number in range(30):
             assert call(place, key, {"read": False}, [b"x" * 1_000] * number) == {"size": None}
         assert call(place, key, {"read": True}, [b"x" * 300_000] * 20) == {"size": 6_000_000}
+
+
+def test_a_kernel_without_ipv6_is_served_too(key, monkeypatch):
+    monkeypatch.setattr(socket, "has_dualstack_ipv6", lambda: False)
+    with serving(key, lambda request, _pieces: request) as place:
+        assert call(place, key, {"do": "read"}) == {"do": "read"}
 
 
 def test_a_refusal_comes_as_an_error(key):

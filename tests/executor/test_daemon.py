@@ -164,3 +164,14 @@ def test_it_does_not_answer_each_word_of_systemd_with_a_question(board):
     assert not looks
     board.executor.turn()
     assert looks
+
+
+@pytest.mark.parametrize(("reader_until_s", "released"), [(11, ["kill home", "kill reader", "diary"]), (99, ["kill home"])])
+def test_waiting_writes_are_released_only_when_all_their_programs_are_killed(tmp_path, reader_until_s, released):
+    done, home, reader = [], replace(HOME, volumes=("diary",)), Task("reader", "reader.service", volumes=("diary",))
+    holds = [Hold("web", 11 * S, (home,)), Hold("other", reader_until_s * S, (reader,))]
+    agent = SimpleNamespace(requests=lambda: holds, say=str)
+    processes = SimpleNamespace(pids=lambda _: frozenset({7}), kill=lambda name: done.append(f"kill {name}"))
+    world = World(lambda: 10 * S, agent, Systemd(), processes, Permits(tmp_path), bool, 1_024, pytest.fail, str)
+    Executor(replace(world, end_wait=done.append)).turn()
+    assert done == released
