@@ -21,11 +21,13 @@ __all__ = ["content_of", "format_disk", "look_at_disks", "refusal_of"]
 
 Entry = dict[str, Any]
 COLUMNS = "PATH,TYPE,RO,SIZE,VENDOR,MODEL,SERIAL,FSUSED,MOUNTPOINT"
-"""Of lsblk, also of older versions."""
+"""Of lsblk, also of older versions. Without the column NAME it lists partitions below their disk only with `--tree`."""
 LABEL = "picluster-"
 """Begins the label of our file system; the serial number follows (`picluster.model.containers.disk_label`)."""
 TABLES = ("dos", "gpt", "PMBR", "mac", "sun", "bsd", "atari")
 """libblkid's names of partition tables."""
+SECTORS = "--sectorsize=4096"
+"""Before btrfs-progs 6.7 the default is the size of a page: 16K on a Pi 5, which no other Pi can mount."""
 SWAP = "[SWAP]"
 SYSTEM = ("/", "/boot", "/boot/firmware", "/home", "/usr", "/var")
 BEGINNING = 1 << 20
@@ -34,7 +36,7 @@ BEGINNING = 1 << 20
 
 def look_at_disks(node: Node, serials: list[str]) -> list[Entry]:
     """All disks with a serial number, as `DiskFact` has them; the content only of those that are named."""
-    told = node.commands.ask("lsblk", "--json", "--bytes", "--output", COLUMNS)
+    told = node.commands.ask("lsblk", "--json", "--tree", "--bytes", "--output", COLUMNS)
     tops = json.loads(told)["blockdevices"] if told else []
     disks = [top for top in tops if top["type"] == "disk" and _text(top, "serial")]
     return [_fact(node, disk, known=_text(disk, "serial") in serials) for disk in disks]
@@ -59,7 +61,11 @@ def format_disk(work: Work, step: dict[str, Any]) -> bool:
         os.close(os.open(work.node.at(disk["path"]), os.O_RDWR | os.O_EXCL))
     except OSError as error:
         raise Failure(f"{name} is not formatted: it is in use, or cannot be written ({error.strerror})") from error
-    commands.run("mkfs.btrfs", "--quiet", "--force", f"--label={LABEL}{serial}", disk["path"])
+    # Partitions first. Otherwise the kernel keeps them, and a line in /etc/fstab could mount one inside the new data.
+    commands.run("wipefs", "--quiet", "--all", "--force", *reversed(disk["devices"]))
+    if len(disk["devices"]) > 1:
+        commands.run("partx", "--delete", disk["path"])
+    commands.run("mkfs.btrfs", "--quiet", "--force", SECTORS, f"--label={LABEL}{serial}", disk["path"])
     commands.ask("udevadm", "settle")
     return True
 
@@ -77,7 +83,7 @@ def _fact(node: Node, top: Entry, *, known: bool) -> Entry:
     names = {"type": "btrfs", "label": f"{LABEL}{serial}"}
     ready = any(names.items() <= one.items() and _is_of(one, top) for one in signatures)
     content = content_of(top, signatures, lambda path: _used(node, path)) or _beginning(node, top["path"])
-    return {**fact, "ready": ready, "content": content, "refusal": refusal_of(top)}
+    return {**fact, "ready": ready, "content": content, "refusal": refusal_of(top), "devices": paths}
 
 
 def refusal_of(top: Entry) -> str:
@@ -104,6 +110,8 @@ def content_of(top: Entry, signatures: list[Entry], used: Callable[[str], int]) 
     found = []
     for entry in _within(top):
         kinds = {one["type"]: one.get("label") for one in signatures if _is_of(one, entry)}
+        if not kinds and entry["type"] == "part":
+            found.append(f"a partition with unknown content, {size(int(entry['size'] or 0))}")
         for kind, label in kinds.items():
             if kind not in TABLES:
                 taken = int(entry.get("fsused") or 0) or used(entry["path"])

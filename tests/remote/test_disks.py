@@ -68,8 +68,8 @@ def test_the_content_of_a_disk_in_words():
         {"device": "sda2", "type": "vfat", "label": None},
     ]
     assert content_of(top, signatures, lambda _: 0) == "ext4 “photos”, 500 GB, 320 GB used; vfat, 2.0 GB"
-    assert content_of(top, signatures[:1], lambda _: 0) == "a partition table"
-    assert content_of(top, [], lambda _: 0) == ""
+    assert content_of(entry(), signatures[:1], lambda _: 0) == "a partition table"
+    assert content_of(entry(), [], lambda _: 0) == ""
 
 
 @pytest.fixture
