@@ -264,7 +264,7 @@ class Work:
             volume_key=volume_key(secrets, inventory),
             plug_secrets=plug_secrets(self._session.path, inventory),
             backup=backup_secrets(inventory, self._session.path, secrets),
-            erasable=self._erasure.agreed,
+            erasable=self._erasure.agreed(inventory),
         )
 
     def _software(self, facts: Mapping[str, Facts]) -> Mapping[str, tuple[Blob, ...]]:

@@ -102,8 +102,8 @@ class Material:
     plug_secrets: Mapping[str, str] = field(default_factory=dict, repr=False, hash=False)
     """Passwords of the plugs of other nodes, by the secret's name."""
     backup: BackupMaterial = BackupMaterial()
-    erasable: frozenset[str] = frozenset()
-    """Serial numbers of disks whose content the user gave up by typing them."""
+    erasable: frozenset[tuple[str, str]] = frozenset()
+    """The disks whose content the user gave up, each as node and serial number: USB adapters often share a number."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,10 @@ from picluster.provision.facts import DiskFact, Facts, Question
 from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
 
-__all__ = ["VolumeDisk", "lack", "serials", "unconfirmed"]
+__all__ = ["NodeDisk", "VolumeDisk", "lack", "serials", "unconfirmed"]
+
+NodeDisk = tuple[str, str]
+"""The name of a node, and the serial number of one of its disks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +49,8 @@ def serials(services: Sequence[Service], node: str) -> tuple[str, ...]:
 
 def lack(service: Service, context: NodeContext) -> str:
     """Why the node has no disk for this service; empty where it has."""
-    for serial in serials([service], context.node.name):
+    node = context.node.name
+    for serial in serials([service], node):
         found = _found(context.facts, serial)
         if not found:
             there = ", ".join(f"{disk.serial} ({disk.about})" for disk in context.facts.disks) or "none"
@@ -56,19 +60,21 @@ def lack(service: Service, context: NodeContext) -> str:
         [disk] = found
         if not disk.ready and disk.refusal:
             return f"its disk {serial} ({disk.about}) is not formatted: {disk.refusal}"
-        if _waits(disk, context.material.erasable):
-            return f"its disk {serial} ({disk.about}) has {disk.content}. To erase that: picluster up --erase {serial}"
+        if _waits(node, disk, context.material.erasable):
+            return (
+                f"its disk {serial} ({disk.about}) has {disk.content}. To erase that: picluster up --erase {node}={serial}"
+            )
     return ""
 
 
-def unconfirmed(services: Sequence[Service], node: str, facts: Facts, erasable: frozenset[str]) -> tuple[DiskFact, ...]:
+def unconfirmed(services: Sequence[Service], node: str, facts: Facts, erasable: frozenset[NodeDisk]) -> tuple[DiskFact, ...]:
     """The disks that could be formatted if the user agreed to lose what is on them."""
     found = (_found(facts, serial) for serial in serials(services, node))
-    return tuple(some[0] for some in found if len(some) == 1 and _waits(some[0], erasable) and not some[0].refusal)
+    return tuple(some[0] for some in found if len(some) == 1 and _waits(node, some[0], erasable) and not some[0].refusal)
 
 
-def _waits(disk: DiskFact, erasable: frozenset[str]) -> bool:
-    return bool(disk.content) and not disk.ready and disk.serial not in erasable
+def _waits(node: str, disk: DiskFact, erasable: frozenset[NodeDisk]) -> bool:
+    return bool(disk.content) and not disk.ready and (node, disk.serial) not in erasable
 
 
 def _found(facts: Facts, serial: str) -> list[DiskFact]:

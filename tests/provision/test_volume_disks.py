@@ -12,8 +12,7 @@ from picluster.provision.steps import FormatDisk, MakeDirectory
 from picluster.provision.volume_disks import unconfirmed
 from tests.provision.nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S
 
-CLUSTER = load(
-    f"""{INVENTORY}
+TEXT = f"""{INVENTORY}
 [volumes.diary]
 nodes = ["pi1", "pi2"]
 keep = "10 s"
@@ -22,9 +21,8 @@ disks = {{ pi1 = "S5" }}
 unit = "diary.service"
 address = "web"
 volumes = ["diary"]
-""",
-    "home.toml",
-)
+"""
+CLUSTER = load(TEXT, "home.toml")
 EMPTY = DiskFact("S5", "Samsung T7, 1.0 TB")
 PHOTOS = replace(EMPTY, content="ext4 “photos”, 1.0 TB, 320 GB used")
 OTHER = DiskFact("X1", "SanDisk, 64 GB")
@@ -58,11 +56,11 @@ def test_a_disk_with_content_waits_until_its_serial_number_is_typed():
     assert not [step for step in plan.steps if isinstance(step, MakeDirectory) and step.path == "/srv/diary"]
     [note] = [note for note in plan.notes if "diary" in note]
     assert PHOTOS.content in note
-    assert "picluster up --erase S5" in note
+    assert "picluster up --erase pi1=S5" in note
     assert asked(PHOTOS) == (PHOTOS,)
-    assert asked(PHOTOS, erasable=["S5"]) == ()
+    assert asked(PHOTOS, erasable=[("pi1", "S5")]) == ()
 
-    agreed = planned(PHOTOS, erasable=["S5"])
+    agreed = planned(PHOTOS, erasable=[("pi1", "S5")])
     assert formatted(agreed) == [FormatDisk("S5", PHOTOS.content)]
     [change] = [change for change in agreed.changes if change.what == "disk S5"]
     assert change.meaning == f"everything on it is erased: {PHOTOS.content}"
@@ -78,7 +76,7 @@ def test_a_disk_with_content_waits_until_its_serial_number_is_typed():
     ],
 )
 def test_a_disk_that_cannot_be_formatted_is_named(disks, says):
-    plan = planned(*disks, erasable=["S5"])
+    plan = planned(*disks, erasable=[("pi1", "S5")])
     assert not formatted(plan)
     assert says in " ".join(plan.notes)
     assert asked(*disks) == ()
@@ -93,4 +91,10 @@ def test_a_disk_that_is_ready_stays_as_it_is():
 
 def test_the_other_node_has_its_copy_on_the_card():
     assert not formatted(planned(node="pi2"))
-    assert not planned(node="pi2").notes
+    [note] = planned(node="pi2").notes
+    assert note.startswith("volumes reserve 4.0 GB (diary) on its card")
+
+
+def test_consent_for_one_node_does_not_erase_the_disk_of_another():
+    assert not formatted(planned(PHOTOS, erasable=[("pi2", "S5")]))
+    assert asked(PHOTOS, erasable=[("pi2", "S5")]) == (PHOTOS,)
