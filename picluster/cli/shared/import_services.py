@@ -228,9 +228,15 @@ def next_steps(volumes: tuple[Volume, ...], inventory: Inventory, name: str) -> 
         yield from (f"    {volume.origin:<{width}}  → {volume.path}" for volume in known)
         yield "  The first, for example, from the folder of the compose file:"
         yield f"    sudo tar -cz -C {shell_word(origin)} . | picluster ssh {name} -- 'umask 77; cat > data.tgz'"
-        unpack = f"mkdir -p {path} && tar -xz --numeric-owner -f ~{user}/data.tgz -C {path} && rm ~{user}/data.tgz"
-        yield f"    picluster run -l {name} --root -- '{unpack}'"
+        yield f"    picluster run -l {name} --root -- {shlex.quote(unpacking(f'~{user}/data.tgz', path))}"
     yield "  picluster up     brings the services to the Pis"
+
+
+def unpacking(archive: str, folder: str) -> str:
+    """A shell line that unpacks the archive and deletes it, unless the folder has content already."""
+    enter = f"mkdir -p {shlex.quote(folder)} && cd {shlex.quote(folder)}"
+    refuse = 'if [ -n "$(ls -A)" ]; then echo "$PWD is not empty"; exit 1; fi'
+    return f"{enter} && {refuse} && tar -xz --numeric-owner -f {archive} && rm {archive}"
 
 
 def shell_word(path: str) -> str:

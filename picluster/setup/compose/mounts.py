@@ -14,12 +14,20 @@ from picluster.setup.compose.section import Section
 
 __all__ = ["read_mounts"]
 
-SYSTEM = ("/boot", "/dev", "/lib", "/proc", "/run", "/sys", "/tmp", "/usr", "/var/log", "/var/run")  # noqa: S108
-"""Directories that each node has, with what belongs to its system."""
-SETTINGS = re.compile(
-    r"/etc/(?:localtime|machine-id|os-release|hostname|hosts|passwd|group|resolv\.conf|ssl|pki|ca-certificates|udev)(?:/.*)?"
+SYSTEM = re.compile(
+    r"""/(?:etc|etc/default|home|home/[^/]+|opt|root|srv|var|var/cache|var/lib|var/spool)?
+    | (?:/(?:bin|boot|dev|lib|lib32|lib64|proc|run|sbin|sys|tmp|usr|opt/picluster|var/(?:lock|log|run|tmp))
+        | /(?:root|home/[^/]+)/\.ssh
+        | /var/lib/(?:apt|bluetooth|containers|dbus|docker(?!/volumes/)|dpkg|NetworkManager|picluster[^/]*|systemd)
+        | /var/spool/cron
+        | /etc/(?:apt|ca-certificates|containers|cron[^/]*|dbus-1|fstab|group|gshadow|hostname|hosts|localtime|machine-id
+            |modprobe\.d|network|NetworkManager|os-release|pam\.d|passwd|picluster|pki|resolv\.conf|security|shadow|ssh|ssl
+            |sudoers[^/]*|sysctl[^/]*|systemd|udev)
+    )(?:/.*)?""",
+    re.VERBOSE,
 )
-"""The same of /etc, where people keep data as well."""
+"""Paths that belong to each node's own system, and are never treated as data: folders that only hold others, and whole
+trees. People keep data elsewhere below /etc, /home and /var/lib."""
 VOLUME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 DOCKER = "/var/lib/docker/volumes"
 SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
@@ -80,7 +88,7 @@ def _mount(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, tuple
         stack.notes.leave(path, f"picluster does not know {quoted(unknown[0])}", "Look whether the service works without")
     read_only = ":ro" if "ro" in how else ""
     if source.startswith("/"):
-        _absolute(keys, stack, path, (posixpath.normpath(source), target, read_only, how))
+        _absolute(keys, stack, path, (posixpath.normpath(f"/{source.lstrip('/')}"), target, read_only, how))
     elif source.startswith((".", "~")):
         _relative(keys, stack, path, (posixpath.normpath(source), target, bool(read_only)))
     else:
@@ -94,6 +102,8 @@ def _named(stack: Stack, source: str, target: str, path: KeyPath) -> str:
     elif source and source not in stack.declared:
         stack.notes.mistake(path, f"the file has no volume {quoted(source)}", f"Add it below volumes:, or write ./{source}")
     declared = stack.declared.get(source)
+    if declared is not None and SYSTEM.fullmatch(declared.path):
+        return declared.path
     if declared is not None and declared.path:
         return stack.volume(declared.path, source, declared.path)
     if declared is None:
@@ -144,7 +154,10 @@ def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, st
         notes.leave(path, f"{quoted(source)} is no path for Podman", "Use one without .. and special characters")
     elif spread := [one for one in how if one in PROPAGATION]:
         keys.options.append(f"--volume={source}:{target}:{','.join([*['ro'] * bool(read_only), *spread])}")
-    elif source == "/" or SETTINGS.fullmatch(source) or any(f"{source}/".startswith(f"{one}/") for one in SYSTEM):
+    elif SYSTEM.fullmatch(source):
+        if re.fullmatch(r"/(?:home|root|opt|srv)(?:/.*)?", source):
+            wrong = f"{source} is the folder of whichever node runs the service, and is not copied or backed up"
+            notes.change(path, wrong, "If it has data, mount the folder with the data instead")
         keys.volumes.append(f"{source}:{target}{read_only}")
     elif FILE.fullmatch(source):
         notes.change(path, f"{source} has to be on each node that may run it", "Or bring it with the key files")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -122,12 +123,16 @@ def _read_volumes(top: Section, stack: Stack) -> None:
             mend = f"Mount it on the node, and write the directory as path of the volume {name}"
             stack.notes.leave(options.path, f"the data is on a file server ({kind})", mend)
             device = ""
+        elif device.startswith("/dev/"):
+            mend = f"Mount it on the node, and write the directory as path of the volume {name}"
+            stack.notes.leave(options.path, f"the data is on the disk {device}", mend)
+            device = ""
         elif (driver := section.text("driver")) not in (None, "local"):
             stack.notes.leave(
                 section.at("driver"), f"picluster has no driver {driver}", "The data is on the node's disk now"
             )
         section.skip(*section.keys)
-        stack.declared[name] = Declared(docker_name, device if device.startswith("/") else "")
+        stack.declared[name] = Declared(docker_name, posixpath.normpath(device) if device.startswith("/") else "")
 
 
 def _read_shared(top: Section, stack: Stack) -> None:
