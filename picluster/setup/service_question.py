@@ -11,6 +11,7 @@ from picluster.imaging.card import TIME_ZONE
 from picluster.model.inventory import Inventory, Role
 
 __all__ = [
+    "ADAPTER",
     "ADDRESSES",
     "FREE_ADDRESS",
     "KINDS",
@@ -22,18 +23,29 @@ __all__ = [
     "known_answer",
     "members",
     "roomiest",
+    "zigbee_adapter",
 ]
 
 FREE_ADDRESS = "free address"
 ADDRESSES = "addresses"
 NODE, NODES, ZONE, PASSWORD = "node", "nodes", "time zone", "password"
 HOST, WORD = "host", "word"
+ADAPTER = "zigbee adapter"
+STICKS = {
+    "deconz": r"conbee",
+    "ember": r"skyconnect|zbt-[12]|slzb-06m|slzb-07(?!p)|sonoff.*(?:plus_v2|mg2[14])",
+    "zboss": r"zephyr",
+    "zigate": r"zigate",
+    "zstack": r"sonoff.*plus|cc2[56]\d\d|slzb-0[67]|electrolama|texas_instruments",
+}
+"""Zigbee2MQTT's types of adapters, each with what the names of such sticks contain. The first match counts."""
 NAME = r"[A-Za-z0-9-]{1,63}(?:\.[A-Za-z0-9-]{1,63})*"
 SHAPES = {
     "domain": (re.compile(NAME.replace("A-Z", "")), "domain"),
     HOST: (re.compile(NAME), "address or name of a machine"),
     WORD: (re.compile(r"[A-Za-z0-9._@-]+"), "name"),
     "serial port": (re.compile(r"/dev/serial/by-id/[A-Za-z0-9.,:_+-]+"), "path below /dev/serial/by-id"),
+    ADAPTER: (re.compile("|".join((*STICKS, "ezsp", "zoh"))), "type of Zigbee adapter"),
     ZONE: (TIME_ZONE, "time zone"),
 }
 """Kinds of answers that are one word, each with what it is."""
@@ -95,9 +107,18 @@ def members(inventory: Inventory) -> tuple[str, ...]:
 
 
 def roomiest(inventory: Inventory, count: int = 1) -> str:
-    """The nodes that keep the data of the fewest services."""
-    kept = [name for service in inventory.services for volume in service.volumes for name in volume.nodes]
-    return " ".join(sorted(members(inventory), key=kept.count)[:count])
+    """The nodes on whose cards volumes reserve the least space, and then those with the fewest volumes."""
+
+    def load(node: str) -> tuple[int, int]:
+        kept = {volume for service in inventory.services for volume in service.volumes if node in volume.nodes}
+        return sum(volume.size_mb for volume in kept if not volume.disk_on(node)), len(kept)
+
+    return " ".join(sorted(members(inventory), key=load)[:count])
+
+
+def zigbee_adapter(stick: str) -> str:
+    """The type of adapter that the name of a stick suggests; empty where it suggests none."""
+    return next((adapter for adapter, names in STICKS.items() if re.search(names, stick, re.IGNORECASE)), "")
 
 
 def _is_address(word: str) -> bool:

@@ -18,6 +18,7 @@ from picluster.errors import PiclusterError
 from picluster.model.inventory import Inventory
 from picluster.setup.draft import high_addresses
 from picluster.setup.service_question import (
+    ADAPTER,
     FREE_ADDRESS,
     NODE,
     NODES,
@@ -27,6 +28,7 @@ from picluster.setup.service_question import (
     known_answer,
     members,
     roomiest,
+    zigbee_adapter,
 )
 from picluster.setup.service_recipe import ServiceRecipe
 
@@ -54,7 +56,8 @@ def answered(recipe: ServiceRecipe, inventory: Inventory, secrets: Path, argumen
             answers[question.name] = password(question, secrets / question.secret, terminal=terminal)
             continue
         known = given.get(question.name) or known_answer(question, inventory)
-        proposal = known or proposed(question, inventory)
+        detected = zigbee_adapter(answers.get("stick", "")) if question.kind == ADAPTER else ""
+        proposal = known or detected or proposed(question, inventory)
         if terminal and not known:
             answers[question.name] = asked(question, proposal, members(inventory))
             continue
