@@ -59,9 +59,12 @@ FOR_TEST = {
 }
 """What `make test` needs: the packages by the name of a program. A name with a slash is a pattern for a file."""
 FOR_LONGER_TARGETS = {
+    "/var/lib/dpkg/info/busybox-static.list": "busybox-static",
     "certutil": "libnss3-tools",
     "chromium": "chromium",
+    "crun": "crun",
     "mmdebstrap": "mmdebstrap",
+    "podman": "podman",
     "npm": "npm",
     "prometheus": "prometheus",
     "systemd-nspawn": "systemd-container",

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from picluster.model.containers import Container, Mount, Port
+from picluster.model.containers import Container, Mount, Port, is_within
 from picluster.model.services import Check, CheckKind, Run, Service
 
 __all__ = ["NAME", "UNIT", "container_copy", "inner_check", "limits", "unit_copy"]
@@ -18,9 +18,10 @@ UNIT = f"{NAME}.service"
 DIRECTORIES = ("RuntimeDirectory", "StateDirectory", "CacheDirectory", "LogsDirectory", "ConfigurationDirectory")
 """systemd would make these on the node itself, and remove the first one when the copy ends (man 5 systemd.exec)."""
 REACHING = re.compile(
-    r"--(ip6?|mac-address|net|network|network-alias|publish|device\S*|privileged|pid|ipc|uts|volume|mount)\b"
+    r"--(ip6?|mac-address|net|network|network-alias|publish|device\S*|privileged|pid|ipc|uts|volume|mount|read-only)\b"
 )
-"""Options of Podman by which a container would reach the node, or the first copy."""
+"""Options of Podman by which a container would reach the node, or the first copy. The copy also has to write where
+the first one has a folder of the node for a volume of its image."""
 
 
 def limits(memory_bytes: int) -> str:
@@ -42,7 +43,7 @@ def container_copy(service: Service, container: Container, place: str) -> tuple[
     volumes = {volume.path for volume in service.volumes}
     mounts = tuple(
         replace(mount, source=f"{place}{mount.source}")
-        if mount.source in volumes
+        if any(is_within(mount.source, path) for path in volumes)
         else Mount(mount.source, mount.target, True)
         for mount in container.mounts
     )

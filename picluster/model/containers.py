@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 __all__ = [
     "IMAGES",
+    "LOCAL_DATA",
     "MOUNTS",
     "VOLUME_CLIENT",
     "Container",
@@ -15,6 +16,7 @@ __all__ = [
     "Volume",
     "copies_note",
     "disk_label",
+    "is_within",
     "mirror_number",
     "place_of",
     "service_of",
@@ -27,6 +29,8 @@ VOLUME_CLIENT = "/opt/picluster/bin/python3 -m picluster.replicator.client"
 """On nodes it opens and closes volumes."""
 MOUNTS = "/var/lib/picluster/mounts"
 """The files that the inventory adds to containers, by service and by their path in the container. Only root may enter."""
+LOCAL_DATA = "/var/lib/picluster-containers"
+"""What containers write where their image declares a volume and the inventory names none, by service and path."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +101,11 @@ class Container:
     mounts: tuple[Mount, ...] = ()
     options: tuple[str, ...] = ()
     """More options for `podman run`."""
+
+
+def is_within(path: str, folder: str) -> bool:
+    """Whether the path is that folder, or below it."""
+    return f"{path}/".startswith(f"{folder.rstrip('/')}/")
 
 
 def mirror_number(volume: str) -> int:

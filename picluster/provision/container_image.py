@@ -8,6 +8,7 @@ same members). All are named by the SHA-256 of their content.
 from __future__ import annotations
 
 import json
+import posixpath
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -26,6 +27,7 @@ __all__ = [
     "chosen_manifest",
     "platforms_of",
     "read_layers",
+    "read_volumes",
 ]
 
 INDEX_TYPES = (
@@ -83,6 +85,8 @@ class NodeImage:
     """The manifest's SHA-256, hexadecimal."""
     parts: tuple[Blob, ...]
     """Its configuration and layers."""
+    volumes: tuple[str, ...] = ()
+    """The paths that it declares as VOLUME."""
 
 
 def platforms_of(facts: Facts) -> tuple[tuple[str, str], ...]:
@@ -124,6 +128,18 @@ def read_layers(manifest: bytes) -> tuple[Layer, ...]:
 def read_architecture(configuration: bytes) -> str:
     """The architecture for which an image is made, by its configuration."""
     return str(_table(configuration).get("architecture", ""))
+
+
+def read_volumes(configuration: bytes) -> tuple[str, ...]:
+    """The paths that an image declares as VOLUME, as far as Podman could mount anything there."""
+    declared = _settings(configuration).get("Volumes")
+    paths = {posixpath.normpath(f"/{path.lstrip('/')}") for path in (declared if isinstance(declared, dict) else ())}
+    return tuple(sorted(path for path in paths if path != "/" and path.isprintable() and ":" not in path))
+
+
+def _settings(configuration: bytes) -> dict[str, Any]:
+    found = _table(configuration).get("config")
+    return found if isinstance(found, dict) else {}
 
 
 def _table(document: bytes) -> dict[str, Any]:

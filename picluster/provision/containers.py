@@ -10,10 +10,11 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from picluster.model.containers import IMAGES, Container, Mount
+from picluster.model.containers import IMAGES, Container
 from picluster.model.services import Run, Service
 from picluster.provision import steps
 from picluster.provision.container_image import NodeImage
+from picluster.provision.container_mounts import STARTER, device_option, mounts_of, option_values
 from picluster.provision.facts import Facts, Question
 from picluster.provision.plan import Change
 from picluster.provision.resources import HEADING
@@ -87,30 +88,27 @@ class DataDirectory:
 
     @property
     def question(self) -> Question:
-        return Question(secrets=(self.path,))
+        return Question(folders=(self.path,))
 
     def changes(self, facts: Facts) -> Iterator[Change]:
         if self.path not in facts.files:
             yield Change(self.part, self.path, "missing", (steps.MakeDirectory(self.path, as_it_is=True),))
 
 
-def unit_text(service: Service, container: Container, number: str) -> str:
-    """The unit that runs the container; `number` is the ID of its image."""
-    volumes = {volume.path for volume in service.volumes}
-    mounts = [_volume(mount, volumes) for mount in container.mounts]
-    made = [
-        f"ExecStartPre={_line('/bin/sh', '-c', _creation(mount.source))}"
-        for mount in container.mounts
-        if mount.source in volumes
-    ]
+def unit_text(service: Service, container: Container, number: str, declared: Sequence[str] = ()) -> str:
+    """The unit that runs the container; `number` is the ID of its image, which declares volumes at the paths `declared`."""
+    mounts = mounts_of(service, container, declared)
+    user = ["", *option_values(container.options, "--user", "-u")][-1]
+    folders = [path for mount in mounts.filled for path in (mount.source, mount.target)]
     run = _line(
+        *([STARTER, service.name, number, user, *folders, "--"] if folders else []),
         PODMAN,
         *("run", f"--name={service.name}", "--replace", "--rm", "--detach", "--sdnotify=conmon", "--cgroups=disabled"),
-        *("--pull=never", "--log-driver=journald", f"--hostname={service.name}" * (not container.host_network)),
-        "--network=host" if container.host_network else "",
+        *("--pull=never", "--log-driver=journald", "--image-volume=ignore"),
+        "--network=host" if container.host_network else f"--hostname={service.name}",
         *(f"--publish={port.number}:{port.inside}/{port.protocol}" for port in service.ports if not container.host_network),
-        *(f"--volume={mount}" for mount in mounts),
-        *(f"--device={device}" for device in service.devices),
+        *(f"--volume={mount.source}:{mount.target}{':ro' * mount.read_only}" for mount in mounts.bound),
+        *map(device_option, service.devices),
         *(f"--env={name}={value}" for name, value in container.environment),
         *container.options,
         number,
@@ -125,7 +123,6 @@ def unit_text(service: Service, container: Container, number: str) -> str:
         "Type=notify",
         "NotifyAccess=all",
         "Environment=PODMAN_SYSTEMD_UNIT=%n",
-        *made,
         f"ExecStart={run}",
         f"ExecStop={PODMAN} stop --ignore --time={stop_s} {service.name}",
         f"ExecStopPost=-{PODMAN} rm --force --ignore {service.name}",
@@ -138,26 +135,9 @@ def unit_text(service: Service, container: Container, number: str) -> str:
     return HEADING + "".join(f"{line}\n" for line in lines)
 
 
-def _volume(mount: Mount, volumes: set[str]) -> str:
-    source = _name(mount.source) if mount.source in volumes else mount.source
-    return f"{source}:{mount.target}{':ro' if mount.read_only else ''}"
-
-
-def _name(path: str) -> str:
-    """Podman's name for the volume at this path."""
-    return re.sub(r"[^A-Za-z0-9_.-]", "-", path.strip("/"))
-
-
-def _creation(path: str) -> str:
-    """A volume of Podman at this path: the first container gets the image's files in it, with their owners."""
-    name = _name(path)
-    options = f"--opt type=none --opt o=bind --opt device={path}"
-    return f"{PODMAN} volume exists {name} || {PODMAN} volume create {options} {name}"
-
-
 def _line(*words: str) -> str:
     """A command line for systemd, which replaces percent signs and variables, and removes quotes (man 5 systemd.service)."""
-    return " ".join(map(_quoted, filter(None, words)))
+    return " ".join(map(_quoted, words))
 
 
 def _quoted(word: str) -> str:

@@ -13,8 +13,9 @@ from dataclasses import replace
 from picluster.model.containers import VOLUME_CLIENT, place_of
 from picluster.model.inventory import Inventory, Node
 from picluster.model.services import Run, Service, drain_unit, slice_of, start_condition
-from picluster.provision import containers, volume_disks
+from picluster.provision import containers, volume_disks, volume_space
 from picluster.provision.container_image import NodeImage
+from picluster.provision.container_mounts import STARTER, STARTER_TEXT, mounts_of
 from picluster.provision.containers import (
     UNKNOWN,
     ContainerImage,
@@ -27,7 +28,7 @@ from picluster.provision.containers import (
 from picluster.provision.draining import drain_path, drain_text, is_drained
 from picluster.provision.facts import Question
 from picluster.provision.node_context import NodeContext
-from picluster.provision.resources import HEADING, Resource
+from picluster.provision.resources import HEADING, Resource, TextFile
 from picluster.provision.service_resources import (
     DropIn,
     Everywhere,
@@ -40,14 +41,13 @@ from picluster.provision.service_resources import (
     unit_entry,
 )
 from picluster.provision.settings import Packages
+from picluster.provision.volume_space import COPIES
 
 __all__ = ["conditions", "files", "handlers", "notes", "packages", "question", "services_of"]
 
 PART = "services"
 COPYING, MIRRORING = ("btrfs-progs",), ("drbd-utils",)
 """Packages for volumes that are copied by snapshots, and for mirrored ones."""
-COPIES = "/var/lib/picluster-volumes"
-"""The directory with their data (`picluster.adapters.btrfs`)."""
 UNIT_FILES = "/etc/systemd/"
 MEGABYTE = 1_000_000
 
@@ -58,14 +58,17 @@ def services_of(inventory: Inventory, node: Node) -> tuple[Service, ...]:
 
 
 def question(inventory: Inventory, node: Node) -> Question:
-    """The facts that decide what services need on a node. Devices are not files, so they are not read."""
+    """The facts that decide what services need on a node."""
     services = services_of(inventory, node)
     devices = (path for service in services for path in service.devices)
     images = (image_marker(service.name) for service in services if service.container)
     copies = (f"{COPIES}/{one.name}" for service in services for one in service.volumes if not one.is_copied)
     return Question(
-        secrets=tuple(dict.fromkeys([*devices, *images])),
-        files=tuple(dict.fromkeys(copies)),
+        secrets=tuple(images),
+        folders=tuple(dict.fromkeys(copies)),
+        devices=tuple(dict.fromkeys(devices)),
+        sizes=volume_space.files(inventory, node.name),
+        space=(COPIES,) if volume_space.files(inventory, node.name) else (),
         modules=needed_modules(inventory, node),
         disks=volume_disks.serials(services, node.name),
     )
@@ -103,6 +106,8 @@ def files(context: NodeContext) -> Iterator[Resource]:
     able = _able(context)
     yield from (volume_disks.VolumeDisk(PART, serial) for serial in volume_disks.serials(able, context.node.name))
     yield from (DataDirectory(PART, path) for path in dict.fromkeys(one.path for some in able for one in some.volumes))
+    if any(service.container for service in able):
+        yield TextFile(PART, STARTER, STARTER_TEXT.encode(), 0o755)
     yield from _images(context)
     for service in able:
         yield from (file for file in _files(context, service) if not _is_of_another_unit(file))
@@ -133,15 +138,22 @@ def handlers(context: NodeContext) -> Iterator[Resource]:
 
 
 def notes(context: NodeContext) -> Iterator[str]:
-    """Services that cannot run on this node, and why."""
+    """Services that cannot run on this node, and why; and data that no volume has."""
     for service in services_of(context.inventory, context.node):
         if why_not := _lack(service, context):
             yield f"cannot run {service.name}: {why_not}"
+        elif service.container and isinstance(image := _image(service, context), NodeImage):
+            paths = [mount.target for mount in mounts_of(service, service.container, image.volumes).local]
+            if paths:
+                wrong = (
+                    f"{service.name} keeps data in {' and '.join(paths)} without a volume, so it is not copied or backed up"
+                )
+                yield f'{wrong}. Add "VOLUME:{paths[0]}" to its volumes, or "--tmpfs={paths[0]}" to its options'
 
 
 def _lack(service: Service, context: NodeContext) -> str:
     """What the node lacks for the service; empty where it lacks nothing."""
-    if missing := [path for path in service.devices if path not in context.facts.files]:
+    if missing := [path for path in service.devices if path not in context.facts.devices]:
         return f"it has no {' and no '.join(missing)}"
     memory_mb = context.facts.memory_bytes // MEGABYTE
     if 0 < memory_mb < service.memory_mb:
@@ -250,7 +262,8 @@ def _files(context: NodeContext, service: Service) -> tuple[ServiceFile, ...]:
     found += [(path, secrets[name], 0o600, True) for path, name in service.certificates if name in secrets]
     image = _image(service, context)
     if service.container and isinstance(image, NodeImage):
-        found.insert(0, (unit_path(service), unit_text(service, service.container, image.number).encode(), 0o644, False))
+        unit = unit_text(service, service.container, image.number, image.volumes)
+        found.insert(0, (unit_path(service), unit.encode(), 0o644, False))
     everywhere = service.run is Run.EVERYWHERE
     return tuple(
         ServiceFile(PART, path, content, mode, secret=secret, unit=service.unit, everywhere=everywhere)

@@ -77,7 +77,9 @@ def questions(inventory: Inventory, node: Node, material: Material) -> Question:
     """
     services = desired_services.question(inventory, node)
     disks = tuple(DiskFact(serial, "", ready=True) for serial in services.disks)
-    with_devices = Facts(files=dict.fromkeys(services.secrets, _a_file("")), disks=disks)
+    with_devices = Facts(
+        files=dict.fromkeys(services.secrets, _a_file("")), devices=frozenset(services.devices), disks=disks
+    )
     sorts = (*_ALL_SORTS, with_devices)
     seen = (resource.question for facts in sorts for resource in wanted(inventory, node, material, facts, now_s=0.0))
     return merged([LOOKED_AT, services, *seen])

@@ -36,6 +36,14 @@ class Question:
     """Absolute paths; the answer contains small text files."""
     secrets: tuple[str, ...] = ()
     """Absolute paths; the answer contains only digests."""
+    folders: tuple[str, ...] = ()
+    """Absolute paths; the answer contains owner and mode, among its files. Nothing is read."""
+    devices: tuple[str, ...] = ()
+    """Paths below /dev; the answer names those that exist."""
+    sizes: tuple[str, ...] = ()
+    """Files that may be large; the answer contains their sizes."""
+    space: tuple[str, ...] = ()
+    """Folders, which need not exist yet; the answer contains the free space for each."""
     packages: tuple[str, ...] = ()
     units: tuple[str, ...] = ()
     sysctls: tuple[str, ...] = ()
@@ -166,6 +174,11 @@ class Facts:
     software: str = ""
     """The version of picluster that is installed for the agent, running or not: `0.2.0+src0a1b2c3d4e5f`."""
     files: dict[str, FileFact] = field(default_factory=dict)
+    devices: frozenset[str] = frozenset()
+    sizes: dict[str, int] = field(default_factory=dict)
+    """Bytes of existing files, by path."""
+    space: dict[str, int] = field(default_factory=dict)
+    """Free bytes, by folder."""
     packages: dict[str, str] = field(default_factory=dict)
     """Versions of installed packages, by name."""
     units: dict[str, UnitFact] = field(default_factory=dict)
@@ -242,6 +255,9 @@ def read_facts(answer: Mapping[str, object]) -> Facts:
         agent=None if agent is None else _agent(read.object_of("agent", agent)),
         software=read.text("software"),
         files={path: _file(one) for path, one in read.objects_by_name("files").items()},
+        devices=frozenset(read.texts("devices")),
+        sizes=read.wholes_by_name("sizes"),
+        space=read.wholes_by_name("space"),
         packages=read.texts_by_name("packages"),
         units={name: _unit(one) for name, one in read.objects_by_name("units").items()},
         sysctls=read.texts_by_name("sysctls"),
@@ -313,6 +329,10 @@ class _Reader:
 
     def texts_by_name(self, name: str) -> dict[str, str]:
         return {key: self._text_of(f"{name}.{key}", value) for key, value in self.table(name).items()}
+
+    def wholes_by_name(self, name: str) -> dict[str, int]:
+        inner = self.object_of(name, self.table(name))
+        return {key: inner.whole(key) for key in self.table(name)}
 
     def objects(self, name: str) -> Iterator[_Reader]:
         for number, found in enumerate(self._list_of(name, self._values.get(name))):

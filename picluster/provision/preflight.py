@@ -9,7 +9,8 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterator, Sequence
 
-from picluster.provision import desired_services, wheels
+from picluster.model.readable_sizes import size
+from picluster.provision import desired_services, volume_space, wheels
 from picluster.provision.agent import configuration
 from picluster.provision.facts import AgentFact
 from picluster.provision.node_context import NodeContext
@@ -43,9 +44,25 @@ def too_full(context: NodeContext, changes: Sequence[Change]) -> str:
     needed += TIMES_UNPACKED * sum(blob.size for step in steps for blob in step.blobs)
     free = context.facts.free_bytes
     if free >= needed:
-        return ""
+        return _too_full_for_volumes(context, needed) if changes else ""
     room = f"{free // MEGABYTE} MB are free, but up to {needed // MEGABYTE} MB are needed"
     return f"its disk is too full: {room}. Free space there: apt clean; journalctl --vacuum-size=50M; du -x -h -d 2 /"
+
+
+def _too_full_for_volumes(context: NodeContext, other_bytes: int) -> str:
+    """`other_bytes` is what the changes need."""
+    missing = volume_space.missing_bytes(context.inventory, context.node.name, context.facts)
+    free = _free_for_volumes(context)
+    left = max(0, free - other_bytes - volume_space.SPARE_BYTES)
+    if sum(missing.values()) <= left:
+        return ""
+    room = f"only {size(left)} of the {size(free)} that are free can be spared"
+    mend = f"Lower size_mb in [volumes.{max(missing, key=missing.__getitem__)}], add a disk there (disks), or free space"
+    return f"volumes need {volume_space.spelled(missing)} on its card, but {room}. {mend}"
+
+
+def _free_for_volumes(context: NodeContext) -> int:
+    return context.facts.space.get(volume_space.COPIES, context.facts.free_bytes)
 
 
 def notes(context: NodeContext) -> Iterator[str]:
@@ -67,6 +84,9 @@ def notes(context: NodeContext) -> Iterator[str]:
         yield "its system needs a reboot, independent of these changes"
     if facts.agent is not None and _has_another_key(context):
         yield "its cluster key differs. Check for a newer copy of the secrets; to change the key, run: picluster key rotate"
+    if missing := volume_space.missing_bytes(context.inventory, context.node.name, facts):
+        free = size(_free_for_volumes(context))
+        yield f"volumes reserve {volume_space.spelled(missing)} on its card, which has {free} free"
     yield from desired_services.notes(context)
     yield from wheels.notes(blob.name for blob in context.material.wheels)
 

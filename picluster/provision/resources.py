@@ -188,7 +188,7 @@ class Directory:
 
     @property
     def question(self) -> Question:
-        return Question(secrets=(self.path,))
+        return Question(folders=(self.path,))
 
     def changes(self, facts: Facts) -> Iterator[Change]:
         found = facts.files.get(self.path)

@@ -56,6 +56,9 @@ def look(node: Node, question: dict[str, list[str]]) -> Fact:
         "agent": _agent(ask_status(node)),
         "software": _software(node),
         "files": _files(node, question),
+        "devices": [path for path in question.get("devices", ()) if node.at(path).exists()],
+        "sizes": _chosen(question, "sizes", lambda path: _size(node.at(path))),
+        "space": _chosen(question, "space", lambda path: _free_bytes(node.at(path))),
         "packages": _chosen(question, "packages", packages.installed.get),
         "units": _chosen(question, "units", _units(node, question.get("units", ())).get),
         "sysctls": _chosen(question, "sysctls", lambda name: setting(node, name)),
@@ -217,24 +220,38 @@ def _agent_fact(status: Fact) -> Fact:
 def _files(node: Node, question: dict[str, list[str]]) -> Fact:
     users = {number: name for name, number in node.users().items()}
     groups = {number: name for name, number in node.groups().items()}
-    told = {path: _file(node.at(path), users, groups, True) for path in question.get("files", ())}
-    told.update({path: _file(node.at(path), users, groups, False) for path in question.get("secrets", ())})
+    # A path that is asked for in several ways gets the answer of the last one.
+    kinds = {path: kind for kind in ("folders", "files", "secrets") for path in question.get(kind, ())}
+    told = {path: _file(node.at(path), users, groups, kind) for path, kind in kinds.items()}
     return {path: fact for path, fact in told.items() if fact is not None}
 
 
-def _file(place: Path, users: dict[int, str], groups: dict[int, str], with_content: bool) -> Fact | None:
+def _file(place: Path, users: dict[int, str], groups: dict[int, str], kind: str) -> Fact | None:
     try:
         found = place.lstat()
-        content = place.read_bytes() if stat.S_ISREG(found.st_mode) else None
+        content = place.read_bytes() if stat.S_ISREG(found.st_mode) and kind != "folders" else None
     except OSError:
         return None
-    shown = with_content and content is not None and len(content) <= LONGEST_FILE
+    shown = kind == "files" and content is not None and len(content) <= LONGEST_FILE
     return {
         "digest": "" if content is None else hashlib.sha256(content).hexdigest(),
         "mode": stat.S_IMODE(found.st_mode),
         "owner": f"{users.get(found.st_uid, found.st_uid)}:{groups.get(found.st_gid, found.st_gid)}",
         "content": base64.b64encode(content).decode() if shown and content is not None else None,
     }
+
+
+def _size(place: Path) -> int | None:
+    try:
+        return place.stat().st_size
+    except OSError:
+        return None
+
+
+def _free_bytes(place: Path) -> int:
+    """Without the blocks that are reserved for root."""
+    found = os.statvfs(next(folder for folder in (place, *place.parents) if folder.exists()))
+    return found.f_bavail * found.f_frsize
 
 
 def _units(node: Node, names: Iterable[str]) -> Fact:

@@ -8,6 +8,7 @@ import pytest
 from picluster.inventory import load
 from picluster.provision.compare import plan_for
 from picluster.provision.container_image import NodeImage
+from picluster.provision.container_mounts import STARTER
 from picluster.provision.containers import image_marker, unit_text
 from picluster.provision.node_context import Source
 from picluster.provision.steps import Blob, LoadImage, MakeDirectory, RemoveImages, Write
@@ -63,14 +64,16 @@ def test_the_image_and_the_data_come_before_the_unit():
 
 def test_the_unit_runs_the_container_in_its_own_control_group():
     text = unit_text(SERVICE, SERVICE.container, READY.number)
-    assert words(text, "ExecStart")[7:] == [
+    assert words(text, "ExecStart")[:7] == [STARTER, "notes", READY.number, "", "/srv/notes", "/data", "--"]
+    assert words(text, "ExecStart")[14:] == [
         "--cgroups=disabled",
         "--pull=never",
         "--log-driver=journald",
+        "--image-volume=ignore",
         "--hostname=notes",
         "--publish=80:8080/tcp",
         "--publish=53:53/udp",
-        "--volume=srv-notes:/data",
+        "--volume=/srv/notes:/data",
         "--volume=/etc/localtime:/etc/localtime:ro",
         "--volume=/var/lib/picluster/mounts/notes/etc/notes.conf:/etc/notes.conf:ro",
         "--volume=/var/lib/picluster/mounts/notes/run/secrets/password:/run/secrets/password:ro",
@@ -111,3 +114,9 @@ def test_an_image_is_loaded_if_there_is_another_and_the_old_one_removed_later(di
     assert bool(steps(plan, RemoveImages)) is loads
     if loads:
         assert plan.steps.index(steps(plan, LoadImage)[0]) < plan.steps.index(steps(plan, RemoveImages)[0])
+
+
+def test_data_of_the_image_that_no_volume_has_is_named():
+    plan = planned(images={IMAGE: replace(READY, volumes=("/cache", "/data", "/data/db"))})
+    [note] = plan.notes
+    assert note.startswith("notes keeps data in /cache without a volume, so it is not copied or backed up")

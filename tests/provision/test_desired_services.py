@@ -223,26 +223,25 @@ def test_a_node_without_the_device_is_no_candidate_and_says_so() -> None:
     found = planned(replace(BOOKWORM, memory_bytes=900_000_000), ZIGBEE)
     assert of_services(found) == []
     assert "cannot run zigbee: it has no /dev/zigbee" in found.notes
-    with_stick = {**BOOKWORM.files, "/dev/zigbee": a_file("")}
-    small = planned(replace(BOOKWORM, files=with_stick, memory_bytes=900_000_000), ZIGBEE)
+    with_stick = frozenset({"/dev/zigbee"})
+    small = planned(replace(BOOKWORM, devices=with_stick, memory_bytes=900_000_000), ZIGBEE)
     assert "cannot run zigbee: it has 900 MB of memory, but needs 1000 MB" in small.notes
-    able = planned(replace(BOOKWORM, files=with_stick, memory_bytes=4_000_000_000), ZIGBEE)
+    able = planned(replace(BOOKWORM, devices=with_stick, memory_bytes=4_000_000_000), ZIGBEE)
     assert of_services(able)
     assert not [note for note in able.notes if "zigbee" in note]
 
 
 def test_a_stick_that_is_unplugged_for_a_moment_leaves_the_condition_in_place() -> None:
-    with_stick = replace(BOOKWORM, files={**BOOKWORM.files, "/dev/zigbee": a_file("")})
+    with_stick = replace(BOOKWORM, devices=frozenset({"/dev/zigbee"}))
     after = done(with_stick, ZIGBEE)
-    files = {path: file for path, file in after.files.items() if path != "/dev/zigbee"}
-    assert of_services(planned(replace(after, files=files), ZIGBEE)) == []
+    assert of_services(planned(replace(after, devices=frozenset()), ZIGBEE)) == []
 
 
 @pytest.mark.parametrize("name", ["pi1", "pi3"])
 def test_one_question_is_enough(name: str) -> None:
     stack = inventory(HOME, NAMES, ZIGBEE)
     asked = questions(stack, node(name, stack), WITH_SERVICES)
-    with_stick = replace(BOOKWORM, files={**BOOKWORM.files, "/dev/zigbee": a_file("")})
+    with_stick = replace(BOOKWORM, devices=frozenset({"/dev/zigbee"}))
     for facts in (BOOKWORM, with_stick, done(BOOKWORM, HOME, NAMES, ZIGBEE)):
         assert unasked(stack, node(name, stack), WITH_SERVICES, facts, asked) is None
 

@@ -20,6 +20,7 @@ def as_json(facts: Facts) -> Any:
     for file in fields["files"].values():
         file["content"] = None if file["content"] is None else base64.b64encode(file["content"]).decode()
     fields["blobs"] = sorted(fields["blobs"])
+    fields["devices"] = sorted(fields["devices"])
     return json.loads(json.dumps(fields))
 
 
@@ -35,6 +36,9 @@ def test_all_of_it_arrives() -> None:
             "/etc/secret": FileFact("ab", 0o600, "root:root"),
             "/bin/x": FileFact("", 0o755, "a:b", b"\xff"),
         },
+        devices=frozenset({"/dev/zigbee"}),
+        sizes={"/a": 3},
+        space={"/srv": 4},
         stamps={"ssh.service": ""},
         blobs=frozenset({"aa", "bb"}),
         links={"/a": "b"},

@@ -57,7 +57,7 @@ def test_data_that_was_copied_is_not_left_behind_for_older_data():
     """Without `keep` the service would find what its directory had before."""
     here = load(INVENTORY + COPIED.replace('keep = "10 s"', "").replace(', "pi2"', ""), "home.toml")
     files = {**BOOKWORM.files, "/var/lib/picluster-volumes/diary": a_file("")}
-    assert "/var/lib/picluster-volumes/diary" in questions(here, here.node("pi1"), MATERIAL).files
+    assert "/var/lib/picluster-volumes/diary" in questions(here, here.node("pi1"), MATERIAL).folders
     assert not planned("pi1", here).notes
     [note] = planned("pi1", here, replace(BOOKWORM, files=files)).notes
     assert note.startswith("cannot run diary: the data of diary is in /var/lib/picluster-volumes")
@@ -66,8 +66,9 @@ def test_data_that_was_copied_is_not_left_behind_for_older_data():
 def test_a_node_whose_kernel_cannot_mirror_gets_no_service_that_needs_it():
     mirrored = load(INVENTORY + COPIED.replace('"10 s"', '"every write"'), "home.toml")
     assert questions(mirrored, mirrored.node("pi1"), MATERIAL).modules == ("loop", "drbd")
-    assert not planned("pi1", mirrored).notes
-    [note] = planned("pi1", mirrored, replace(BOOKWORM, missing_modules=("drbd",))).notes
+    [space] = planned("pi1", mirrored).notes
+    assert space.startswith("volumes reserve")
+    [_, note] = planned("pi1", mirrored, replace(BOOKWORM, missing_modules=("drbd",))).notes
     assert note.startswith("cannot run diary: its kernel has no module drbd")
 
 

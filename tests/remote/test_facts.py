@@ -232,3 +232,20 @@ def test_modules_that_the_kernel_lacks(node: Pretended) -> None:
     node.put(f"{place}/modules.builtin", "kernel/drivers/block/loop.ko\n")
     node.put("/sys/module/nfsd/refcnt", "1")
     assert facts(node, modules=asked)["missing_modules"] == ["drbd"]
+
+
+def test_folders_devices_sizes_and_space(node: Pretended) -> None:
+    node.put("/srv/large", "12345")
+    node.put("/dev/ttyUSB0", "")
+    node.at("/dev/stick").symlink_to("ttyUSB0")
+    node.at("/dev/unplugged").symlink_to("ttyUSB1")
+    told = facts(
+        node,
+        folders=("/srv", "/srv/large", "/none"),
+        devices=("/dev/stick", "/dev/unplugged"),
+        sizes=("/srv/large", "/none"),
+        space=("/srv/not/yet",),
+    )
+    assert {path: fact["digest"] for path, fact in told["files"].items()} == {"/srv": "", "/srv/large": ""}
+    assert (told["devices"], told["sizes"]) == (["/dev/stick"], {"/srv/large": 5})
+    assert told["space"]["/srv/not/yet"] > 0

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from picluster.adapters.files import create_file, replace_file
 from picluster.agent.configuration import read_document
+from picluster.cli.shared.console import tell
 from picluster.cli.shared.inventory_option import find_inventory
 from picluster.cli.shared.service_answers import answered
 from picluster.controller.cluster.secrets import place_of
@@ -24,6 +25,7 @@ from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.inventory.value_reader import suggestion
 from picluster.model.inventory import Inventory
+from picluster.provision.volume_space import on_card, spelled
 from picluster.setup.service_question import PASSWORD, members
 from picluster.setup.service_recipe import (
     RANDOM_KEY,
@@ -42,6 +44,7 @@ OWN_RECIPES = "services"
 SALT_BYTES = 12
 """As many as `mosquitto_passwd` takes."""
 KEY_BYTES = 64
+MEGABYTE = 1_000_000
 
 
 def add_service(arguments: argparse.Namespace) -> int:
@@ -58,8 +61,11 @@ def add_service(arguments: argparse.Namespace) -> int:
     answers = answered(recipe, inventory, secrets, arguments)
     filled = recipe.filled({**facts(inventory), **answers}, os.urandom(SALT_BYTES))
     text = with_service(document.text, str(path), filled)
+    after = load(text, str(path))
     if arguments.dry_run:
         print(filled.inventory, *(f"── {name}\n{content}" for name, content in filled.files.items()), sep="\n", end="")
+        for line in space_lines(inventory, after):
+            tell(line)
         return 0
     private = new_secrets(recipe, filled, answers, secrets)
     files = new_files(path.resolve().parent, filled)
@@ -68,7 +74,8 @@ def add_service(arguments: argparse.Namespace) -> int:
     if arguments.json:
         shown = {one.name: answers[one.name] for one in recipe.questions if one.kind != PASSWORD}
         written = {"files": list(map(str, files)), "secrets": list(map(str, private))}
-        print(json.dumps({"inventory": str(path), **written, "answers": shown}, indent=2))
+        reserved = {node: sum(reserved_bytes(after, node).values()) for node in members(after)}
+        print(json.dumps({"inventory": str(path), **written, "answers": shown, "reserved_bytes": reserved}, indent=2))
         return 0
     print(f"{path}  has the service {recipe.key} now (as it was before: {old.name})")
     for file in files:
@@ -76,8 +83,23 @@ def add_service(arguments: argparse.Namespace) -> int:
     for question in recipe.questions:
         if question.kind == PASSWORD:
             print(f"{secrets / question.secret}  {question.words[0].lower()}{question.words[1:]}")
-    print(f"Next:\n  picluster up     brings it to the Pis\n{filled.then}")
+    print(*space_lines(inventory, after), "Next:", "  picluster up     brings it to the Pis", filled.then, sep="\n")
     return 0
+
+
+def reserved_bytes(inventory: Inventory, node: str) -> dict[str, int]:
+    """On the node's card, by volume."""
+    return {volume.name: volume.size_mb * MEGABYTE for volume in on_card(inventory, node)}
+
+
+def space_lines(before: Inventory, after: Inventory) -> list[str]:
+    """What all volumes reserve on the cards that get a new one."""
+    groups: dict[str, list[str]] = {}
+    for node in members(after):
+        if (reserved := reserved_bytes(after, node)) != reserved_bytes(before, node):
+            groups.setdefault(spelled(reserved), []).append(node)
+    lines = [f"Volumes reserve {amount} on the card of {' and of '.join(nodes)}." for amount, nodes in groups.items()]
+    return [*lines, "`picluster up` checks that they fit; size_mb in the inventory changes a size."] if lines else []
 
 
 # ── recipes ─────────────────────────────────────────────────────────────────────────────────────────────────────────────

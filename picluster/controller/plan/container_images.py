@@ -28,6 +28,7 @@ from picluster.provision.container_image import (
     platforms_of,
     read_architecture,
     read_layers,
+    read_volumes,
 )
 from picluster.provision.desired_services import services_of
 from picluster.provision.facts import Facts
@@ -132,13 +133,15 @@ class ContainerImages:
         if chosen is not None:
             manifest = self.registry.document(reference, f"sha256:{chosen}")
         layers = read_layers(manifest)
+        self.registry.fetch(reference, layers[0], lambda _size: None)
+        configuration = b"".join(self.registry.blob(layers[0]).pieces())
         if chosen is None:
-            self.registry.fetch(reference, layers[0], lambda _size: None)
-            made_for = read_architecture(b"".join(self.registry.blob(layers[0]).pieces()))
+            made_for = read_architecture(configuration)
             if made_for not in {architecture for architecture, _ in platforms}:
                 raise ProvisionError(f"it is not made for this board: {platforms[0][0]} is needed, and it is for {made_for}")
         parts = tuple(map(self.registry.blob, layers))
-        return NodeImage(text, layers[0].digest, manifest, hashlib.sha256(manifest).hexdigest(), parts)
+        digest = hashlib.sha256(manifest).hexdigest()
+        return NodeImage(text, layers[0].digest, manifest, digest, parts, read_volumes(configuration))
 
 
 @dataclass

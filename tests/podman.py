@@ -1,0 +1,112 @@
+"""The real Podman with a store of its own, an image made of busybox, and the command lines of picluster's units."""
+
+import io
+import json
+import os
+import re
+import shutil
+import subprocess
+import tarfile
+from contextlib import contextmanager
+from pathlib import Path
+
+from picluster.inventory import load
+from picluster.provision.container_mounts import STARTER, STARTER_TEXT
+from picluster.provision.containers import unit_text
+from tests.provision.nodes import INVENTORY
+
+OWNER = 1234
+"""Of /data and all in it, in the image."""
+WORD = re.compile(r'"((?:[^"\\]|\\.)*)"|(\S+)')
+SETTINGS = """
+[network]
+network_config_dir = "{place}/networks"
+[engine]
+tmp_dir = "{place}/tmp"
+cgroup_manager = "cgroupfs"
+runtime = "crun"
+events_logger = "none"
+lock_type = "file"
+[containers]
+default_ulimits = []
+"""
+STORAGE = '[storage]\ndriver = "vfs"\ngraphroot = "{place}/store"\nrunroot = "{place}/run"\n'
+ONE_HIERARCHY = ("unshare", "--mount", "sh", "-c", 'umount --quiet /sys/fs/cgroup/unified; exec "$@"', "-")
+"""crun refuses machines with both versions of control groups, so it sees only one."""
+
+
+def words(text, key):
+    """The words of a command line as systemd reads them (man 7 systemd.syntax, "Quoting")."""
+    [line] = [line.partition("=")[2] for line in text.split("\n") if line.startswith(f"{key}=")]
+    found = (plain or re.sub(r"\\(.)", _unescaped, quoted) for quoted, plain in WORD.findall(line))
+    return [word.replace("%%", "%").replace("$$", "$") for word in found]
+
+
+def _unescaped(escape):
+    return {"n": "\n", "r": "\r", "t": "\t"}.get(escape[1], escape[1])
+
+
+class Podman:
+    def __init__(self, place):
+        self.place = place
+        (place / "containers.conf").write_text(SETTINGS.format(place=place))
+        (place / "storage.conf").write_text(STORAGE.format(place=place))
+        self.environment = {
+            **os.environ,
+            "CONTAINERS_CONF": str(place / "containers.conf"),
+            "CONTAINERS_STORAGE_CONF": str(place / "storage.conf"),
+        }
+        self.starter = place / "starter"
+        self.starter.write_text(STARTER_TEXT)
+        self.starter.chmod(0o755)
+
+    def run(self, *command, content=None):
+        command = (*ONE_HIERARCHY, *command)
+        done = subprocess.run(command, input=content, env=self.environment, capture_output=True, timeout=120, check=False)
+        assert done.returncode == 0, done.stderr.decode()
+        return done.stdout.decode()
+
+    def image(self, *changes):
+        """Its ID. `changes` are lines of a Dockerfile."""
+        options = [f"--change={change}" for change in (f"ENTRYPOINT={json.dumps(['/busybox'])}", *changes)]
+        return self.run("podman", "import", "--quiet", *options, "-", content=layer()).strip().removeprefix("sha256:")
+
+    def start(self, text, number, declared=()):
+        """Runs the unit's command for the last service of this part of an inventory, in the foreground, and without the
+        network and the journal. Returns its output."""
+        service = load(INVENTORY + text, "home.toml").services[-1]
+        command = words(unit_text(service, service.container, number, declared), "ExecStart")
+        here = {
+            STARTER: str(self.starter),
+            "--detach": "--network=none",
+            "--sdnotify=conmon": "--sdnotify=ignore",
+            "--log-driver=journald": "--log-driver=none",
+        }
+        return self.run(*(here.get(word, word) for word in command))
+
+
+@contextmanager
+def own_podman(place):
+    podman = Podman(place)
+    try:
+        yield podman
+    finally:
+        podman.run("podman", "rm", "--all", "--force", "--time=0")
+
+
+def layer():
+    buffer = io.BytesIO()
+    entries = (
+        ("busybox", Path(shutil.which("busybox")).read_bytes(), 0),
+        ("media", None, 0),
+        ("data", None, OWNER),
+        ("data/db", None, OWNER),
+        ("data/db/version", b"1", OWNER),
+    )
+    with tarfile.open(fileobj=buffer, mode="w") as archive:
+        for name, content, owner in entries:
+            entry = tarfile.TarInfo(name)
+            entry.type, entry.size = (tarfile.DIRTYPE, 0) if content is None else (tarfile.REGTYPE, len(content))
+            entry.mode, entry.uid, entry.gid = 0o750 if owner else 0o755, owner, owner
+            archive.addfile(entry, io.BytesIO(content or b""))
+    return buffer.getvalue()
