@@ -41,6 +41,7 @@ from picluster.provision.service_resources import (
     unit_entry,
 )
 from picluster.provision.settings import Packages
+from picluster.provision.volume_sizes import size_notes
 from picluster.provision.volume_space import COPIES
 
 __all__ = ["conditions", "files", "handlers", "notes", "packages", "question", "services_of"]
@@ -149,6 +150,8 @@ def notes(context: NodeContext) -> Iterator[str]:
                     f"{service.name} keeps data in {' and '.join(paths)} without a volume, so it is not copied or backed up"
                 )
                 yield f'{wrong}. Add "VOLUME:{paths[0]}" to its volumes, or "--tmpfs={paths[0]}" to its options'
+    volumes = (volume for service in _able(context) for volume in service.volumes if volume.is_copied)
+    yield from size_notes(dict.fromkeys(volumes), context.facts)
 
 
 def _lack(service: Service, context: NodeContext) -> str:

@@ -73,7 +73,9 @@ def test_a_node_whose_kernel_cannot_mirror_gets_no_service_that_needs_it():
 
 
 def with_size(megabytes):
-    return replace(BOOKWORM, files={**BOOKWORM.files, "/run/picluster-volumes/diary.size.note": a_file(str(megabytes))})
+    files = {**BOOKWORM.files, "/run/picluster-volumes/diary.size.note": a_file(str(megabytes))}
+    sizes = {f"/var/lib/picluster-volumes/diary.{kind}": megabytes * 1_000_000 for kind in ("btrfs", "drbd")}
+    return replace(BOOKWORM, files=files, sizes=sizes)
 
 
 def test_a_volume_grows_to_the_size_in_the_inventory():
@@ -88,3 +90,12 @@ def test_a_volume_grows_to_the_size_in_the_inventory():
 def test_a_wrong_size_is_refused(size):
     with pytest.raises(PiclusterError, match=r"no size of a volume|given twice"):
         load(INVENTORY + COPIED.replace('keep = "10 s"', f'keep = "10 s"\n{size}'), "home.toml")
+
+
+@pytest.mark.parametrize(
+    ("keep", "present_mb", "why"), [("10 s", 5_000, "cannot shrink"), ("every write", 300, "cannot grow")]
+)
+def test_a_size_that_cannot_be_applied_is_explained(keep, present_mb, why):
+    notes = planned("pi1", load(INVENTORY + COPIED.replace("10 s", keep), "home.toml"), with_size(present_mb)).notes
+    [note] = [note for note in notes if why in note]
+    assert f"size_mb = {present_mb}" in note
