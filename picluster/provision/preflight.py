@@ -53,7 +53,7 @@ def _too_full_for_volumes(context: NodeContext, other_bytes: int) -> str:
     """`other_bytes` is what the changes need."""
     missing = volume_space.missing_bytes(context.inventory, context.node.name, context.facts)
     free = _free_for_volumes(context)
-    left = max(0, free - other_bytes - volume_space.SPARE_BYTES)
+    left = max(0, free - other_bytes - volume_space.spare_bytes(context.facts))
     if sum(missing.values()) <= left:
         return ""
     room = f"only {size(left)} of the {size(free)} that are free can be spared"

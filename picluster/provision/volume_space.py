@@ -9,13 +9,12 @@ from picluster.model.inventory import Inventory
 from picluster.model.readable_sizes import size
 from picluster.provision.facts import Facts
 
-__all__ = ["COPIES", "SPARE_BYTES", "files", "missing_bytes", "on_card", "spelled"]
+__all__ = ["COPIES", "files", "missing_bytes", "on_card", "spare_bytes", "spelled"]
 
 COPIES = "/var/lib/picluster-volumes"
 """The directory with their files."""
 MEGABYTE = 1_000_000
-SPARE_BYTES = 500 * MEGABYTE
-"""What volumes must leave free: for the voter's record, the journal, and updates of the system."""
+SPARE_RATIO, MOST_SPARE_BYTES = 0.05, 500 * MEGABYTE
 
 
 def on_card(inventory: Inventory, node: str) -> tuple[Volume, ...]:
@@ -36,6 +35,11 @@ def missing_bytes(inventory: Inventory, node: str, facts: Facts) -> dict[str, in
         for volume in on_card(inventory, node)
     }
     return {name: amount for name, amount in missing.items() if amount >= MEGABYTE}  # files are rounded down to blocks
+
+
+def spare_bytes(facts: Facts) -> int:
+    """What volumes must leave free: for the voter's record, the journal, and updates of the system."""
+    return min(MOST_SPARE_BYTES, int((facts.free_bytes + facts.used_bytes) * SPARE_RATIO))
 
 
 def spelled(amounts: Mapping[str, int]) -> str:

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.inventory import load
-from picluster.provision.volume_space import COPIES
+from picluster.provision.volume_space import COPIES, spare_bytes
 from tests.provision.nodes import BOOKWORM, INVENTORY, MATERIAL, plan
 
 GB = 10**9
@@ -49,3 +49,7 @@ def test_only_what_is_not_reserved_yet_counts():
     assert planned(0, home_btrfs=4 * GB, files_drbd=8 * GB - 4_095).problem == ""
     assert "need 3.0 GB (home)" in planned(2 * GB, home_btrfs=GB, files_drbd=8 * GB).problem
     assert "need 4.0 GB (home)" in planned(2 * GB, "pi2").problem, "the other one is on a disk"
+
+
+def test_a_small_card_keeps_less_free():
+    assert spare_bytes(replace(BOOKWORM, free_bytes=GB // 2, used_bytes=GB // 2)) == GB // 20
