@@ -1,13 +1,13 @@
-"""The availability of the floating addresses: the share of time, each outage, each move, and the holders. With --services
-the same for services, with the nodes on which they ran.
+"""Show the uptime, outages and moves of each floating address, or with --services of each service.
 
-    picluster availability                  as far back as the nodes' journals reach
+    picluster availability                  for all recorded time
     picluster availability --since 7d       also 2h, yesterday, 2026-12-10
-    picluster availability --svg home.svg   also as a picture
+    picluster availability --svg home.svg   also save a picture
 
-Availability is the time in which an address had a holder, divided by all time for which there are records. It is computed
-from the journals of all nodes, read over SSH. docs/help/events.md says how far back they reach. Exit code 0: all nodes were
-read; 1: some; 2: none.
+Availability is the share of recorded time in which an address had a holder. The records are read from the
+nodes over SSH. docs/help/events.md says how long they are kept.
+
+Exit code 0: all nodes were read; 1: only some; 2: none.
 """
 
 from __future__ import annotations

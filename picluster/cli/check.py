@@ -1,6 +1,9 @@
-"""Check an inventory, and print what it means: voters, candidates of each address, length of an outage, network load.
+"""Check an inventory, and print its voters, the candidates of each address, the expected outage and the network
+load.
 
-All mistakes of the file are reported at once, each with its line and its fix. Exit code 0: good; 2: mistakes.
+Every mistake is reported with its line and its fix. docs/reference/inventory.md lists all keys.
+
+Exit code 0: the inventory is valid; 2: it has mistakes.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Run the companion in the foreground, the helper daemon of a node: sensors, lamps, HTTP, checks of services.
+"""Run the companion in the foreground. This daemon runs health checks, reads sensors, drives LEDs and serves the
+status page.
 
-It reads the agent's configuration file and talks to the agent through its control socket. Failover does not depend on it.
-SIGTERM and SIGINT end it.
+systemd normally starts it. It reads the agent's configuration file, and stops on SIGTERM or SIGINT.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""Print the completion script for a shell: verbs, their options, what may stand where there is a choice, and the names of
-the inventories that are there, their nodes, services and floating addresses.
+"""Print a tab completion script for your shell. It completes commands, options, inventories, nodes, services and
+addresses.
 
     picluster completion bash > ~/.local/share/bash-completion/completions/picluster
     picluster completion zsh > ~/.zfunc/_picluster
     picluster completion fish > ~/.config/fish/completions/picluster.fish
 
-The shells read these files when they are needed. A script is of one version: print it again after an upgrade.
+Generate the script again after you upgrade picluster.
 """
 
 from __future__ import annotations

@@ -1,8 +1,10 @@
-"""Run a cluster of virtual Pis on this machine: real agents find each other, elect the holder of a floating address, and
-move the address when you pull the holder's plug. Needs no Pi, no root, no configuration, and leaves nothing behind.
+"""Run a cluster of virtual Pis on this machine. Pull a plug, and watch another Pi take over.
 
-In a terminal it opens the dashboard; `?` explains the keys. Without one, or with --script, it pulls the plug by itself and
-prints the outage that a client measured. Exit code 0, or 1 if two Pis ever answered at once or none took over.
+It needs no Pi, no root and no configuration. In a terminal it opens the dashboard, where `?` lists the keys.
+Without a terminal, or with --script, it plays several faults by itself and prints the outages. See
+docs/start/demo.md.
+
+Exit code 0: all went well; 1: two Pis answered at once, or none took over.
 """
 
 from __future__ import annotations

@@ -1,15 +1,15 @@
-"""List all Pis on this network: fresh cards from picluster, members of this cluster and of others, and Pis that are not set
-up yet; each with the next command.
+"""List the Pis on this network, each with the command to run next.
 
-    picluster discover                      once, with the only inventory here, or without one
-    picluster discover home --watch         and each change from then on, until Ctrl-C
-    picluster discover home --write         write the serial numbers and MACs of recognised boards into the inventory
+    picluster discover                 scan once; no inventory is needed
+    picluster discover home --watch    keep showing changes until Ctrl-C
+    picluster discover home --write    save serial numbers and MACs in the inventory
 
-It finds them by mDNS, and by the MACs in this machine's neighbour table. To fill that table, it sends an empty datagram to
-each address of networks with at most 256 addresses. None of this is authenticated: any machine on the network can announce
-anything. So it writes nothing without a question or --write, and never changes a value that is there.
+It uses mDNS and this machine's neighbour table. To fill that table, it sends an empty datagram to each
+address of networks with up to 256 addresses. Any machine can announce anything, so nothing is saved unless
+you confirm or give --write, and existing values are never changed. See docs/concepts/discovery.md.
 
-Exit code 0: some were found (--watch: ended by Ctrl-C); 1: none; 2: mDNS does not work here, or the inventory has mistakes.
+Exit code 0: Pis were found, or --watch was ended; 1: none were found; 2: mDNS does not work, or the inventory
+has mistakes.
 """
 
 from __future__ import annotations

@@ -1,13 +1,13 @@
-"""Find problems of the cluster, present and likely ones, and their fixes.
+"""Find problems on the nodes and in the network, and show how to fix them.
 
-    picluster doctor                   every node, the network between them, and the secrets on this machine
-    picluster doctor pi2 -i home       one node of the inventory home
-    picluster doctor --all             also what was checked and is fine
+    picluster doctor                   all nodes, their network, and the secrets on this machine
+    picluster doctor pi2 -i home       one node of the cluster home
+    picluster doctor --all             also list the checks that passed
     sudo picluster doctor              on a Pi without an inventory: that Pi alone, even without a network
 
-It changes nothing. Each node is examined once, over SSH. docs/help/doctor.md has all checks and their fixes.
+It changes nothing. docs/help/doctor.md lists all checks.
 
-Exit code 0: no problem was found; 1: something is worth a look; 2: something is bad.
+Exit code 0: no problems; 1: warnings; 2: faults.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ COLOURS = {Verdict.BAD: 31, Verdict.WARNING: 33, Verdict.GOOD: 32, Verdict.UNKNO
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("nodes", nargs="*", metavar="NODE", help="only these (default: all)")
     add_inventory_option(parser)
-    parser.add_argument("--all", action="store_true", help="also show what is fine")
+    parser.add_argument("--all", action="store_true", help="also list the checks that passed")
     parser.add_argument("--json", action="store_true", help="print everything as JSON")
 
 

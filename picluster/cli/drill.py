@@ -1,18 +1,18 @@
-"""Cut the holder of a floating address, as if its plug was pulled, and measure the outage. It asks first.
+"""Test failover. It crashes the node that holds a floating address and measures the outage, after asking you.
 
-    picluster drill                     the only address; shows the plan, and starts when you type the node's name
-    picluster drill --address web -y    the same without a question
-    picluster drill home                the node that runs the service `home`; measures the service too
-    picluster drill --dry-run           only check whether it could be done
-    picluster drill --by sysrq          reboot by the kernel, even if the inventory has a switched plug
-    picluster drill --history           earlier results
+    picluster drill                     the only address; type the node's name to confirm
+    picluster drill --address web -y    this address, without asking
+    picluster drill home                the node that runs the service `home`; also times the service
+    picluster drill --dry-run           only check that a drill is possible
+    picluster drill --by sysrq          force a reboot, even if the node has a smart plug
+    picluster drill --history           show earlier results
 
-If the inventory has a switched plug for the holder, its power is cut, and restored after the measurement. Otherwise its
-kernel reboots it at once, by the magic key `b`. Either way no service is stopped first. This machine sends 500 requests a
-second to the address, and compares the outage with the longest that the lease allows. It refuses if no other node could
-take over, and if the cluster already has problems, unless --force is given. docs/guides/drill.md has the details.
+If the node has a smart plug, its power is cut and restored afterwards. Otherwise its kernel reboots
+immediately. Services are not stopped first. It refuses if no other node could take over. It also refuses if
+the cluster already has problems, unless you give --force. See docs/guides/drill.md.
 
-Exit code 0: the outage was short enough, and the node is back; 1: not so; 2: nothing was done.
+Exit code 0: the outage was within the limit and the node is back; 1: it was not, or is not; 2: nothing was
+done.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--dry-run", action="store_true", help="only show what would be done")
     parser.add_argument("--history", action="store_true", help="show earlier results")
     parser.add_argument("--json", action="store_true", help="print the result as JSON (needs --yes)")
-    parser.add_argument("-y", "--yes", action="store_true", help="do not ask before anything is done")
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
 
 
 def port(word: str) -> int:

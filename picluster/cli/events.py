@@ -1,14 +1,14 @@
-"""Show the events of all agents, sorted by time, each with the node that reports it.
+"""Show what happened in the cluster, in order of time.
 
-    picluster events                    the last 50
-    picluster events -f                 and new ones, until Ctrl-C
+    picluster events                    the last 50 events
+    picluster events -f                 also follow new ones, until Ctrl-C
     picluster events --since yesterday  all since then; also 2h, 1d, 14:00, 2026-12-10
-    picluster events --all              also other nodes' reports of the same events
-    picluster events --json             all of them, one object a line
+    picluster events --all              include other nodes' reports of the same event
+    picluster events --json             one JSON object per line
 
-They are read from the journals of the nodes, over SSH. The order follows the nodes' clocks, which time synchronisation
-keeps within milliseconds. docs/help/events.md explains each kind; `picluster availability` computes figures from them. Exit
-code 0: all nodes were read; 1: some; 2: none.
+Events are read from the nodes over SSH. docs/help/events.md explains each kind.
+
+Exit code 0: all nodes were read; 1: only some; 2: none.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Run the executor in the foreground, root's daemon that starts and stops the services of a node that may not run twice.
+"""Run the executor in the foreground, as root. This daemon starts and stops the services with run = "once".
 
-The agent tells it which addresses this node holds, and until when. It stops their services before that moment, even if the
-agent or systemd fails. docs/guides/services.md explains how. SIGTERM and SIGINT end it.
+systemd normally starts it. It ends each service before the lease of its address ends, even if the agent or
+systemd fails. It stops on SIGTERM or SIGINT. See docs/concepts/data-safety.md.
 """
 
 from __future__ import annotations

@@ -1,23 +1,22 @@
-"""Fetch images of operating systems for Pis, and write cards.
+"""Download operating system images, and write SD cards.
 
-  list     the recipes, with the Pis that they fit, the newest release in the official list, and the images that are here
-  fetch    download a recipe's newest release, or the rest of it, and check file and content against the list. For a file of
-           yours: check whether it is complete
-  flash    write cards: the image, and the settings of a node. Asks which disk
-  prepare  the same into an image file, for any other program to write
-  verify   check whether a card that has not booted yet, or an image file, belongs to a node
+  list     show the supported images, their newest releases and the cache
+  fetch    download and verify an image, or check an image file of your own
+  flash    write a node's SD card; asks which disk
+  prepare  write an image file instead, for another program to flash
+  verify   check that an image file, or a card that has not booted yet, belongs to a node
 
     picluster image list
     picluster image fetch trixie-arm64
-    picluster image fetch ~/Downloads/2026-09-15-raspios-trixie-arm64-lite.img.xz
     picluster image flash pi1
     picluster image flash pi1=sdb pi2=sdc --image bookworm-arm64
     picluster image prepare pi1 --output pi1.img
     picluster image verify pi1 sdb
 
-Images are stored in ~/.cache/picluster/images, or below $XDG_CACHE_HOME. Without a network, `list` shows the last
-downloaded list, and `fetch` uses the images that are here. docs/guides/cards.md has more. Exit code 0:
-done; 1: some cards failed, or a card differs; 2: nothing was done.
+Images are cached in ~/.cache/picluster/images (or below $XDG_CACHE_HOME), and the cache is used when there is
+no network. See docs/guides/cards.md.
+
+Exit code 0: done; 1: some cards failed, or a card differs; 2: nothing was done.
 """
 
 from __future__ import annotations

@@ -1,16 +1,18 @@
-"""Make a cluster key, the secret that seals the datagrams between nodes. Every node has the same file.
+"""Create or replace the cluster key, which authenticates messages between nodes.
 
-    picluster key home.key                  make one, with mode 0600; never overwrites
-    picluster key rotate                    change the key of a running cluster, over SSH and without a gap
-    picluster key rotate home               the same, for one of several clusters
+    picluster key home.key                  create a key file with mode 0600; never overwrites
+    picluster key rotate                    replace the key of a running cluster, without an outage
+    picluster key rotate home               the same, if you have several clusters
 
-With `rotate`, all nodes accept the new key before any node seals with it. It needs all nodes, and stops if one is not
-reached; run it again to continue (docs/guides/nodes.md). By hand it takes three steps. After each, copy the file to every
-node and send the agents SIGHUP, before you take the next:
+`rotate` needs all nodes. If one is unreachable it stops, and you can run it again later. See
+docs/guides/nodes.md.
 
-    --rotate add     adds a new key as the second line: nodes accept it, but do not seal with it yet
-    --rotate swap    puts the new key first: it seals from now on, and both are accepted
-    --rotate drop    removes the second line, the old key
+To rotate by hand, take these three steps. After each one, copy the file to every node and run `picluster
+reload` there.
+
+    --rotate add     add a new key, which nodes accept but do not use yet
+    --rotate swap    use the new key, and still accept the old one
+    --rotate drop    remove the old key
 """
 
 from __future__ import annotations
@@ -35,7 +37,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     add_inventory(parser, "with rotate: the cluster's inventory")
     parser.add_argument("--rotate", choices=STEPS, metavar="STEP", help="change an existing key by hand: add, swap, or drop")
-    parser.add_argument("-y", "--yes", action="store_true", help="with rotate: do not ask before anything is done")
+    parser.add_argument("-y", "--yes", action="store_true", help="with rotate: do not ask for confirmation")
 
 
 def run(arguments: argparse.Namespace) -> int:

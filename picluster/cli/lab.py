@@ -73,14 +73,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         with_json.append(to_one)
         if deed == "freeze":
             to_one.add_argument("--agent", action="store_true", help="stop only its agent; the watchdog restarts it")
-    shell = verbs.add_parser("shell", help="a shell on a Pi")
+    shell = verbs.add_parser("shell", help="open a shell on a Pi")
     shell.add_argument("pi")
     shell.add_argument("command", nargs=argparse.REMAINDER, help="a command (default: a shell)")
-    beside = verbs.add_parser("run", help="a command on this machine, in the Pis' network")
+    beside = verbs.add_parser("run", help="run a command on this machine, in the Pis' network")
     beside.add_argument("command", nargs=argparse.REMAINDER, help="a command (default: a shell)")
     flash = verbs.add_parser("flash", help="put a fresh card into a Pi")
     flash.add_argument("pi")
-    flash.add_argument("--secrets", metavar="DIR", help="a card as picluster writes it, with the keys from there")
+    flash.add_argument("--secrets", metavar="DIR", help="use a card written by picluster, with the keys in this folder")
     with_json.append(flash)
     for verb in with_json:
         verb.add_argument("--json", action="store_true", help="print the answer as JSON")

@@ -21,7 +21,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("nodes", nargs="*", metavar="NODE", help="which nodes (default: all)")
     add_inventory_option(parser)
     parser.add_argument("-f", "--follow", action="store_true", help="also show new lines")
-    parser.add_argument("-n", "--lines", type=count, default=50, metavar="N", help="how many of each node (default: 50)")
+    parser.add_argument("-n", "--lines", type=count, default=50, metavar="N", help="lines for each node (default: 50)")
 
 
 def run(arguments: argparse.Namespace) -> int:

@@ -1,11 +1,11 @@
-"""Leave services alone while you work on nodes: none is started, stopped or moved, but all are monitored.
+"""Stop picluster from starting, stopping or moving services while you work on nodes.
 
     picluster maintenance on            all nodes
-    picluster maintenance on pi2 pi3    these nodes
+    picluster maintenance on pi2 pi3    only these nodes
     picluster maintenance off           end it on all nodes
 
-Running services continue, and you may stop and start them with systemctl. If a node loses a lease, its services that may
-not run twice still stop. docs/guides/services.md has more.
+Services keep running and are still monitored, and you can control them with systemctl. If a node loses a
+lease, its services with run = "once" are still stopped. See docs/guides/services.md.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from picluster.model.snapshot import NodeView
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("switch", choices=("on", "off"), help="begin it, or end it")
+    parser.add_argument("switch", choices=("on", "off"), help="start or end maintenance")
     parser.add_argument("nodes", nargs="*", metavar="NODE", help="which nodes (default: all)")
     add_inventory_option(parser, "the cluster's inventory", "on a node its own agent is used; elsewhere the only one")
     add_run_dir(parser)

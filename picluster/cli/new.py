@@ -1,15 +1,14 @@
-"""Begin a cluster: asks a few questions, proposes what it finds on the network, writes a commented inventory, and makes the
-cluster's secrets beside it.
+"""Create a cluster. It asks a few questions, then writes a commented inventory and a folder of secrets.
 
-    picluster new home                                    asks; Enter takes what is proposed
-    picluster new home --yes                              takes all that is proposed
+    picluster new home                 ask; Enter accepts the default
+    picluster new home --yes           accept all defaults
+    picluster new home --dry-run       print the inventory and write nothing
     picluster new home --node pi1 --node pi2 --witness nas --address web=192.168.1.200 --yes
-    picluster new home --dry-run                          prints the inventory, and writes nothing
 
-Looks for Pis by mDNS and in this machine's neighbour table, for its own subnet and router, and for an address that nobody
-has. Nothing is ever overwritten: where the inventory is there already, only secrets that are missing are made.
+The defaults come from a scan of your network for Pis, the router and a free address. Nothing is ever
+overwritten. If the inventory exists, only missing secrets are created. See docs/start/first-cluster.md.
 
-Exit code 0: done; 2: the answers make no inventory, or nobody is there to be asked.
+Exit code 0: done; 2: the answers are invalid, or there is no terminal to ask in.
 """
 
 from __future__ import annotations
@@ -58,24 +57,24 @@ MOST_TRIES = 5
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", help="the cluster's name, such as home; its inventory is inventory/NAME.toml")
     parser.add_argument("--directory", type=Path, metavar="DIR", help="where to write it (default: ./inventory, or here)")
-    parser.add_argument("--nodes", type=int, metavar="N", help="so many Pis: pi1, pi2, …")
+    parser.add_argument("--nodes", type=int, metavar="N", help="number of Pis, named pi1, pi2, …")
     parser.add_argument("--node", action="append", default=[], metavar="NAME[=ADDRESS]", help="a Pi; may be repeated")
     parser.add_argument(
-        "--witness", action="append", default=[], metavar="NAME[=ADDRESS]", help="only votes; may be repeated"
+        "--witness", action="append", default=[], metavar="NAME[=ADDRESS]", help="a node that only votes; may be repeated"
     )
     parser.add_argument("--address", action="append", default=[], metavar="NAME=ADDRESS", help="a floating address")
     parser.add_argument("--subnet", metavar="NETWORK", help="such as 192.168.1.0/24")
     parser.add_argument("--gateway", metavar="ADDRESS", help="your router")
     parser.add_argument(
-        "--interface", metavar="NAME", help="of the Pis, where the floating address goes (default: each finds it)"
+        "--interface", metavar="NAME", help="network interface for the floating address (default: automatic)"
     )
     parser.add_argument("--user", metavar="NAME", help="the login on the cards (default: pi)")
-    parser.add_argument("--time-zone", metavar="ZONE", help="of all nodes, such as Europe/Berlin")
-    parser.add_argument("--voters", metavar="NODES", help="who votes, such as pi1,pi2,pi3 (default: as many as are good)")
-    parser.add_argument("--no-look", action="store_true", help="do not look around on the network")
+    parser.add_argument("--time-zone", metavar="ZONE", help="time zone of all nodes, such as Europe/Berlin")
+    parser.add_argument("--voters", metavar="NODES", help="the voters, such as pi1,pi2,pi3 (default: a suitable odd number)")
+    parser.add_argument("--no-look", action="store_true", help="do not scan the network")
     parser.add_argument("--dry-run", action="store_true", help="print what would be written")
     parser.add_argument("--json", action="store_true", help="print what was written as JSON; asks nothing")
-    parser.add_argument("-y", "--yes", action="store_true", help="ask nothing, take what is proposed")
+    parser.add_argument("-y", "--yes", action="store_true", help="accept all defaults")
 
 
 def run(arguments: argparse.Namespace) -> int:

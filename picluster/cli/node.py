@@ -1,13 +1,13 @@
 """Add, remove or replace nodes of a running cluster.
 
-    picluster node add pi4 --address 192.168.1.24      add it to the inventory, and set it up like `up`
-    picluster node add pi4 --voter                     it also votes; also for a node that is in the inventory
-    picluster node remove pi3 --reset                  move its addresses, end its vote, remove it, uninstall
-    picluster node replace pi2                         another board or a new card, under the same name
+    picluster node add pi4 --address 192.168.1.24      add it to the inventory and set it up
+    picluster node add pi4 --voter                     make it a voter, even if it is already in the inventory
+    picluster node remove pi3 --reset                  take it out of the cluster and uninstall picluster there
+    picluster node replace pi2                         use a new board or card under the same name
 
-It edits the inventory and keeps its comments. Voters change in single steps; each reaches all agents and is final before
-the next (docs/guides/nodes.md). The next run completes an interrupted one. Exit code 0: done; 1: done, but some nodes were
-not reached, or the new one is unhealthy; 2: not done.
+It edits the inventory and keeps its comments. After an interruption, run it again. See docs/guides/nodes.md.
+
+Exit code 0: done; 1: done, but some nodes were unreachable or the new one is unhealthy; 2: not done.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     replace = deeds.add_parser("replace", help="prepare another board or card under the same name")
     replace.add_argument("node")
     add_inventory(replace)
-    replace.add_argument("--force", action="store_true", help="even if no majority is left, and no address answers")
+    replace.add_argument("--force", action="store_true", help="continue even if the majority, and so every address, is lost")
     for deed in (add, remove, replace):
         add_yes(deed)
 

@@ -1,15 +1,15 @@
-"""Switch the power of nodes by the devices in the inventory: plugs, PoE ports, rack outlets.
+"""Switch the power of nodes, using the smart plugs, PoE ports or rack outlets in the inventory.
 
     picluster power all status         show which nodes have power
-    picluster power pi1 cycle          off and on again: for a node that hangs, or was shut down
-    picluster power pi1,pi2 off        at once; unwritten data is lost
+    picluster power pi1 cycle          off and on again, for a node that hangs or was shut down
+    picluster power pi1,pi2 off        immediately; unsaved data is lost
     picluster power pi1 on
 
-It waits until the device reports the new state. It refuses to switch off a majority of the voters, or this machine, unless
---force is given, which skips the checks. To shut nodes down cleanly, use `picluster shutdown`. docs/guides/power.md has the
-devices.
+It waits until the device confirms. It needs --force to switch off voters that the majority depends on, and a
+separate confirmation for this machine. For a clean shutdown, use `picluster shutdown`. See
+docs/guides/power.md.
 
-Exit code 0: all are done; 1: some; 2: none.
+Exit code 0: all nodes were switched; 1: only some; 2: none.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Let the agent of this node reload its configuration, inventory and keys, and print their mistakes.
+"""Make this node's agent reload its configuration, inventory and keys, and print any errors.
 
-SIGHUP does the same without an answer. After a mistake, or for a change that needs a restart, the agent keeps its old
-files.
+If a file has an error, or a change needs a restart, the agent keeps its old settings. SIGHUP also reloads,
+but prints nothing.
 """
 
 from __future__ import annotations

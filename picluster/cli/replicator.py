@@ -1,6 +1,7 @@
-"""Run the replicator in the foreground, root's daemon that copies the data of services to other nodes.
+"""Run the replicator in the foreground, as root. This daemon copies volumes to other nodes and records which
+copies are current.
 
-It also records whose copy of a volume is current. docs/guides/services.md explains how. SIGTERM and SIGINT end it.
+systemd normally starts it. It stops on SIGTERM or SIGINT. See docs/guides/volumes.md.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Uninstall picluster from a node, and restore the files that it replaced; nothing else is changed.
+"""Uninstall picluster from a node, and restore the files that it replaced. The data of services is kept.
 
-It asks first. It refuses if no majority of the voters would be left, unless --force is given. The node stays in the
-inventory, so `picluster up` installs everything again.
+It asks first, and needs --force if the remaining voters would have no majority. The node stays in the
+inventory, so `picluster up` installs everything again. See docs/guides/uninstall.md.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from picluster.model.inventory import Inventory, Node
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("node", help="such as pi3")
     add_inventory_option(parser)
-    parser.add_argument("--force", action="store_true", help="even if no majority is left, and no address answers")
+    parser.add_argument("--force", action="store_true", help="continue even if the majority, and so every address, is lost")
     add_yes(parser)
     add_own_machine(parser)
 

@@ -1,11 +1,12 @@
-"""Run a command on all or some nodes in parallel. Each line of output is shown as it comes, after the node's name.
+"""Run a command on all or some nodes in parallel. Each line of output starts with the node's name.
 
     picluster run -- uptime
     picluster run -l pi1,pi2 --root -- systemctl restart nginx
     picluster run -- 'df -h / | tail -1'
 
-A single word is a shell line; several words are a command with its arguments, passed unchanged. Exit code 0: it ended with
-0 on all nodes; 1: on some; 2: on none.
+A single argument is run by a shell. Several arguments are run as they are, without a shell.
+
+Exit code 0: the command succeeded on all nodes; 1: only on some; 2: on none.
 """
 
 from __future__ import annotations

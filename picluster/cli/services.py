@@ -1,15 +1,17 @@
-"""What runs where, since when, why there, and what would happen if that Pi died.
+"""Show where each service runs and which node would take over. Add, stop, start and restart services.
 
-    picluster services                  all services; --watch goes on until Ctrl-C
-    picluster services add              what can be added; `add dns` writes it into the inventory
-    picluster services import FILE      the services of a Docker Compose file, written into the inventory
-    picluster services update           looks for newer images of containers; `picluster up` brings them
-    picluster services stop home        on all nodes, wherever its address goes, until it is started again
+    picluster services                  list all services; --watch refreshes until Ctrl-C
+    picluster services add              list the recipes; `add dns` adds one to the inventory
+    picluster services import FILE      add the services of a Docker Compose file to the inventory
+    picluster services update           look for newer container images; `picluster up` installs them
+    picluster services stop home        stop it on all nodes until you start it again
     picluster services start home
-    picluster services restart home     where it runs; one node after the other where it runs on several
-    picluster services logs home -f     what it says, from the journals of the nodes where it runs
+    picluster services restart home     restart it, one node at a time if it runs on several
+    picluster services logs home -f     follow its log
 
-Exit code 0: all of them run; 1: one does not; 2: nobody to ask.
+See docs/guides/services.md, docs/guides/recipes.md and docs/guides/compose.md.
+
+Exit code 0: all services run; 1: one does not; 2: no node answered.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ from picluster.model.inventory import Node
 from picluster.model.serialization import plain
 from picluster.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.texts.maintenance import told_maintenance
-from picluster.texts.services import severity, told_place, told_reason, told_successor
+from picluster.texts.services import severity, told_failover, told_place, told_reason, told_successor
 
 DEEDS = ("add", "import", "update", "stop", "start", "restart", "logs")
 SIGNS = {Severity.INFO: "✓", Severity.WARNING: "!", Severity.BAD: "✗"}
@@ -45,20 +47,18 @@ WATCH_S = 1.0
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("do", nargs="?", choices=DEEDS, help="what to do with one of them (default: list all)")
-    parser.add_argument(
-        "service", nargs="?", metavar="SERVICE", help="its name in the inventory, such as home; import: a file"
-    )
+    parser.add_argument("do", nargs="?", choices=DEEDS, help="what to do (default: list all services)")
+    parser.add_argument("service", nargs="?", metavar="SERVICE", help="a service, such as home; for import, a Compose file")
     add_inventory_option(parser, "the cluster's inventory")
     add_observing(parser)
     add_run_dir(parser)
     parser.add_argument("--wait", type=seconds, default=3.0, metavar="S", help="how long to listen at most (default: 3)")
-    parser.add_argument("-w", "--watch", action="store_true", help="list them anew each second, until Ctrl-C")
-    parser.add_argument("-f", "--follow", action="store_true", help="logs: go on with what is said from now on")
-    parser.add_argument("-n", "--lines", type=count, default=50, metavar="N", help="logs: how many (default: 50)")
-    parser.add_argument("--set", action="append", default=[], metavar="NAME=ANSWER", help="add, import: answers a question")
+    parser.add_argument("-w", "--watch", action="store_true", help="refresh every second until Ctrl-C")
+    parser.add_argument("-f", "--follow", action="store_true", help="logs: follow new lines")
+    parser.add_argument("-n", "--lines", type=count, default=50, metavar="N", help="logs: number of lines (default: 50)")
+    parser.add_argument("--set", action="append", default=[], metavar="NAME=ANSWER", help="add, import: answer a question")
     parser.add_argument("--dry-run", action="store_true", help="add, import, update: write nothing")
-    parser.add_argument("-y", "--yes", action="store_true", help="add, import: ask nothing, take what is proposed")
+    parser.add_argument("-y", "--yes", action="store_true", help="add, import: accept all defaults")
     parser.add_argument("--json", action="store_true", help="print everything as JSON")
 
 
@@ -117,8 +117,8 @@ def lines_of(snapshot: ClusterSnapshot) -> Iterator[str]:
             yield f"{before}open it: {', '.join(service.sites)}"
         if reason := told_reason(snapshot, service):
             yield f"{before}{reason}"
-        if successor := told_successor(snapshot, service):
-            yield f"{before}if that Pi died: {successor}"
+        if failover := told_failover(snapshot, service):
+            yield f"{before}{failover}"
 
 
 def words_of(snapshot: ClusterSnapshot, service: ServiceView) -> dict[str, object]:

@@ -1,7 +1,9 @@
-"""Shut down all or some nodes, so that you can unplug them. Holders of addresses go last.
+"""Shut down all or some nodes, so that you can unplug them. Nodes that hold an address go last.
 
-It waits until none of them answers any more. A card is completely written when the Pi's green LED has stopped blinking,
-some seconds later. Exit code 0: all are down; 1: some; 2: none.
+It waits until the nodes stop answering. Before you unplug a Pi, also wait until its green LED has stopped
+blinking.
+
+Exit code 0: all nodes are down; 1: only some; 2: none.
 """
 
 from __future__ import annotations

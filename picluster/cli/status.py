@@ -1,6 +1,9 @@
-"""One look at a running cluster. Exit code 0: healthy; 1: degraded; 2: down, or nobody to ask.
+"""Show the current state of a cluster.
 
-On a node it asks the agent there. Elsewhere, or with an inventory, it joins the cluster as an observer for a moment.
+On a node, it asks the local agent. On any other machine, or if you name an inventory, it listens to the nodes
+for a moment.
+
+Exit code 0: healthy; 1: degraded; 2: down, or no node answered.
 """
 
 from __future__ import annotations

@@ -1,14 +1,14 @@
-"""Measure how late and how lossy renewals are here, and say how short a lease can be.
+"""Measure the delay and packet loss between the voters, and recommend the shortest safe lease.
 
-The agent of this machine asks the voters, over the same way and from the same loop as when it renews a lease, and disturbs
-nothing. From the round trips, the losses and the jitter follow: the shortest lease with no more unwanted moves a year than
---moves-a-year, the outage after a power cut that goes with it, and the formula with its values (docs/guides/tune.md).
+    sudo picluster tune                                  on a node: measure for a minute and print a report
+    sudo picluster tune --json > pi1.json                save the measurement; do this on each candidate
+    picluster tune --from pi1.json pi2.json --apply      write the lease for the worst node to the inventory
 
-One node measures its own ways. For the whole cluster, run it with --json on each candidate, and give all the files to
---from: the worst node counts.
+The recommended lease is the shortest with at most --moves-a-year unwanted moves. Measuring does not disturb
+the cluster. --apply changes only the timers in this machine's inventory, and reloads a local agent. See
+docs/guides/tune.md.
 
---apply writes the lease into this machine's copy of the inventory, changes nothing else in it, and has the agent read it.
-Exit code 0: a lease is recommended; 1: none keeps within the bound; 2: nothing could be measured or written.
+Exit code 0: a lease is recommended; 1: no lease is long enough; 2: nothing could be measured or written.
 """
 
 from __future__ import annotations
@@ -54,10 +54,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         nargs="+",
         default=[],
         metavar="FILE",
-        help="measure nothing, and use what --json printed on one or several nodes",
+        help="use measurements saved with --json instead of measuring",
     )
     parser.add_argument(
-        "--moves-a-year", type=positive, default=1.0, metavar="N", help="unwanted moves to put up with (default: 1)"
+        "--moves-a-year", type=positive, default=1.0, metavar="N", help="acceptable number of unwanted moves (default: 1)"
     )
     parser.add_argument("--json", action="store_true", help="print everything as JSON")
     what = parser.add_mutually_exclusive_group()

@@ -1,18 +1,18 @@
-"""Set up the nodes as the inventory says: shows the plan with reasons, asks, applies it to all nodes in parallel, and waits
-until every agent takes part and every floating address has a holder.
+"""Set up the nodes to match the inventory. It shows a plan, asks, applies the plan to all nodes, and checks the
+cluster.
 
-    picluster up                        all nodes, including fresh Pis
-    picluster up --dry-run --diff       only show the plan, with the changes in files
+    picluster up                        all nodes, including new Pis
+    picluster up --dry-run --diff       only show the plan and the changes to files
     picluster up --limit pi1,pi2        only these nodes
     picluster up --only agent,ssh       only these parts
-    picluster up --reboot               also reboot nodes that need it, one after the other
-    picluster up --wait 10m             wait ten minutes for missing nodes: plug in the Pis meanwhile
+    picluster up --reboot               also reboot nodes that need it, one at a time
+    picluster up --wait 10m             wait up to ten minutes for Pis that are not plugged in yet
 
-If a node is not reached or fails, the others continue. The next run completes what was interrupted. Running agents are
-restarted one after the other. docs/guides/up.md has the details.
+If a node fails, the others continue. After an interruption, run it again. Running agents are restarted one at
+a time. See docs/guides/up.md.
 
-Exit code 0: all is done and healthy (with --dry-run: all could be planned); 1: some nodes failed, or the cluster has
-problems; 2: all nodes failed, or the command line was wrong.
+Exit code 0: done and healthy (with --dry-run: all nodes were planned); 1: some nodes failed, or the cluster
+has problems; 2: all nodes failed, or the command line was wrong.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--diff", action="store_true", help="show the changes in files")
     add_allow_downgrade(parser)
     parser.add_argument("--reboot", action="store_true", help="reboot the nodes that need it, one after the other")
-    parser.add_argument("--wait", type=duration, metavar="TIME", help="wait so long for missing nodes: 10m")
+    parser.add_argument("--wait", type=duration, metavar="TIME", help="how long to wait for missing nodes, such as 10m")
     parser.add_argument("--wheels", type=Path, metavar="DIR", help="use libraries from there instead of a package index")
     parser.add_argument("--json", action="store_true", help="print the plan and the result as JSON (needs --yes)")
     add_yes(parser)

@@ -1,13 +1,12 @@
-"""Upgrade the agents' software, one node after the other, holders of addresses last.
+"""Upgrade picluster on the nodes, one at a time. Nodes that hold an address go last.
 
     picluster upgrade               install this machine's version on every node
     picluster upgrade --dry-run     only show the plan
 
-Each node has to be healthy again, with every address held, before the next one. If one is not, it stops, and the others
-keep their version. No voter restarts while a majority needs it. After an interruption, run it again: it skips nodes that
-have the new version. docs/guides/nodes.md has more.
+If a node is unhealthy after its upgrade, the others keep their version. No voter is restarted while the
+majority depends on it. After an interruption, run it again. See docs/guides/nodes.md.
 
-Exit code 0: all nodes have it, and the cluster is healthy; 1: some have it; 2: none.
+Exit code 0: all nodes are upgraded and the cluster is healthy; 1: only some are; 2: none.
 """
 
 from __future__ import annotations

@@ -1,13 +1,14 @@
-"""Show the live dashboard of a running cluster: holders, health, events, and keys for actions.
+"""Show a live dashboard of the cluster.
 
-    picluster watch home                      joins the cluster as an observer, and receives the nodes' heartbeats
-    picluster watch                           on a node without an inventory: shows its agent's view
-    picluster watch home --once               prints one snapshot, for scripts; exit code 0 healthy, 1 degraded, 2 down
-    picluster watch home --json               prints a snapshot a second, one line of JSON each; with --once a single one
-    picluster watch home --picture now.svg    saves one snapshot as a picture
-    picluster watch home --record home.cast   records the terminal, for `asciinema play`
+    picluster watch home                      from any machine with the inventory and its secrets
+    picluster watch                           on a node
+    picluster watch home --once               print it once; exit code 0 healthy, 1 degraded, 2 down
+    picluster watch home --json               print a line of JSON every second; with --once, only one
+    picluster watch home --picture now.svg    save it as a picture
+    picluster watch home --record home.cast   record it for `asciinema play`
 
-Without a terminal it prints the dashboard at every change. `q` ends it, `?` explains it (docs/guides/dashboard.md).
+Press `?` for help and `q` to quit. Without a terminal, it prints the dashboard at every change. See
+docs/guides/dashboard.md.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ from picluster.dashboard.canvas import Frame, Line, Panel, Piece
 from picluster.dashboard.palette import BAD, GOOD, PLAIN, QUIET, STRONG, WARNING
 from picluster.model.events import Severity
 from picluster.model.snapshot import ClusterSnapshot, ServiceView
-from picluster.texts.services import severity, told_place, told_reason, told_successor
+from picluster.texts.services import severity, told_failover, told_place, told_reason
 
 STYLES = {Severity.INFO: GOOD, Severity.WARNING: WARNING, Severity.BAD: BAD}
 WORST_FIRST = (Severity.BAD, Severity.WARNING, Severity.INFO)
@@ -28,8 +28,7 @@ def _first_line(service: ServiceView, width: int, frame: Frame) -> Line:
 def _second_line(snapshot: ClusterSnapshot, service: ServiceView, indent: int, frame: Frame) -> Line:
     if service.stopped:
         return frame.row((" " * indent, PLAIN), (f"picluster services start {service.name} starts it again", QUIET))
-    successor = told_successor(snapshot, service)
-    told = [told_reason(snapshot, service), f"if that Pi died: {successor}" if successor else ""]
+    told = [told_reason(snapshot, service), told_failover(snapshot, service)]
     text = f" {frame.glyphs.dot} ".join(filter(None, told))
     return frame.row((" " * indent, PLAIN), (frame.fit(text, frame.inner - indent), QUIET))
 

@@ -10,7 +10,7 @@ _CAUSES = {
     Cause.SILENCE.value: "{previous} fell silent",
     Cause.STOPPED.value: "{previous} was stopped",
     Cause.STANDBY.value: "{previous} was put on standby",
-    Cause.UNFIT.value: "{previous} was unfit",
+    Cause.UNFIT.value: "{previous} could no longer hold it",
     Cause.MOVED.value: "it was asked for",
     Cause.FAILBACK.value: "{holder} is preferred and back",
     Cause.EXPIRED.value: "{previous} lost its majority",

@@ -10,7 +10,16 @@ from picluster.model.snapshot import ClusterSnapshot, FloatingView, NodeState, S
 from picluster.texts.amounts import duration
 from picluster.texts.moves import told_cause
 
-__all__ = ["running_notes", "severity", "told_place", "told_reason", "told_refusal", "told_state", "told_successor"]
+__all__ = [
+    "running_notes",
+    "severity",
+    "told_failover",
+    "told_place",
+    "told_reason",
+    "told_refusal",
+    "told_state",
+    "told_successor",
+]
 
 MOST_TELLING = (
     ServiceState.STARTING,
@@ -72,7 +81,15 @@ def told_reason(snapshot: ClusterSnapshot, service: ServiceView) -> str:
     move = floating.last_move
     if move is None or not move.previous:
         return f"{floating.name} is held by {floating.holder}"
-    return f"{floating.name} came to {floating.holder} {duration(move.ago_s)} ago: {told_cause(move)}"
+    return f"{floating.name} moved to {floating.holder} {duration(move.ago_s)} ago because {told_cause(move)}"
+
+
+def told_failover(snapshot: ClusterSnapshot, service: ServiceView) -> str:
+    """`told_successor` as a line for people: `if this Pi fails, pi2 takes over`, or `no failover: ` and the reason."""
+    successor = told_successor(snapshot, service)
+    if successor.startswith("nobody: "):
+        return f"no failover: {successor.removeprefix('nobody: ')}"
+    return f"if this Pi fails, {successor}" if successor else ""
 
 
 def told_successor(snapshot: ClusterSnapshot, service: ServiceView) -> str:

@@ -27,7 +27,7 @@ from picluster.model.snapshot import (
 from picluster.texts.amounts import duration, milliseconds, number
 from picluster.texts.links import AWAY, faults
 from picluster.texts.moves import told_cause
-from picluster.texts.services import severity, told_place, told_successor
+from picluster.texts.services import severity, told_failover, told_place
 from picluster.texts.summary_sentence import sentence, told_reserve
 from picluster.vitals import Reading, Verdict, judge, troubles, worst
 from picluster.web.files import shipped
@@ -135,12 +135,12 @@ def _services(snapshot: ClusterSnapshot) -> Markup | None:
 
 
 def _service(snapshot: ClusterSnapshot, service: ServiceView) -> Markup:
-    successor = told_successor(snapshot, service)
+    failover = told_failover(snapshot, service)
     return element(
         "li",
         element("i", kind=f"lamp {SERVICE_LAMPS[severity(service)]}"),
         element("div", element("b", service.name), " ", element("span", told_place(service), kind="quiet")),
-        element("p", f"if that Pi died: {successor}", kind="note quiet") if successor else None,
+        element("p", failover, kind="note quiet") if failover else None,
     )
 
 

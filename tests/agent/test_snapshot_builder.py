@@ -300,7 +300,7 @@ def test_what_happens_just_as_somebody_arrives_is_news() -> None:
         (Cause.SILENCE, "pi1 fell silent"),
         (Cause.STOPPED, "pi1 was stopped"),
         (Cause.STANDBY, "pi1 was put on standby"),
-        (Cause.UNFIT, "pi1 was unfit"),
+        (Cause.UNFIT, "pi1 could no longer hold it"),
         (Cause.MOVED, "it was asked for"),
         (Cause.FAILBACK, "pi2 is preferred and back"),
         (Cause.EXPIRED, "pi1 lost its majority"),

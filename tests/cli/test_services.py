@@ -140,11 +140,11 @@ def test_its_log_is_read_where_it_runs(capsys, service, unit, places):
 def test_every_service_says_how_it_is_why_it_runs_there_and_what_then(capsys):
     assert list(lines_of(SCENES["services"])) == [
         "✓ home    runs on pi3 for 2 min",
-        "          web came to pi3 2 min ago: pi1 fell silent",
-        "          if that Pi died: pi1 takes over",
+        "          web moved to pi3 2 min ago because pi1 fell silent",
+        "          if this Pi fails, pi1 takes over",
         "! names   runs on pi2 for 3 d; unwell on pi4: no answer for router.lan",
         "          dns is held by pi2",
-        "          if that Pi died: nobody: unwell on pi4: no answer for router.lan",
+        "          no failover: unwell on pi4: no answer for router.lan",
         "! photos  stopped by hand",
         "          start it again: picluster services start photos",
     ]

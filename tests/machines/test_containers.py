@@ -49,7 +49,7 @@ def test_a_container_comes_with_its_data_and_goes(stage):
     with serving(images, stage.world.machine(CONTROLLER)):
         stage.picluster("up", "--yes", most_s=200.0)
         stage.until(lambda: starts(stage) == 1, "the container answers")
-        assert "nobody: its data is only on pi2" in stage.picluster("services").text
+        assert "no failover: its data is only on pi2" in stage.picluster("services").text
         assert stage.pi("pi2").inside("/srv/notes/starts").stat().st_uid == USER
         assert "a new start" in stage.picluster("services", "logs", "notes").text
 

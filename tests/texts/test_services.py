@@ -53,7 +53,7 @@ def test_each_state_in_words(service, verdict, words):
 
 
 def test_why_it_runs_there():
-    assert told_reason(SCENE, HOME) == "web came to pi3 2 min ago: pi1 fell silent"
+    assert told_reason(SCENE, HOME) == "web moved to pi3 2 min ago because pi1 fell silent"
     assert told_reason(SCENE, NAMES) == "dns is held by pi2"
     nobody = replace(SCENE, addresses=tuple(replace(one, holder=None) for one in SCENE.addresses))
     assert told_reason(nobody, HOME) == "nobody holds its address web"

@@ -65,7 +65,7 @@ def test_the_page_says_who_answers_and_what_happened() -> None:
 
 def test_services_are_told_with_what_happens_next() -> None:
     text = " ".join(read("services").text.split())
-    assert "home runs on pi3 for 2 min if that Pi died: pi1 takes over" in text
+    assert "home runs on pi3 for 2 min if this Pi fails, pi1 takes over" in text
     assert "photos stopped by hand" in text
 
 

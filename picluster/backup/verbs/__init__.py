@@ -6,7 +6,7 @@ PART = Verbs(
     after="volumes",
     lines={
         "backup": "back up the data of services, and list the versions",
-        "restore": "replace the data of a service by an older version",
-        "rehearse": "try whether a service would run with its restored data",
+        "restore": "restore a service's data from a backup",
+        "rehearse": "test a restore without touching the running service",
     },
 )

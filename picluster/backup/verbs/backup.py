@@ -1,13 +1,12 @@
-"""Back up the data of services now, or list the versions.
+"""Back up the data of services now, or list the backups.
 
     picluster backup                all services, each on the node where it runs
-    picluster backup home           only this one
-    picluster backup --list         the versions, and when each service was rehearsed
+    picluster backup home           only this service
+    picluster backup --list         list the versions, and when each service was last rehearsed
 
-A timer on each node does the same every night. docs/guides/backup.md shows how to begin, and how to restore without
-picluster.
+Backups also run every night. To set them up, or to restore without picluster, see docs/guides/backup.md.
 
-Exit code 0: all was backed up; 1: some was not; 2: nothing was.
+Exit code 0: all services were backed up; 1: only some; 2: none.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--list", action="store_true", help="list the versions instead")
     parser.add_argument("--json", action="store_true", help="print everything as JSON")
     add_here(parser)
-    parser.add_argument("--nightly", action="store_true", help="as the timer does: also delete old versions")
+    parser.add_argument("--nightly", action="store_true", help="also delete old versions, as the nightly backup does")
 
 
 def add_here(parser: argparse.ArgumentParser) -> None:

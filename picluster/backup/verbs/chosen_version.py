@@ -30,7 +30,7 @@ def add_choice(parser: argparse.ArgumentParser) -> None:
     add_inventory_option(parser)
     help_text = f"the version of that time, or of the end of that day: {FORMS} (default: the newest)"
     parser.add_argument("--at", type=until, metavar="TIME", help=help_text)
-    parser.add_argument("--node", metavar="NODE", help="for a service with data of its own on each node: which one")
+    parser.add_argument("--node", metavar="NODE", help="which node's data, if the service has data on each node")
     parser.add_argument("--json", action="store_true", help="print the result as JSON")
     add_here(parser)
 

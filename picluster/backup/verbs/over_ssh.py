@@ -91,6 +91,6 @@ def concerned(inventory: Inventory, services: Sequence[str]) -> list[Node]:
     found = [node for node in inventory.nodes if any(one.name in wanted for one in backed_up(inventory, node.name))]
     if not found:
         raise BackupError(
-            "no service has volumes, so there is nothing to back up. docs/guides/services.md shows how to name data"
+            "no service has volumes, so there is nothing to back up. docs/guides/volumes.md shows how to add one"
         )
     return found

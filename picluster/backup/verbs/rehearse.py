@@ -1,11 +1,12 @@
-"""Try whether a service would run with its restored data, without touching it.
+"""Test a restore without touching the running service.
 
     picluster rehearse home
 
-On the node that runs the service, the newest version is restored onto a spare place. A second copy of the service starts
-with it, which reaches no network and no device, and has to pass the service's check. Then all of it is removed.
+The newest backup is restored into a spare directory on the service's node. A second copy of the service
+starts there, without network or devices, and must pass the service's health check. Then the copy is removed.
+See docs/guides/backup.md.
 
-Exit code 0: it would; 1: it would not; 2: that could not be tried.
+Exit code 0: the restore works; 1: it does not; 2: the test could not run.
 """
 
 from __future__ import annotations

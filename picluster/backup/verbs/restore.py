@@ -1,13 +1,13 @@
-"""Replace the data of a service by an older version, or only extract that.
+"""Restore a service's data from a backup.
 
     picluster restore home                      the newest version
-    picluster restore home --at yesterday       the last version of yesterday
-    picluster restore home --to /tmp/home       leave the service alone, and write the files there, on its node
+    picluster restore home --at yesterday       yesterday's last version
+    picluster restore home --to /tmp/home       only extract the files, on the service's node
 
-It says what it will replace, and asks. The version is fetched while the service runs; then the service stops, its present
-data becomes a version too, and it starts with the old data. docs/guides/backup.md has more.
+It asks before it replaces anything. The service keeps running during the download. Then it stops, its current
+data is backed up, and it starts with the restored data. See docs/guides/backup.md.
 
-Exit code 0: done; 1: the service does not run with that data; 2: nothing was replaced.
+Exit code 0: done; 1: the service does not run with the restored data; 2: nothing was replaced.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ if TYPE_CHECKING:  # loaded where they are wanted
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_choice(parser)
-    parser.add_argument("--to", metavar="DIR", help="only extract it there, on the node")
-    parser.add_argument("-y", "--yes", action="store_true", help="do not ask before anything is done")
+    parser.add_argument("--to", metavar="DIR", help="only extract the files into this directory on the node")
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(arguments: argparse.Namespace) -> int:

@@ -1,12 +1,12 @@
-"""List the certificates of your sites, or write the root certificate that phones and laptops need.
+"""List the HTTPS certificates of your sites, or export the root certificate for phones and laptops.
 
-    picluster certificates                      each site: until when, and issued by whom
-    picluster certificates root                 write the root certificate, and say how each system installs it
-    picluster certificates root --to ~/share    write it there
+    picluster certificates                      show each site's expiry date and issuer
+    picluster certificates root                 export the root certificate, with installation steps
+    picluster certificates root --to ~/share    export it to this folder
 
-`picluster up` makes the certificates, and renews them. docs/guides/certificates.md has more.
+`picluster up` issues and renews the certificates. See docs/guides/certificates.md.
 
-Exit code 0: all are valid; 1: a site has none, or one that browsers refuse.
+Exit code 0: all are valid; 1: a site has no certificate, or one that browsers reject.
 """
 
 from __future__ import annotations

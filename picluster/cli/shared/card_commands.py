@@ -74,7 +74,11 @@ def add_flash(deed: argparse.ArgumentParser) -> None:
     add_inventory_option(deed)
     deed.add_argument("-y", "--yes", action="store_true", help="do not ask; needs --serial")
     deed.add_argument(
-        "--serial", action="append", default=[], metavar="SERIAL", help="of a disk that may be written; may be repeated"
+        "--serial",
+        action="append",
+        default=[],
+        metavar="SERIAL",
+        help="serial number of a disk that may be written; may be repeated",
     )
     deed.add_argument("--dry-run", action="store_true", help="only show what would be written")
     deed.add_argument("--loop-devices", action="store_true", help="accept loop devices as cards, for tests")

@@ -21,7 +21,7 @@ SERIAL_FILE = Path("/proc/device-tree/serial-number")
 
 def add_own_machine(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "--own-machine", metavar="NODE", help="the name of this machine's node, to include it; --yes is not enough"
+        "--own-machine", metavar="NODE", help="confirm that this machine's own node may be affected; --yes is not enough"
     )
 
 

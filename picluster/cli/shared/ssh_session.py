@@ -27,7 +27,7 @@ from picluster.model.inventory import Inventory, Node
 
 
 def add_yes(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("-y", "--yes", action="store_true", help="do not ask before anything is done")
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
 
 
 def who() -> str:

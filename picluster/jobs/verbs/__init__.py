@@ -6,4 +6,4 @@ from picluster.cli.shared.feature_verbs import Verbs
 
 __all__ = ["PART"]
 
-PART = Verbs(after="run", lines={"spread": "run one big job on all nodes: files go out, results come back"})
+PART = Verbs(after="run", lines={"spread": "run a command for many files on the cores of all nodes"})

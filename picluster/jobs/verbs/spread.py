@@ -1,16 +1,15 @@
-"""Run one big job on all nodes: a command for each of many files, on as many processors as there are.
+"""Run a command for each of many files, using the cores of all nodes.
 
     picluster spread -- ffmpeg -i {} {.}.mp4 ::: *.mov
     picluster spread -- python3 render.py {} ::: $(seq 500)
-    picluster spread --dry-run -- ffmpeg -i {} {.}.mp4 ::: *.mov      which node gets how many, and why
-    picluster spread --example          a picture of the Mandelbrot set by one node and by all, with a plot of the speed
+    picluster spread --dry-run -- ffmpeg -i {} {.}.mp4 ::: *.mov      show how many tasks each node would run at once
+    picluster spread --example          render a Mandelbrot picture, and plot the speed-up
 
-GNU parallel makes the pieces, so the command is written as for `parallel`. Each word that is a file here is sent along. Each
-piece runs in a folder of its own; every file that it makes or changes there comes back to the same place here, when it is
-complete. If a node fails, the others take its pieces. Run it again to continue after Ctrl-C, or with new files.
-docs/guides/batch-jobs.md has the details.
+Write the command as for GNU parallel. Arguments that are local files are sent along, and files that a task
+creates or changes come back. If a node fails, the others take its tasks. Run it again to continue after
+Ctrl-C, or to process new files. See docs/guides/batch-jobs.md.
 
-Exit code 0: all pieces are done; 1: some have failed; 2: none is done.
+Exit code 0: all tasks succeeded; 1: some failed; 2: none succeeded.
 """
 
 from __future__ import annotations
@@ -62,15 +61,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
             parser.add_argument(*flags, action="store_true", help=text)
         else:
             parser.add_argument(*flags, metavar=value, help=text)
-    parser.add_argument("-N", "--max-args", type=int, default=1, metavar="N", help="use N inputs for each piece")
+    parser.add_argument("-N", "--max-args", type=int, default=1, metavar="N", help="use N inputs for each task")
     parser.add_argument("-a", "--arg-file", action="append", default=[], metavar="FILE", help="read inputs from this file")
     parser.add_argument("-0", "--null", action="store_true", help="inputs in files end with a NUL instead of a new line")
-    parser.add_argument("--basefile", "--bf", action="append", default=[], metavar="FILE", help="send this along, too")
-    parser.add_argument("--again", action="store_true", help="also run pieces that are done")
+    parser.add_argument("--basefile", "--bf", action="append", default=[], metavar="FILE", help="also send this file")
+    parser.add_argument("--again", action="store_true", help="also repeat tasks that are done")
     parser.add_argument(
         "-v", "--verbose", action="store_true", help="show the standard error of all commands, not only failed"
     )
-    parser.add_argument("--dry-run", action="store_true", help="only show which node gets how many pieces, and why")
+    parser.add_argument("--dry-run", action="store_true", help="only show how many tasks each node would run at once")
     parser.add_argument("--json", action="store_true", help="print the result as JSON")
     parser.add_argument(
         "--example", type=int, nargs="?", const=1280, metavar="WIDTH", help="compute a picture with one node, and with all"

@@ -9,7 +9,7 @@ __all__ = ["PART"]
 PART = Verbs(
     after="logs",
     lines={
-        "lights": "what the lamps mean, and the boards of the cluster as they are lit now",
-        "identify": "let a board's lamps blink, to find it",
+        "lights": "explain the status LEDs, or show how each board is lit",
+        "identify": "make a board's LEDs blink so that you can find it",
     },
 )

@@ -1,11 +1,11 @@
-"""Let a board's lamps blink, to find it: three short flashes and a pause, in blue if they can.
+"""Make a board's LEDs blink so that you can find it. They flash three times and pause, in blue if possible.
 
-    picluster identify pi3                for a minute; over SSH
+    picluster identify pi3                for a minute
     picluster identify pi3 --seconds 300
-    picluster identify pi3 --off          end it
+    picluster identify pi3 --off          stop blinking
     picluster identify                    on the node itself
 
-A short press of the board's button ends it too (hardware.md).
+A short press of the board's button also stops it. See docs/guides/lights.md.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("node", nargs="?", help="a node of the inventory, over SSH (default: this one)")
     how_long = parser.add_mutually_exclusive_group()
     how_long.add_argument("--seconds", type=length_s, default=60, metavar="N", help="for how long (default: %(default)s)")
-    how_long.add_argument("--off", action="store_const", const=0, dest="seconds", help="end it now")
+    how_long.add_argument("--off", action="store_const", const=0, dest="seconds", help="stop blinking")
     add_far(parser)
     add_run_dir(parser)
 

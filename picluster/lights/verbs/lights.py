@@ -1,11 +1,11 @@
-"""What the lamps of the boards mean, and the boards drawn as they are lit now.
+"""Explain the status LEDs, or show how each board is lit now.
 
-    picluster lights                  the table: colours, patterns, and what a press of the button does
-    picluster lights home --show      every board of the cluster, now
-    picluster lights home --watch     the same, live; `q` ends it
-    picluster lights home --wiring    the wires of each node, by the pins of the header
+    picluster lights                  what the colours, patterns and button mean
+    picluster lights home --show      every board's LEDs, once
+    picluster lights home --watch     the same, live; `q` quits
+    picluster lights home --wiring    which GPIO pins to connect on each node
 
-The drawing follows the same table as the boards, from the states that the nodes report.
+The picture is drawn from the states that the nodes report. See docs/guides/lights.md.
 """
 
 from __future__ import annotations
@@ -36,8 +36,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_cluster(parser)
     how = parser.add_mutually_exclusive_group()
     how.add_argument("--show", action="store_true", help="draw the boards of the cluster as they are lit now")
-    how.add_argument("--watch", action="store_true", help="draw them live")
-    how.add_argument("--wiring", action="store_true", help="draw the wires")
+    how.add_argument("--watch", action="store_true", help="show the boards live")
+    how.add_argument("--wiring", action="store_true", help="show the wiring")
     parser.add_argument("--wait", type=seconds, default=3.0, metavar="S", help="how long to listen at most (default: 3)")
 
 
