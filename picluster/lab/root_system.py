@@ -77,6 +77,7 @@ SERVED = (
     "crun",
     "dnsmasq",
     "drbd-utils",
+    "e2fsprogs",
     "haproxy",
     "iptables",
     "locales",

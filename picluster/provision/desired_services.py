@@ -47,7 +47,7 @@ from picluster.provision.volume_space import COPIES
 __all__ = ["conditions", "files", "handlers", "notes", "packages", "question", "services_of"]
 
 PART = "services"
-COPYING, MIRRORING = ("btrfs-progs",), ("drbd-utils",)
+COPYING, MIRRORING = ("btrfs-progs",), ("drbd-utils", "e2fsprogs")
 """Packages for volumes that are copied by snapshots, and for mirrored ones."""
 UNIT_FILES = "/etc/systemd/"
 MEGABYTE = 1_000_000
