@@ -10,7 +10,7 @@ from picluster.remote.disks import format_disk
 from picluster.remote.environment import make_environment
 from picluster.remote.failure import Failure, unwritable
 from picluster.remote.files import change_directory, change_link, remove, write
-from picluster.remote.images import load_image, remove_images
+from picluster.remote.images import delete_parts, load_image, remove_images
 from picluster.remote.lock import alone
 from picluster.remote.manifest import private
 from picluster.remote.node import STATE, Node
@@ -70,4 +70,5 @@ def apply(work: Work, talk: Talk, steps: Sequence[dict[str, Any]]) -> None:
         if step.get("do") not in DOES:
             raise Failure(f"unknown step {step.get('do')!r}; the controller sent a program of another version")
         talk.done(DOES[step["do"]](work, step))
+    delete_parts(work, steps)
     settle(work)

@@ -22,7 +22,7 @@ from picluster.remote.files import put_link
 from picluster.remote.manifest import Entry, private
 from picluster.remote.step_context import Work
 
-__all__ = ["forget_image", "load_image", "remove_images"]
+__all__ = ["delete_parts", "forget_image", "load_image", "remove_images"]
 
 LINKS = "images"
 LOADING_S = 1_800.0
@@ -49,9 +49,14 @@ def load_image(work: Work, step: dict[str, Any]) -> bool:
         raise unwritable(str(directory), error) from error
     finally:
         shutil.rmtree(directory, ignore_errors=True)
-    for digest in parts:
-        work.node.state(f"blobs/{digest}").unlink(missing_ok=True)
     return True
+
+
+def delete_parts(work: Work, steps: Iterable[dict[str, Any]]) -> None:
+    """The blobs of the images among these steps. They stay until all are done, since images share layers."""
+    for step in steps:
+        for part in step["parts"] if step["do"] == "image" else ():
+            work.node.state(f"blobs/{part['digest']}").unlink(missing_ok=True)
 
 
 def remove_images(work: Work, step: dict[str, Any]) -> bool:
