@@ -9,7 +9,7 @@ from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.inventory.volumes import is_path
 from picluster.model.containers import Container, Mount, Port, Volume, place_of
 
-__all__ = ["CONTAINER_KEYS", "Data", "read_container", "read_data", "read_ports"]
+__all__ = ["CONTAINER_KEYS", "Data", "is_argument", "read_container", "read_data", "read_ports"]
 
 CONTAINER_KEYS = ("command", "network", "environment", "options")
 """Keys that need an `image`."""
@@ -42,7 +42,7 @@ def read_container(section: Table, mounts: tuple[Mount, ...], files: tuple[str, 
     added = tuple(Mount(place_of(service, path), path, read_only=True) for path in files)
     return Container(
         _checked_image(section, image),
-        section.words("command", '["--verbose"]') if "command" in section else (),
+        section.words("command", '["--verbose"]', is_argument) if "command" in section else (),
         section.choice("network", ("bridge", "host"), "bridge") == "host",
         _read_environment(section),
         (*mounts, *added),
@@ -50,11 +50,18 @@ def read_container(section: Table, mounts: tuple[Mount, ...], files: tuple[str, 
     )
 
 
+def is_argument(word: str) -> bool:
+    """Whether a container's command may have this word: also an empty one, or a script of several lines."""
+    return word.replace("\n", "").replace("\t", "").isprintable()
+
+
 def _checked_image(section: Table, image: str) -> str:
     """With its registry."""
     if not IMAGE.fullmatch(image):
         section.add("image", f"{quoted(image)} is no image", f"Write its name and tag, image = {EXAMPLE}")
-    first, slash, _ = image.partition("/")
+    first, slash, rest = image.partition("/")
+    if first == HUB and rest and "/" not in rest:
+        return f"{HUB}/library/{rest}"
     if slash and (set(first) & set(".:") or first == "localhost"):
         return image
     return f"{HUB}/{image}" if slash else f"{HUB}/library/{image}"
@@ -65,7 +72,7 @@ def _read_environment(section: Table) -> tuple[tuple[str, str], ...]:
     for name, value in found.items():
         if not VARIABLE.fullmatch(name):
             section.add("environment", f"{quoted(name)} is no name of a variable", "Use letters, digits and underscores")
-        if "\n" in value or "\0" in value:
+        if set(value) & set("\n\r\0"):
             section.add("environment", f"the value of {name} has several lines", "Put it into a file, with the key files")
     return tuple(found.items())
 

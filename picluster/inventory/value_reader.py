@@ -11,7 +11,7 @@ import datetime
 import difflib
 import ipaddress
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
 from typing import Any, TypeVar
 
@@ -43,6 +43,10 @@ KINDS: Mapping[type, str] = {
     datetime.date: "a date",
     datetime.time: "a time",
 }
+
+
+def _is_word(text: str) -> bool:
+    return bool(text) and text.isprintable()
 
 
 class Findings:
@@ -230,15 +234,15 @@ class Table:
                 found[name] = Table(self.findings, inner, path, f"{key}.*")
         return Table(self.findings, {name: content[name] for name in own if name in content}, (*self.path, key), key), found
 
-    def words(self, key: str, example: str) -> tuple[str, ...]:
-        """A list of one or more texts, none of them empty; empty where it is missing or not valid, which is noted."""
+    def words(self, key: str, example: str, valid: Callable[[str], bool] = _is_word) -> tuple[str, ...]:
+        """A list of one or more `valid` texts; empty where it is missing or not valid, which is noted."""
         if key not in self._content:
             self.missing(key, example)
         mend = f"Write a list of texts in quotes, {key} = {example}"
         found = self._take(key, list, mend)
         if found is None:
             return ()
-        if found and all(isinstance(word, str) and word and word.isprintable() for word in found):
+        if found and all(isinstance(word, str) and valid(word) for word in found):
             return tuple(found)
         self.add(key, "the list is empty, or contains something other than text in quotes", mend)
         return ()

@@ -144,5 +144,5 @@ def _quoted(word: str) -> str:
     word = word.replace("%", "%%").replace("$", "$$")
     if PLAIN_WORD.fullmatch(word):
         return word
-    escaped = word.replace("\\", "\\\\").replace('"', '\\"')
+    escaped = word.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n").replace("\t", "\\t")
     return f'"{escaped}"'

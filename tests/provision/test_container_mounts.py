@@ -84,3 +84,8 @@ def test_devices_have_the_names_that_the_inventory_gives(podman, image):
             Path(link).symlink_to("../zero")
         line = "; ".join(f"head -c 3 {link} | wc -c" for link in links)
         assert podman.start(service(line, devices=links), image) == "3\n3\n"
+
+
+def test_a_command_arrives_with_its_empty_words_and_its_lines(podman, image):
+    text = service("", command=["sh", "-c", 'echo "$#"\n\techo "[$1]"', "-", ""])
+    assert podman.start(text, image) == "1\n[]\n"

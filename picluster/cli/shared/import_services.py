@@ -27,7 +27,9 @@ from picluster.model.inventory import Inventory
 from picluster.provision.steps import SMALL_BYTES
 from picluster.setup.compose.document import LARGEST, Document, parse_document
 from picluster.setup.compose.draft import FIRST_CONTAINER, Target, Volume
+from picluster.setup.compose.environment import LITERAL, READABLE, UNSET
 from picluster.setup.compose.inventory_text import written
+from picluster.setup.compose.section import HOME_FOLDERS
 from picluster.setup.compose.stack import Imported, convert, proposed_name
 from picluster.setup.compose.variables import parse_environment_file
 from picluster.setup.service_question import FREE_ADDRESS, NODE, Question, members
@@ -75,8 +77,20 @@ class ComposeFile:
         self.folder = path.resolve().parent
         self.files = Folder(path.parent)
         self.document = read_compose(path)
-        values = parse_environment_file(self.files.text(".env") or "", {})
-        self.variables = {name: value or "" for name, value in values.items()}
+        self._unset: list[str] = []
+        self.variables = self._read_variables()
+
+    def _read_variables(self) -> dict[str, str]:
+        """A file that cannot be read is refused: without it, passwords would become their defaults."""
+        place = self.path.parent / ".env"
+        text = self.files.text(".env") if self.files.is_file(".env") else ""
+        if text is None:
+            raise PiclusterError(f"{place} cannot be read. {READABLE}")
+        try:
+            values = parse_environment_file(text, {}, HOME_FOLDERS, self._unset)
+        except ValueError as error:
+            raise PiclusterError(f"{place}, {error}. Correct that line") from None
+        return {name: value for name, value in values.items() if value is not None}
 
     def converted(self, name: str, node: str, inventory: Path, text: str) -> Imported:
         """`text` is that of the inventory. Raises InventoryError."""
@@ -91,7 +105,9 @@ class ComposeFile:
             sections.get("volumes", {}),
             last + 1,
         )
-        return convert(self.document, self.variables, self.files, target)
+        imported = convert(self.document, self.variables, self.files, target)
+        unset = [Mistake(str(self.path.parent / ".env"), None, "", f"it {UNSET}", LITERAL)] if self._unset else []
+        return replace(imported, changed=(*unset, *imported.changed))
 
 
 def import_services(arguments: argparse.Namespace) -> int:

@@ -123,7 +123,7 @@ def _kept(path: Path) -> str:
     try:
         if path.stat().st_mode & OPEN_TO_OTHERS:
             raise PiclusterError(f"others may read {path}. Run: chmod 600 {path}")
-        return path.read_text(encoding="utf-8").rstrip("\r\n")
+        return path.read_text(encoding="utf-8-sig").rstrip("\r\n")
     except (OSError, UnicodeError) as error:
         raise PiclusterError(f"{path} cannot be read: {getattr(error, 'strerror', None) or 'it is no text'}") from error
 

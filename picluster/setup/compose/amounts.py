@@ -6,9 +6,9 @@ import re
 
 __all__ = ["megabytes", "seconds"]
 
-PART = re.compile(r"(\d+(?:\.\d+)?)(us|ms|s|m|h|d)?")
+PART = re.compile(r"(\d{1,18}+(?!\d)(?:\.\d{1,18}+(?!\d))?+)(us|ms|s|m|h|d)?")
 SECONDS = {"us": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0, None: 1.0}
-SIZE = re.compile(r"(\d+(?:\.\d+)?)\s*([kmgt]?)i?b?", re.IGNORECASE)
+SIZE = re.compile(r"(\d{1,18}(?:\.\d{1,18})?)\s*([kmgt]?)i?b?", re.IGNORECASE)
 BYTES = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40}
 
 

@@ -13,9 +13,9 @@ from picluster.inventory.containers import VARIABLE
 from picluster.model.containers import place_of
 from picluster.setup.compose.draft import Keys, Stack
 from picluster.setup.compose.section import Section
-from picluster.setup.compose.variables import parse_environment_file
+from picluster.setup.compose.variables import parse_environment_file, parse_raw_file
 
-__all__ = ["is_secret", "read_environment"]
+__all__ = ["LITERAL", "READABLE", "UNSET", "is_secret", "read_environment"]
 
 PRIVATE = re.compile(
     r"PASSW|PASSPHRASE|TOKEN|SECRET|CREDENTIAL|(?:API|AUTH|PRIVATE)_?KEY|(?:^|[_.-])(?:KEYS?|PASS|PW|PWD|PSK|SALT|DSN)\d*(?:$|[_.-])|PASS$",
@@ -23,6 +23,10 @@ PRIVATE = re.compile(
 )
 LOGIN = re.compile(r"://[^/\s:@]*:[^/\s@]+@")
 """A password in a URL."""
+READABLE = "Save it as text in UTF-8, of at most 64 kB, that you may read"
+UNSET = "uses a variable that has no value, which Compose replaces with nothing"
+LITERAL = "If a $ is part of a password, put the password in single quotes"
+"""The variable's name is not shown, since it may be such a part."""
 ANSWERS = ("", "0", "1", "true", "false", "yes", "no", "on", "off")
 
 
@@ -38,17 +42,36 @@ def read_environment(section: Section, keys: Keys, stack: Stack) -> None:
     for item in section.items("env_file"):
         path = item if isinstance(item, str) else item.text("path") or ""
         needed = isinstance(item, str) or (item.text("required") or "true").lower() != "false"
-        if not isinstance(item, str):
-            item.skip("format")
-        text = stack.files.text(path)
-        if text is not None:
-            found |= parse_environment_file(text, stack.notes.variables)
+        raw = not isinstance(item, str) and item.text("format") == "raw"
+        if stack.files.is_file(path):
+            found |= _read_file(section, stack, path, found, raw=raw)
         elif needed:
             stack.notes.mistake(
                 section.at("env_file"), f"there is no file {path}", f"Put it beside {stack.notes.document.source}"
             )
     found |= section.pairs("environment")
     _sort(section, keys, stack, found)
+
+
+def _read_file(
+    section: Section, stack: Stack, path: str, earlier: Mapping[str, str | None], *, raw: bool
+) -> dict[str, str | None]:
+    text, place = stack.files.text(path), section.at("env_file")
+    if text is None:
+        stack.notes.mistake(place, f"{path} cannot be read", READABLE)
+        return {}
+    missing: list[str] = []
+    try:
+        found = parse_raw_file(text) if raw else parse_environment_file(text, stack.notes.variables, earlier, missing)
+    except ValueError as error:
+        stack.notes.mistake(place, f"{path}, {error}", "Correct that line")
+        return {}
+    if missing:
+        stack.notes.change(place, f"{path} {UNSET}", LITERAL)
+    return {
+        name: earlier.get(name) if value is None and name not in stack.notes.variables else value
+        for name, value in found.items()
+    }
 
 
 def _sort(section: Section, keys: Keys, stack: Stack, found: Mapping[str, str | None]) -> None:
@@ -62,7 +85,7 @@ def _sort(section: Section, keys: Keys, stack: Stack, found: Mapping[str, str | 
         elif not VARIABLE.fullmatch(name):
             stack.notes.leave(path, "this is no name of a variable", "Use letters, digits and underscores")
         elif set(value) & set("\n\r\0"):
-            stack.notes.leave(path, "its value has several lines", "Put it into a file, if the program can read one")
+            stack.notes.mistake(path, "its value has several lines", "Put it into a file, if the program can read one")
         elif is_secret(name, value):
             secrets[name] = value
         else:

@@ -13,6 +13,7 @@ __all__ = ["read_ports"]
 RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?")
 LOOPBACK = ("127.0.0.1", "[::1]", "::1", "localhost")
 EVERYWHERE = ("", "0.0.0.0", "[::]", "::", "*")  # noqa: S104  addresses to read, not to listen on
+SSH = 22
 MOST = 32
 """Ports of a range that are written one by one. More become an option, which says it in one line."""
 EXAMPLE = 'Write the port of the host and the one in the container, "8080:80"'
@@ -40,6 +41,11 @@ def _read_port(stack: Stack, keys: Keys, path: KeyPath, words: tuple[str, str, s
     if not inner or not outer or (len(outer) != len(inner) and len(inner) != 1):
         stack.notes.mistake(path, "this is no port", EXAMPLE)
         return
+    if protocol == "tcp" and SSH in (inner if keys.host_network else outer[: len(inner)]):
+        stack.notes.mistake(
+            path, "port 22 is that of the Pi's SSH server, which picluster needs", 'Choose another, such as "2222:22"'
+        )
+        return
     if keys.host_network:
         keys.ports += [_spelled(port, port, protocol) for port in inner if protocol in ("tcp", "udp")]
         keys.published.update({(port, protocol): port for port in inner})
@@ -51,6 +57,9 @@ def _read_port(stack: Stack, keys: Keys, path: KeyPath, words: tuple[str, str, s
         outer = outer[:1]
     keys.published.update({(port, protocol): number for number, port in zip(outer, inner, strict=True)})
     if host in LOOPBACK or len(inner) > MOST or protocol not in ("tcp", "udp"):
+        if host in LOOPBACK:
+            mend = f"For a site, or for other machines, remove {host} from it"
+            stack.notes.change(path, "it is open only to programs on the Pi itself, and not at the floating address", mend)
         here = f"{host}:" if host in LOOPBACK else ""
         keys.options.append(f"--publish={here.replace('localhost', '127.0.0.1')}{_range(outer)}:{_range(inner)}/{protocol}")
         return

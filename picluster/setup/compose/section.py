@@ -14,7 +14,7 @@ from picluster.inventory.value_reader import nearest, quoted, spelled_out
 from picluster.setup.compose.document import Document
 from picluster.setup.compose.variables import fill
 
-__all__ = ["Notes", "Reasons", "Section"]
+__all__ = ["HOME_FOLDERS", "Notes", "Reasons", "Section"]
 
 Reasons = Mapping[str, tuple[str, str]]
 """For keys that are not carried over: why, and what to do."""

@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Sequence
 from itertools import pairwise
 
-from picluster.inventory.containers import IMAGE
+from picluster.inventory.containers import IMAGE, is_argument
 from picluster.inventory.value_reader import quoted
 from picluster.model.containers import unit_of
 from picluster.setup.compose.amounts import megabytes, seconds
@@ -76,7 +76,7 @@ def read_service(section: Section, keys: Keys, stack: Stack) -> None:
 def _read_command(section: Section, keys: Keys) -> None:
     for key in ("entrypoint", "command"):
         words = list(section.texts(key))
-        if key in section and not any(words):
+        if key in section and not any(words) and len(words) < 2:
             words = []
             keys.options += ["--entrypoint="] * (key == "entrypoint")  # not that of the image
         if len(words) == 1 and not section.is_list(key):
@@ -84,10 +84,8 @@ def _read_command(section: Section, keys: Keys) -> None:
                 words = shlex.split(words[0])
             except ValueError:
                 section.notes.mistake(section.at(key), "a quote has no end", "Close it")
-        if not all(word and word.isprintable() for word in words):
-            section.notes.leave(
-                section.at(key), "it has an empty word or several lines", "Write a script, and bring it with files"
-            )
+        if not all(map(is_argument, words)):
+            section.notes.mistake(section.at(key), "it has control characters", "Write a script, and mount that")
         elif words and key == "command":
             keys.others["command"] = words
         elif words:
@@ -163,8 +161,11 @@ def _read_devices(section: Section, keys: Keys) -> None:
 
 
 def _read_order(section: Section, keys: Keys, stack: Stack) -> None:
-    for inner in (found := section.sections("depends_on")).values():
-        inner.skip("condition", "restart", "required")
+    for name, inner in (found := section.sections("depends_on")).items():
+        inner.skip("restart", "required")
+        if inner.text("condition") == "service_healthy" and name in stack.names:
+            wrong = f"it starts when the container of {name} runs, and does not wait until that is healthy"
+            section.notes.change(inner.at("condition"), wrong, "If it ends because of that, picluster starts it again")
     after = [stack.names[name] for name in found if name in stack.names]
     if after:
         keys.others["after"] = after

@@ -41,7 +41,8 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
     stack = Stack(notes, files, target)
     top = Section(notes, document.content)
     top.skip("version")
-    stack.project = top.text("name") or stack.project
+    named = top.text("name")
+    stack.project = variables.get("COMPOSE_PROJECT_NAME") or named or stack.project
     everything = top.sections("services")
     jobs = _jobs(everything)
     services = {name: section for name, section in everything.items() if _is_carried(name, section, notes, jobs)}
@@ -75,12 +76,14 @@ def proposed_name(document: Document, folder: str) -> str:
     named, services = document.content.get("name"), document.content["services"]
     if isinstance(services, dict) and len(services) == 1:
         return joined(str(next(iter(services))), "")
-    return joined(str(named or folder), "")
+    return joined(named if isinstance(named, str) and named else folder, "")
 
 
 def _jobs(services: Mapping[str, Section]) -> set[str]:
     """Services for whose end others wait."""
-    waits = (pair for section in services.values() for pair in section.sections("depends_on").items())
+    waits = [pair for section in services.values() for pair in section.sections("depends_on").items()]
+    for _, inner in waits:
+        inner.skip("restart", "required")
     return {name for name, inner in waits if inner.text("condition") == "service_completed_successfully"}
 
 

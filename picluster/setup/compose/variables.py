@@ -6,28 +6,35 @@ Docker's documentation calls it interpolation (docs.docker.com/reference/compose
 from __future__ import annotations
 
 import re
+from collections import ChainMap
 from collections.abc import Mapping
 
-__all__ = ["fill", "parse_environment_file"]
+__all__ = ["fill", "parse_environment_file", "parse_raw_file"]
 
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 OPERATOR = re.compile(r":?[-?+]")
 DEEPEST = 20
 """Defaults within defaults."""
-LINE = re.compile(
-    r"""^[ \t]*(?:export[ \t]+)?(?P<name>[A-Za-z_][A-Za-z0-9_.-]*)[ \t]*
-        (?:=[ \t]*(?:'(?P<literal>[^']*)'|"(?P<quoted>(?:[^"\\]|\\.)*)"|(?P<bare>[^\r\n]*)))?[ \t]*(?:\#[^\r\n]*)?\r?$""",
-    re.MULTILINE | re.VERBOSE | re.DOTALL,
+LONGEST = 1 << 17
+"""Characters of a value: what Linux allows for one variable. Values that use each other could grow without bound."""
+BLANKS = r"[ \t\v\f\r\x85\xa0]*+"
+NOTHING = re.compile(r"(?:\s|#[^\n]*)*+")
+ASSIGNMENT = re.compile(
+    rf"""(?:export\s+)?(?P<name>[\w.\[\]-]+){BLANKS}
+        (?:[=:]{BLANKS}(?:'(?P<literal>(?:[^'\\]|\\.)*+)'|"(?P<quoted>(?:[^"\\]|\\.)*+)"|(?!['"])(?P<bare>[^\n]*))|\n|\Z)""",
+    re.VERBOSE | re.DOTALL,
 )
-ESCAPES = {"n": "\n", "r": "\r", "t": "\t"}
+ESCAPE = re.compile(r"\\(0\d{0,3}|.)", re.DOTALL)
+ESCAPES = dict(zip('abfnrtv"\\$', (*'\a\b\f\n\r\t\v"\\', "$$"), strict=True))
+"""Within double quotes. Every other backslash stays."""
 
 
 def fill(text: str, values: Mapping[str, str], missing: list[str], depth: int = 0) -> str:
     """The text with values in place of variables. Variables without value and default are added to `missing`. Raises
-    ValueError, whose text says what is wrong."""
+    ValueError, whose text says what is wrong. A `$` that begins no variable stays."""
     if depth > DEEPEST:
         raise ValueError("there are too many variables within each other")
-    parts, at = [], 0
+    parts, at, length = [], 0, 0
     while (found := text.find("$", at)) >= 0:
         parts.append(text[at:found])
         at = found + 1
@@ -42,7 +49,10 @@ def fill(text: str, values: Mapping[str, str], missing: list[str], depth: int = 
             parts.append(_plain(name[0], values, missing))
             at = name.end()
         else:
-            raise ValueError("a single $ begins a variable. Write $$ for the character")
+            parts.append("$")
+        length += len(parts[-1])
+        if length > LONGEST:
+            raise ValueError(f"its variables make it longer than {LONGEST:_} characters")
     return "".join(parts) + text[at:]
 
 
@@ -82,27 +92,58 @@ def _plain(name: str, values: Mapping[str, str], missing: list[str]) -> str:
     return values.get(name, "")
 
 
-def parse_environment_file(text: str, known: Mapping[str, str]) -> dict[str, str | None]:
-    """The variables of a file such as `.env`; None for those without a value. Lines that are none are left out, as Compose's
-    own reader refuses them."""
+def parse_environment_file(
+    text: str, known: Mapping[str, str], earlier: Mapping[str, str | None] | None = None, missing: list[str] | None = None
+) -> dict[str, str | None]:
+    """The variables of a file such as `.env`; None for those without a value. Within values, `known` variables come before
+    those of this file, and these before those of `earlier` files. Raises ValueError where Compose refuses the file; its text
+    names the line, and never a value."""
     found: dict[str, str | None] = {}
-    values = dict(known)
-    for line in LINE.finditer(text):
-        value = line["literal"]
-        if line["quoted"] is not None:
-            plain = re.sub(r"\\(.)", lambda escape: ESCAPES.get(escape[1], escape[1]), line["quoted"], flags=re.DOTALL)
-            value = _filled(plain, values)
-        elif line["bare"] is not None:
-            value = _filled(re.split(r"(?:^|\s)#", line["bare"], maxsplit=1)[0].strip(), values)
-        found[line["name"]] = value
-        if value is not None:
-            values[line["name"]] = value
+    own = {name: value for name, value in (earlier or {}).items() if value is not None}
+    values, at = ChainMap(dict(known), own), 0
+    while (at := _next_statement(text, at)) < len(text):
+        try:
+            line = _assignment(text, at)
+            value = _assigned(line, values, [] if missing is None else missing)
+        except ValueError as error:
+            number = text.count("\n", 0, at) + 1
+            raise ValueError(f"line {number}: {error}") from None
+        if value is None:
+            found.setdefault(line["name"], None)
+        else:
+            found[line["name"]] = own[line["name"]] = value
+        at = line.end()
     return found
 
 
-def _filled(text: str, values: Mapping[str, str]) -> str:
-    """A password may have a `$` that begins no variable."""
-    try:
-        return fill(text, values, [])
-    except ValueError:
-        return text
+def parse_raw_file(text: str) -> dict[str, str | None]:
+    """The same for `format: raw`: all after the first `=` is the value."""
+    lines = (line.lstrip().removesuffix("\r") for line in text.split("\n"))
+    parts = (line.partition("=") for line in lines if line and not line.startswith("#"))
+    return {name: value if equals else None for name, equals, value in parts}
+
+
+def _next_statement(text: str, at: int) -> int:
+    skipped = NOTHING.match(text, at)
+    return skipped.end() if skipped else at
+
+
+def _assignment(text: str, at: int) -> re.Match[str]:
+    if line := ASSIGNMENT.match(text, at):
+        return line
+    raise ValueError("expected NAME=value, and an end for each quote")
+
+
+def _assigned(line: re.Match[str], values: Mapping[str, str], missing: list[str]) -> str | None:
+    if line["literal"] is not None:
+        return re.sub(r"\\(.)", lambda escape: "'" if escape[1] == "'" else escape[0], line["literal"], flags=re.DOTALL)
+    if line["quoted"] is not None:
+        return fill(ESCAPE.sub(_unescaped, line["quoted"]), values, missing)
+    return None if line["bare"] is None else fill(line["bare"].partition(" #")[0].rstrip(), values, missing)
+
+
+def _unescaped(escape: re.Match[str]) -> str:
+    if escape[1].startswith("0"):
+        digits = escape[1][1:]
+        return chr(int(digits, 8)) if re.fullmatch("[0-3][0-7]{2}", digits) else f"\\{digits}"
+    return ESCAPES.get(escape[1], escape[0])

@@ -14,7 +14,7 @@ from tests.setup.compose.folder import converted, said, service
         ('command: ["run", "a b"]', {"command": ["run", "a b"]}),
         ("entrypoint: /run.sh", {"options": ['--entrypoint=["/run.sh"]']}),
         ('ports: ["8080:80", 53:53/udp, "0.0.0.0:81:81"]', {"ports": ["8080:80", "53/udp", "81"]}),
-        ('ports: ["7000-7002:8000-8002", "22:22"]', {"ports": ["7000:8000", "7001:8001", "7002:8002", "22"]}),
+        ('ports: ["7000-7002:8000-8002", "23:23"]', {"ports": ["7000:8000", "7001:8001", "7002:8002", "23"]}),
         ('ports: ["127.0.0.1:80:80"]', {"options": ["--publish=127.0.0.1:80:80/tcp"]}),
         ('ports: ["10000-20000:10000-20000/udp"]', {"options": ["--publish=10000-20000:10000-20000/udp"]}),
         ("ports:\n  - {target: 80, published: 8080, protocol: udp, mode: host}", {"ports": ["8080:80/udp"]}),
@@ -224,3 +224,19 @@ def test_all_mistakes_are_reported_at_once():
     with pytest.raises(InventoryError) as caught:
         converted("services:\n  a:\n    image: ${A}\n    ports: [x]\n  b:\n    restart: always\n")
     assert [mistake.line for mistake in caught.value.mistakes] == [3, 4, 5]
+
+
+def test_a_command_keeps_its_empty_words_and_its_lines():
+    assert service('command: [run, --save, "", "one\\ntwo"]')[0]["command"] == ["run", "--save", "", "one\ntwo"]
+
+
+def test_files_of_variables_use_earlier_ones_unless_they_are_raw():
+    files = {"a.env": "A=a", "b.env": "B=$A", "c.env": "C=$A #c"}
+    found, _ = service("env_file: [a.env, b.env, {path: c.env, format: raw}]", files)
+    assert found["environment"] == {"A": "a", "B": "a", "C": "$A #c"}
+
+
+@pytest.mark.parametrize(("keys", "says"), [("ports: ['22:22']", "SSH"), (f"stop_grace_period: {'1' * 60}x", "no time")])
+def test_what_cannot_work_is_refused(keys, says):
+    with pytest.raises(InventoryError, match=says):
+        service(keys)

@@ -11,6 +11,7 @@ VALUES = {"A": "a", "EMPTY": ""}
     ("text", "filled", "missing"),
     [
         ("$A-${A}", "a-a", []),
+        ("^/api$ 50 $ a month", "^/api$ 50 $ a month", []),
         ("$$A $${A}", "$A ${A}", []),
         ("${B:-b}${B-b}${EMPTY:-b}${EMPTY-b}", "bbb", []),
         ("${B:-${C:-c}}", "c", []),
@@ -25,7 +26,7 @@ def test_variables_are_filled_in(text, filled, missing):
     assert found == missing
 
 
-@pytest.mark.parametrize("text", ["${A", "${}", "$", "50 $ a month", "${A B}", "${A:-" * 30 + "}" * 30])
+@pytest.mark.parametrize("text", ["${A", "${}", "${A B}", "${A:-" * 30 + "}" * 30])
 def test_what_begins_no_variable_is_refused(text):
     with pytest.raises(ValueError, match=r"variable"):
         fill(text.replace("A:-", "B:-"), VALUES, [])
@@ -43,7 +44,6 @@ HASH=a#b
 OF_IT=${NUMBER}$A
 NOTHING=
 INHERITED
-not a variable
 """
     assert parse_environment_file(text, VALUES) == {
         "PLAIN": "two words",
@@ -56,3 +56,29 @@ not a variable
         "INHERITED": None,
     }
     assert parse_environment_file(text.replace("\n", "\r\n"), VALUES)["HASH"] == "a#b"
+
+
+@pytest.mark.parametrize(
+    ("written", "value"),
+    [
+        ("#s3cret", "#s3cret"),
+        (r'"pa\$word"', "pa$word"),
+        (r'"^\d+\.jpg"', r"^\d+\.jpg"),
+        (r"'it\'s $A\n'", r"it's $A\n"),
+        ("a\t#b #c", "a\t#b"),
+        ("5$", "5$"),
+    ],
+)
+def test_values_are_those_of_compose(written, value):
+    assert parse_environment_file(f"ONE={written}\nTWO: {written}", VALUES) == {"ONE": value, "TWO": value}
+
+
+@pytest.mark.parametrize("line", ["not a variable", 'A="sesame', "A='sesame", "A=${sesame"])
+def test_a_line_that_compose_refuses_is_named_without_its_value(line):
+    with pytest.raises(ValueError, match=r"^line 2: (?!.*sesame)"):
+        parse_environment_file(f"# first\n{line}\n", {})
+
+
+def test_values_do_not_grow_without_bound():
+    with pytest.raises(ValueError, match="longer than"):
+        parse_environment_file("A=ab\n" + "A=$A$A\n" * 60, {})
