@@ -120,6 +120,14 @@ class NoRepositoryError(BackupError):
     """There is no repository for backups yet at this place."""
 
 
+class DoesNotFitError(BackupError):
+    """A version cannot be restored into the service's volumes."""
+
+
+class FilesVanishedError(BackupError):
+    """A version was made, and some files were deleted before they could be read. Its second argument is restic's summary."""
+
+
 class RepositoryBusyError(BackupError):
     """Another node works on the repository."""
 

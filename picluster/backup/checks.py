@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import suppress
+from statistics import median_low
 
 from picluster.backup.places import RECORDS, backed_up
-from picluster.backup.versions import Record, newest_record
+from picluster.backup.versions import AHEAD_S, Record, newest_record
 from picluster.doctor.checks import Check, Checks
 from picluster.doctor.evidence import Evidence, ExaminedNode
 from picluster.doctor.findings import Finding, good, hint, warning
@@ -35,12 +36,15 @@ def look(evidence: Evidence) -> Iterator[Finding]:
             f"the data of {names} has no backup", f'Add [backup] with to = "{inventory.nodes[-1].name}" to the inventory'
         )
         return
-    known = [(patient.facts.clock_s, _records(patient)) for patient in evidence.patients]
-    now_s = max((clock_s for clock_s, _ in known), default=0.0)
+    known = {patient.node: _records(patient) for patient in evidence.patients}
+    now_s = median_low([patient.asked_s or patient.facts.clock_s for patient in evidence.patients] or [0.0])
+    views = [view for patient in evidence.patients if patient.snapshot for view in patient.snapshot.services]
     for service in services:
         if service.name in inventory.backup.without or not known:
             continue
-        record = newest_record(records[service.name] for _, records in known if service.name in records)
+        holders = {node for view in views if view.name == service.name for node in view.runs_on}
+        noted = {node: records[service.name] for node, records in known.items() if service.name in records}
+        record = newest_record(noted, now_s, holders)
         yield from _judged(service.name, record, now_s, on)
         if _is_beside(inventory, service):
             told = f"the backup of {service.name} is on the node that has its data, {inventory.backup.node}"
@@ -54,6 +58,8 @@ def _judged(name: str, record: Record, now_s: float, on: str) -> Iterator[Findin
         yield warning(f"the last backup of {name} failed: {record.failure}", "Then try again", command)
     elif not record.backed_up_s:
         yield warning(f"{name} has no backup yet", "The first one comes tonight; or make it now", command)
+    elif age_s < -AHEAD_S:
+        yield warning(f"the last backup of {name} is dated in the future", "Check the node's clock, then back up", command)
     elif age_s > LATE_S:
         yield warning(
             f"the last backup of {name} is {duration(age_s)} old", "See systemctl status picluster-backup", command

@@ -1,4 +1,4 @@
-"""Backs up, restores and lists the data of services on one node.
+"""Backs up and lists the data of services on one node.
 
 A version has one snapshot of restic with all volumes of the service, at their usual paths. Its host is the cluster for a
 service that runs once, so that it goes on with the same versions wherever it moves; and the node for one that runs
@@ -7,15 +7,15 @@ everywhere, since each node has data of its own.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
 from picluster.backup.places import FETCHED
 from picluster.backup.repository import TAG, forgetting
-from picluster.backup.versions import BEFORE_RESTORE, Record, Version, read_versions
-from picluster.errors import BackupError, NoRepositoryError
+from picluster.backup.versions import AHEAD_S, BEFORE_RESTORE, NUMBER, Record, Version, late_count, protected, read_versions
+from picluster.errors import BackupError, FilesVanishedError, NoRepositoryError
 from picluster.model.backup import Backup
 from picluster.model.containers import Volume
 from picluster.model.services import Run, Service
@@ -38,6 +38,10 @@ class Restic(Protocol):
         heard: Callable[[Message], None] = ...,
         most_s: float | None = None,
     ) -> list[Any]: ...
+    def lines(self, *words: str) -> Iterator[Any]: ...
+    def restore(self, version: str, target: str, *words: str) -> None: ...
+    def measure(self, version: str, path: str) -> tuple[int, list[str]]: ...
+    def write_sparse(self, version: str, path: str, files: Sequence[str], target: str) -> None: ...
 
 
 class Data(Protocol):
@@ -46,7 +50,13 @@ class Data(Protocol):
     def dump(self, service: Service) -> None: ...
     def snapshots(self, volumes: Iterable[Volume]) -> AbstractContextManager[dict[str, str]]: ...
     def changed_since(self, paths: Iterable[str], since_s: float) -> bool: ...
-    def paused(self, service: Service, most_s: int) -> AbstractContextManager[bool]: ...
+    def paused(self, service: Service, most_s: int) -> AbstractContextManager[Callable[[], bool]]: ...
+    def check_present(self, service: Service) -> None: ...
+    def too_large(self, path: str, most: int) -> bool: ...
+    def file_system(self, path: str) -> str: ...
+    def room_without(self, volumes: Sequence[Volume]) -> int: ...
+    def await_room(self, path: str, size: int) -> None: ...
+    def clear(self, path: str) -> None: ...
     def room(self, path: str) -> int: ...
     def empty(self, path: str) -> str: ...
     def empty_or_new(self, path: str) -> None: ...
@@ -108,14 +118,34 @@ class Job:
     def store(self, service: Service, *tags: str) -> Result:
         """Raises BackupError."""
         node, began_s = self._node, self._node.now_s()
+        node.data.check_present(service)
+        try:
+            before = self._versions([service])
+        except NoRepositoryError:
+            node.restic.make()
+            before = ()
+        number = max([len(before), *(version.number for version in before)]) + 1
         node.data.dump(service)
         paths = [volume.path for volume in service.volumes]
+        summary: Message = {}
+        vanished = False
         with node.data.snapshots(service.volumes) as shown:
             read_s = node.now_s()
-            summary = self._copy(service, paths, tags, shown=shown)
-        loose, note = [path for path in paths if path not in shown], ""
-        if node.data.changed_since(loose, read_s):
-            note = self._copy_again(service, paths, tags)
+            try:
+                summary = self._copy(service, paths, tags, number, shown=shown)
+            except FilesVanishedError as error:
+                summary, vanished = error.args[1], True
+        notes = []
+        if vanished or node.data.changed_since([path for path in paths if path not in shown], read_s):
+            notes.append(self._copy_again(service, paths, tags, number + 1))
+        if before and before[-1].time_s > read_s + AHEAD_S:
+            notes.append(f"the version before has a later date: the clock of {node.name} is wrong, or a clock was then")
+        most = int(summary.get("total_bytes_processed", 0))
+        for path in paths:
+            if node.data.too_large(path, most):
+                shared = "its files share blocks or are compressed, and would not fit written out"
+                notes.append(f"this version cannot be restored into {path}: {shared}. Make the volume larger")
+        note = "; ".join(filter(None, notes))
         return Result(
             service.name,
             node.now_s() - began_s,
@@ -126,25 +156,26 @@ class Job:
             note,
         )
 
-    def _copy_again(self, service: Service, paths: Sequence[str], tags: Sequence[str]) -> str:
+    def _copy_again(self, service: Service, paths: Sequence[str], tags: Sequence[str], number: int) -> str:
         """Files changed while they were read: read these again while the service pauses. Returns what to know about it."""
         moving = (
             "some files changed while they were read. If that is a database, give the service a dump (docs/guides/backup.md)"
         )
         with self._node.data.paused(service, PAUSE_S) as is_paused:
-            if not is_paused:
+            if not is_paused():
                 return moving
             try:
-                self._copy(service, paths, tags, most_s=PAUSE_S - 2)
+                self._copy(service, paths, tags, number, most_s=PAUSE_S - 2)
             except BackupError:
                 return moving
-        return ""
+            return "" if is_paused() else moving
 
     def _copy(
         self,
         service: Service,
         paths: Sequence[str],
         tags: Sequence[str],
+        number: int,
         *,
         shown: Mapping[str, str] | None = None,
         most_s: float | None = None,
@@ -158,23 +189,27 @@ class Job:
             f"--host={self.host(service)}",
             *self._tags(service.name, *tags),
             *unwanted,
+            f"--exclude={NUMBER}{number}",
             *paths,
             *self._node.cluster_files,
         )
-        return self._first(lambda: self._node.restic.run(*words, shown=shown, heard=heard, most_s=most_s))
+        found = self._node.restic.run(*words, shown=shown, heard=heard, most_s=most_s)
+        return next((one for one in found if isinstance(one, dict) and one.get("message_type") == "summary"), {})
 
     def forget(self) -> None:
-        """Delete old versions. Raises BackupError."""
-        self._node.restic.run(*forgetting(self._backup))
-
-    def _first(self, copy: Callable[[], list[Any]]) -> Message:
-        """Run it; the first time the repository is made."""
-        try:
-            found = copy()
-        except NoRepositoryError:
-            self._node.restic.make()
-            found = copy()
-        return next((one for one in found if isinstance(one, dict) and one.get("message_type") == "summary"), {})
+        """Delete old versions: restic chooses them by their dates, and wrong dates are made up for. Raises BackupError."""
+        restic, lines = self._node.restic, self._lines().values()
+        more = max(map(late_count, lines), default=0)
+        unwanted = {
+            one["id"]
+            for groups in restic.run(*forgetting(self._backup, more))
+            for group in groups
+            for one in group["remove"] or ()
+        }
+        unwanted &= {version.id for line in lines for version in line}
+        unwanted -= {one for line in lines for one in protected(line, self._backup.days)}
+        if unwanted:
+            restic.run("forget", "--prune", *sorted(unwanted))
 
     @staticmethod
     def _tags(*tags: str) -> tuple[str, ...]:
@@ -186,49 +221,25 @@ class Job:
     # ── older versions ──────────────────────────────────────────────────────────────────────────────────────────────
 
     def versions(self, services: Iterable[Service]) -> tuple[Version, ...]:
-        """Raises BackupError."""
-        hosts = {service.name: self.host(service) for service in services}
+        """Those of each service in the order in which they were made. Raises BackupError."""
         try:
-            found = self._node.restic.run("snapshots", f"--tag={TAG}")
+            return self._versions(services)
         except NoRepositoryError:
             return ()
-        own = [one for snapshots in found for one in snapshots]
-        return read_versions(one for one in own if any(hosts.get(tag) == one["hostname"] for tag in one["tags"]))
 
-    def size(self, version: Version) -> int:
-        [found] = self._node.restic.run("stats", "--mode=restore-size", version.id)
-        return int(found["total_size"])
+    def _versions(self, services: Iterable[Service]) -> tuple[Version, ...]:
+        lines = self._lines()
+        return tuple(version for service in services for version in lines.get((self.host(service), service.name), ()))
 
-    def extract(self, version: Version, target: str, *paths: str) -> None:
-        """Write the version's files below `target`: all, or those in `paths`. Raises BackupError."""
-        self._node.restic.run("restore", version.id, f"--target={target}", *(f"--include={path}" for path in paths))
-
-    def fetch(self, service: Service, version: Version) -> None:
-        """Put the version beside the present data, while the service runs. Raises BackupError."""
-        data, size = self._node.data, self.size(version)
-        for volume in service.volumes:
-            if (room := data.room(volume.path)) < size:
-                wrong = (
-                    f"{volume.path} has {room / 1e6:.0f} MB free, and this version needs {size / 1e6:.0f} MB beside the data"
-                )
-                mend = f"Free space there, or extract it elsewhere: picluster restore {service.name} --to DIR"
-                raise BackupError(f"{wrong}. {mend}")
-        try:
-            for volume in service.volumes:
-                self.extract(version, data.empty(f"{volume.path}/{FETCHED}"), volume.path)
-        except BackupError:
-            self.discard(service)
-            raise
-
-    def discard(self, service: Service) -> None:
-        for volume in service.volumes:
-            self._node.data.remove(f"{volume.path}/{FETCHED}")
+    def _lines(self) -> dict[tuple[str, str], tuple[Version, ...]]:
+        """All versions, by host and service."""
+        found: dict[tuple[str, str], list[Message]] = {}
+        for snapshots in self._node.restic.run("snapshots", f"--tag={TAG}"):
+            for one in snapshots:
+                name = next((tag for tag in one["tags"] if tag not in (TAG, BEFORE_RESTORE)), "")
+                found.setdefault((one["hostname"], name), []).append(one)
+        return {key: read_versions(own, self._node.now_s()) for key, own in found.items()}
 
     def keep(self, service: Service) -> None:
         """Make a version of the data that will be replaced, while the service is stopped. Raises BackupError."""
         self.store(replace(service, dump=""), BEFORE_RESTORE)
-
-    def exchange(self, service: Service) -> None:
-        """Replace the present data by the fetched version. Raises BackupError."""
-        for volume in service.volumes:
-            self._node.data.exchange(volume.path)

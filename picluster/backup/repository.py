@@ -5,6 +5,7 @@ Debian 12 has restic 0.14, which has neither exit codes for these errors nor `--
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -14,7 +15,7 @@ from picluster.errors import BackupError, NoRepositoryError, RepositoryBusyError
 from picluster.model.backup import Backup
 from picluster.model.inventory import Inventory
 
-__all__ = ["FOLDER", "TAG", "Repository", "error_of", "forgetting", "repository_of", "variables"]
+__all__ = ["ANSWER_S", "FOLDER", "TAG", "Repository", "error_lines", "error_of", "forgetting", "repository_of", "variables"]
 
 TAG = "picluster"
 """All versions have it, since others may use the same repository."""
@@ -30,7 +31,19 @@ SSH = (
 )
 
 ERRORS = (
-    ("unable to open config file", NoRepositoryError, "{place} has no backups yet", "picluster backup makes the first one"),
+    (
+        # restic begins with these words whatever keeps it from the repository.
+        "unable to open config file.*(no such file|does not exist|not ?found)",
+        NoRepositoryError,
+        "{place} has no backups yet",
+        "picluster backup makes the first one",
+    ),
+    (
+        r"\(40[13]\)|Unauthorized|Forbidden|Access ?Denied",
+        BackupError,
+        "{place} refuses the login",
+        "Check backup/environment in the directory of secrets, and run picluster up",
+    ),
     ("repository is already locked", RepositoryBusyError, "another node works on {place}", "Try again in some minutes"),
     (
         "wrong password",
@@ -52,7 +65,8 @@ ERRORS = (
     ),
     ("Permission denied", BackupError, "{place} refuses the login or the file", "Run picluster up, which sets both right"),
     (
-        "Connection refused|timed out|No route to host|unreachable|Connection closed|Could not resolve|no such host",
+        "Connection refused|timed out|i/o timeout|No route to host|unreachable"
+        "|Connection closed|Could not resolve|no such host",
         BackupError,
         "{place} does not answer",
         "Check that it is on, then run picluster backup",
@@ -93,16 +107,30 @@ def variables(text: str) -> dict[str, str]:
     return {name.strip(): value.strip() for name, equals, value in lines if equals}
 
 
-def forgetting(backup: Backup) -> tuple[str, ...]:
-    """The arguments that keep the wanted versions of each service, and delete what only others needed."""
+def forgetting(backup: Backup, more: int = 0) -> tuple[str, ...]:
+    """The arguments that ask which versions are no longer wanted. `more` of each kind are kept beyond the wanted ones."""
     kept = {"daily": backup.days, "weekly": backup.weeks, "monthly": backup.months}
-    words = (f"--keep-{name}={count}" for name, count in kept.items() if count)
-    return ("forget", f"--tag={TAG}", "--group-by=host,tags", f"--keep-within={UNDO_DAYS}d", *words, "--prune")
+    words = (f"--keep-{name}={count + more}" for name, count in kept.items() if count)
+    return ("forget", f"--tag={TAG}", "--group-by=host,tags", f"--keep-within={UNDO_DAYS}d", *words, "--dry-run")
+
+
+def error_lines(said: str) -> list[str]:
+    """restic's standard error as plain lines; since 0.17 some of it is JSON."""
+    lines = []
+    for line in said.splitlines():
+        try:
+            message = json.loads(line)
+            error = message.get("error") or message
+            text = f"{message.get('item', '')} {error.get('message') or json.dumps(error)}"
+        except (ValueError, AttributeError):
+            text = line
+        lines += [one.strip() for one in text.splitlines() if one.strip()]
+    return lines
 
 
 def error_of(said: str, place: str) -> BackupError:
     """What restic's last words mean, and what to do."""
-    lines = [line.strip() for line in said.splitlines() if line.strip()]
+    lines = error_lines(said)
     for pattern, kind, wrong, mend in ERRORS:
         for line in lines:
             if re.search(pattern, line, re.IGNORECASE):

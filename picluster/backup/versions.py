@@ -1,16 +1,31 @@
-"""The versions in a repository, and what is known of each service's backups and rehearsals."""
+"""The versions in a repository, and what is known of each service's backups and rehearsals.
+
+A Pi has no clock of its own, so a date may be wrong in either direction. So each version has a number, which gives the
+order; its date is believed where it agrees with that order.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
 
-from picluster.backup.repository import TAG
+from picluster.backup.repository import TAG, UNDO_DAYS
 from picluster.errors import BackupError
 
-__all__ = ["Record", "Version", "chosen", "newest_record", "read_versions"]
+__all__ = [
+    "AHEAD_S",
+    "NUMBER",
+    "Record",
+    "Version",
+    "chosen",
+    "late_count",
+    "newest_record",
+    "ordered",
+    "protected",
+    "read_versions",
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +37,9 @@ class Version:
     paths: tuple[str, ...]
     before_restore: bool = False
     """Whether it has the data that a restore replaced."""
+    number: int = 0
+    """Counts the versions of the service; 0 for those of 0.2.0."""
+    wrong_date: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,23 +57,77 @@ class Record:
 
 
 BEFORE_RESTORE = "before-restore"
+NUMBER = "/.picluster-version-"
+"""With the number after it, a pattern that restic is told to exclude, and stores with the snapshot. A tag would put each
+version into a group of its own, from which nothing is ever deleted."""
+AHEAD_S = 3_600.0
+"""How far clocks may differ before a date counts as being in the future."""
+UNDO_S = UNDO_DAYS * 86_400.0
 
 
-def read_versions(snapshots: Iterable[Mapping[str, Any]]) -> tuple[Version, ...]:
-    """From `restic snapshots --json`, the oldest first."""
+def read_versions(snapshots: Iterable[Mapping[str, Any]], now_s: float) -> tuple[Version, ...]:
+    """From `restic snapshots --json` of one service and host, the oldest first."""
     found = []
     for one in snapshots:
         tags = [tag for tag in one.get("tags") or () if tag not in (TAG, BEFORE_RESTORE)]
+        numbers = [int(word.removeprefix(NUMBER)) for word in one.get("excludes") or () if word.startswith(NUMBER)]
         if tags:
             time_s = datetime.fromisoformat(one["time"]).timestamp()
-            found.append(Version(one["id"], tags[0], time_s, tuple(one["paths"]), BEFORE_RESTORE in one["tags"]))
-    return tuple(sorted(found, key=lambda version: version.time_s))
+            about = (tuple(one["paths"]), BEFORE_RESTORE in one["tags"], max(numbers, default=0))
+            found.append(Version(one["id"], tags[0], time_s, *about))
+    return ordered(found, now_s)
 
 
-def chosen(versions: Iterable[Version], service: str, until_s: float) -> Version:
-    """The service's newest version that is not later. Raises BackupError."""
+def ordered(versions: Iterable[Version], now_s: float) -> tuple[Version, ...]:
+    """The versions of one service in the order in which they were made, with their wrong dates marked."""
+    by_number = sorted(versions, key=lambda one: (one.number, one.time_s))
+    numbered = [one for one in by_number if one.number]
+    # The longest run of rising dates is believed. Of two such runs the one that is not in the future, then the earlier one.
+    runs: list[tuple[int, int, tuple[Version, ...]]] = [(0, 0, ())]
+    for one in numbered:
+        fitting = (run for run in runs if not run[2] or run[2][-1].time_s <= one.time_s)
+        count, past, run = max(fitting, key=lambda run: run[:2])
+        runs.append((count + 1, past + (one.time_s <= now_s + AHEAD_S), (*run, one)))
+    believed = {one.id for one in max(runs, key=lambda run: run[:2])[2]}
+    plain_s = [one.time_s for one in by_number if not one.number and one.time_s <= now_s + AHEAD_S]
+    placed, last_s = [], 0.0
+    for one in by_number:
+        wrong = one.time_s > now_s + AHEAD_S or (one.number > 0 and one.id not in believed)
+        if not one.number:
+            placed.append((0.0 if wrong else one.time_s, replace(one, wrong_date=wrong)))
+            continue
+        # The number of a version counts those without one that were there before it.
+        before_s = plain_s[min(len(plain_s), numbered[0].number - 1) - 1] if plain_s and numbered[0].number > 1 else 0.0
+        wrong = wrong or one.time_s < before_s
+        last_s = max(last_s, before_s) if wrong else one.time_s
+        placed.append((last_s, replace(one, wrong_date=wrong)))
+    return tuple(one for _, one in sorted(placed, key=lambda pair: pair[0]))
+
+
+def late_count(versions: Sequence[Version]) -> int:
+    """How many of these ordered versions may take the place of a wanted one through a date that is too late. The node that
+    has just made the last one cannot know that about it, so a leap counts."""
+    leap = len(versions) > 1 and versions[-1].time_s - versions[-2].time_s > UNDO_S
+    return leap + sum(one.wrong_date and one.time_s >= versions[-1].time_s for one in versions)
+
+
+def protected(versions: Sequence[Version], days: int) -> set[str]:
+    """Of these ordered versions, the IDs of those that stay whatever their dates say."""
+    recent = [one for one in versions[-max(days, UNDO_DAYS) :] if one.wrong_date]
+    believed = [one for one in versions if not one.wrong_date]
+    if len(believed) > 1 and believed[-1].time_s - believed[-2].time_s > UNDO_S:
+        recent += [one for one in believed if one.time_s >= believed[-2].time_s - UNDO_S]
+    return {one.id for one in (*recent, *versions[-1:])}
+
+
+def chosen(versions: Iterable[Version], service: str, until_s: float | None = None) -> Version:
+    """Of these ordered versions, the service's newest one, or the newest that is not later. Raises BackupError."""
     own = [version for version in versions if version.service == service]
-    fitting = [version for version in own if version.time_s <= until_s]
+    fitting = own
+    if until_s is not None:
+        named = [one for one in own if 0 <= until_s - one.time_s < 2e-3]  # as the controller names one
+        earlier = [one for one in own if one.time_s <= until_s]
+        fitting = named or [one for one in earlier if not one.wrong_date] or earlier
     if fitting:
         return fitting[-1]
     if not own:
@@ -64,15 +136,17 @@ def chosen(versions: Iterable[Version], service: str, until_s: float) -> Version
     raise BackupError(f"there is no version of {service} from then; the oldest one is of {oldest:%Y-%m-%d %H:%M}")
 
 
-def newest_record(records: Iterable[Record]) -> Record:
-    """What several nodes know of one service, since it may have moved."""
-    all_records = tuple(records)
-    latest = max(all_records, key=lambda one: max(one.backed_up_s, one.failed_s), default=Record())
-    rehearsed = max(all_records, key=lambda one: one.rehearsed_s, default=Record())
-    return replace(
-        latest,
-        backed_up_s=max((one.backed_up_s for one in all_records), default=0.0),
-        rehearsed_s=rehearsed.rehearsed_s,
-        rehearsal=rehearsed.rehearsal,
-        rehearsed_well=rehearsed.rehearsed_well,
-    )
+def newest_record(records: Mapping[str, Record], now_s: float, holders: Collection[str] = ()) -> Record:
+    """What several nodes know of one service, since it may have moved. A date in the future counts for nothing, and no date
+    hides a failure on one of the `holders`, which have the data now."""
+
+    def past(time_s: float) -> float:
+        return time_s if time_s <= now_s + AHEAD_S else 0.0
+
+    all_records = [*records.values()] or [Record()]
+    backed_up_s = max(past(one.backed_up_s) for one in all_records)
+    failed = [one for node, one in records.items() if one.failure and (node in holders or one.failed_s >= backed_up_s)]
+    latest = max(failed, key=lambda one: past(one.failed_s), default=Record())
+    rehearsed = max(all_records, key=lambda one: (past(one.rehearsed_s), one.rehearsed_s))
+    backed_up_s = backed_up_s or max(one.backed_up_s for one in all_records)
+    return replace(rehearsed, backed_up_s=backed_up_s, failed_s=latest.failed_s, failure=latest.failure)

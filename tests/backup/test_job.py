@@ -12,6 +12,7 @@ from picluster.adapters.backup.restic import Restic
 from picluster.adapters.backup.service_data import ServiceData
 from picluster.backup.job import Job, Node
 from picluster.backup.repository import Repository
+from picluster.backup.restoring import Restoring
 from picluster.backup.versions import Record, chosen
 from picluster.errors import BackupError
 from picluster.model.backup import Backup
@@ -30,9 +31,9 @@ class Unpausable(ServiceData):
     pauses = 0
 
     @contextmanager
-    def paused(self, _service: Service, _most_s: int) -> Iterator[bool]:
+    def paused(self, _service: Service, _most_s: int) -> Iterator[object]:
         self.pauses += 1
-        yield True
+        yield lambda: True
 
 
 class Desk:
@@ -55,6 +56,23 @@ class Desk:
         read, write = lambda name: self.records.get(name, Record()), self.records.__setitem__
         outside = Node(node, "cluster", restic, self.files, time.time, lambda *_: None, read, write)
         return Job(outside, Backup("pi3"))
+
+    @property
+    def restoring(self):
+        return Restoring(self.job._node, self.job)
+
+    def restore(self, version):
+        plan = self.restoring.plan(self.service, version)
+        if plan.beside:
+            self.restoring.fetch(plan)
+        self.job.keep(self.service)
+        if plan.beside:
+            self.restoring.exchange(plan)
+        else:
+            self.restoring.way_back(self.service)
+            self.restoring.clear(plan)
+            self.restoring.refill(plan)
+        return plan
 
     def content(self):
         """Everything that a restore has to bring back."""
@@ -87,16 +105,12 @@ def test_a_restore_brings_back_every_byte_and_a_second_one_undoes_it(desk):
     (desk.data / "new").write_text("new")
     spoilt = desk.content()
     [version] = desk.job.versions([desk.service])
-    desk.job.fetch(desk.service, version)
-    desk.job.keep(desk.service)
-    desk.job.exchange(desk.service)
+    desk.restore(version)
     assert desk.content() == before
 
     aside = chosen(desk.job.versions([desk.service]), "home", time.time())
     assert aside.before_restore
-    desk.job.fetch(desk.service, aside)
-    desk.job.keep(desk.service)
-    desk.job.exchange(desk.service)
+    desk.restore(aside)
     assert desk.content() == spoilt
 
 
@@ -116,7 +130,8 @@ def test_files_that_change_meanwhile_are_read_again_while_the_service_pauses(des
     result = desk.job.back_up(desk.service)
     assert (result.failure, result.note, desk.files.pauses) == ("", "", 1)
     newest = desk.job.versions([desk.service])[-1]
-    desk.job.extract(newest, str(desk.place / "out"))
+    (desk.place / "out").mkdir()
+    desk.restoring.extract(desk.service, newest, str(desk.place / "out"))
     assert (desk.place / f"out{desk.data}/file").read_text() == "two"
 
 

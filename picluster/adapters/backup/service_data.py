@@ -8,13 +8,16 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Iterable, Iterator
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
 from picluster.adapters.btrfs import PLACE
 from picluster.adapters.disk_commands import run
+from picluster.adapters.service_processes import ROOTS
 from picluster.backup.places import FETCHED
 from picluster.errors import BackupError
 from picluster.model.containers import Volume
@@ -24,6 +27,9 @@ __all__ = ["ServiceData"]
 
 SNAPSHOT = "backup"
 DUMP_S = 3_600.0
+ROOM_S = 180.0
+"""btrfs gives the space of deleted files back some time after their last snapshot has gone."""
+LOOK_S = 0.2
 _run = partial(run, kind=BackupError)
 
 
@@ -33,6 +39,22 @@ class ServiceData:
     def __init__(self, place: Path = PLACE) -> None:
         """`place` has the copied volumes."""
         self._place = place
+
+    def check_present(self, service: Service) -> None:
+        """restic would store a missing or an unmounted directory, or a link in its place, as a version without data."""
+        for volume in service.volumes:
+            path = Path(volume.path)
+            if volume.is_copied and not path.is_mount():
+                raise BackupError(f"{path} is not mounted, since {service.name} does not run. Start it, then back it up")
+            if path.is_symlink() and not volume.is_copied:
+                raise BackupError(f"{path} is a link. Write {path.resolve()} as the path of [volumes.{volume.name}]")
+            if not path.exists():
+                raise BackupError(f"{path} is not there. Run picluster up")
+
+    def too_large(self, path: str, most: int) -> bool:
+        """Whether the files there, which have `most` bytes at most, would not fit their file system if each were written."""
+        total = shutil.disk_usage(path).total
+        return most > total and _used(path) > total
 
     def dump(self, service: Service) -> None:
         """Run its own dump command, in its container if it has one."""
@@ -66,26 +88,46 @@ class ServiceData:
         return any(changed_s >= since_s for path in paths for changed_s in _change_times(path))
 
     @contextmanager
-    def paused(self, service: Service, most_s: int) -> Iterator[bool]:
-        """Freeze the service (man 1 systemctl, freeze); whether that was possible. It goes on after `most_s` at the latest,
-        even if this process is killed meanwhile."""
-        thaw, guard = ("systemctl", "thaw", service.unit), f"picluster-thaw-{service.name}"
+    def paused(self, service: Service, most_s: int) -> Iterator[Callable[[], bool]]:
+        """Freeze the service; gives a function that says whether it is frozen still. It goes on when it is told to stop, and
+        after `most_s` at the latest, even if this process is killed meanwhile.
+
+        This is done in its control group (Documentation/admin-guide/cgroup-v2.rst). After `systemctl freeze`, systemd
+        257 refuses to start, stop or thaw a unit whose processes were killed."""
+        guard = f"picluster-thaw-{service.name}"
         try:
-            _run("systemd-run", "--quiet", "--collect", f"--unit={guard}", f"--on-active={most_s}", *thaw)
-        except BackupError:
-            yield False
+            group = _run("systemctl", "show", "--property=ControlGroup", "--value", service.unit).strip().lstrip("/")
+            switch = next(one for root in ROOTS if group and (one := root / group / "cgroup.freeze").exists())
+            timer = (f"--unit={guard}", f"--on-active={most_s}", "--timer-property=AccuracySec=100ms")
+            thaw = (f"--working-directory={switch.parent}", "sh", "-c", "echo 0 >cgroup.freeze")
+            _run("systemd-run", "--quiet", "--collect", *timer, *thaw)
+        except (BackupError, StopIteration):  # it does not run, or control groups have version 1
+            yield lambda: False
             return
+        over = threading.Event()
+
+        def thaw_in_time() -> None:
+            with suppress(BackupError):
+                while not over.wait(LOOK_S):
+                    _run("systemctl", "is-active", service.unit)
+            with suppress(OSError):  # the group has gone with its processes
+                switch.write_text("0", encoding="ascii")
+
+        def is_frozen() -> bool:
+            with suppress(OSError):
+                return switch.read_text(encoding="ascii").strip() == "1"
+            return False
+
+        with suppress(OSError):
+            switch.write_text("1", encoding="ascii")
+        watcher = threading.Thread(target=thaw_in_time, daemon=True)
+        watcher.start()
         try:
-            _run("systemctl", "freeze", service.unit)
-            is_paused = True
-        except BackupError:  # it does not run, or control groups have version 1
-            is_paused = False
-        try:
-            yield is_paused
+            yield is_frozen
         finally:
-            with suppress(BackupError):  # then the guard does it
-                if is_paused:
-                    _run(*thaw)
+            over.set()
+            watcher.join()
+            with suppress(BackupError):
                 _run("systemctl", "stop", f"{guard}.timer")
 
     # ── an older version ────────────────────────────────────────────────────────────────────────────────────────────
@@ -96,6 +138,28 @@ class ServiceData:
             return shutil.disk_usage(path).free
         except OSError as error:
             raise BackupError(f"{path} cannot be read: {error.strerror}") from error
+
+    def file_system(self, path: str) -> str:
+        """The same text for all paths that share their free space."""
+        return _run("findmnt", "--noheadings", "--nofsroot", "--output=SOURCE", "--target", path).splitlines()[-1]
+
+    def room_without(self, volumes: Sequence[Volume]) -> int:
+        """The free bytes of a file system once these volumes on it are empty. Data that was set aside may hold blocks."""
+        usage = shutil.disk_usage(volumes[0].path)
+        kept = [self._place / volume.name / "kept" for volume in volumes if volume.copy_s]
+        freed = min(usage.used, sum(_used(volume.path) for volume in volumes))
+        return usage.free + max(0, freed - sum(_used(str(path)) for path in kept if path.exists()))
+
+    def await_room(self, path: str, size: int) -> None:
+        """Wait for that many free bytes; where they do not come, writing fails and says so."""
+        deadline_s = time.monotonic() + ROOM_S
+        while self.room(path) < size and time.monotonic() < deadline_s:
+            _run("sync", "--file-system", path, most_s=DUMP_S)
+            time.sleep(1.0)
+
+    def clear(self, path: str) -> None:
+        """Delete everything in the directory."""
+        _run("find", path, "-xdev", "-mindepth", "1", "-delete", most_s=DUMP_S)
 
     def empty(self, path: str) -> str:
         """Make an empty directory there, whatever it was before; returns its path. The directory above it keeps its time."""
@@ -155,6 +219,10 @@ def _change_times(path: str) -> Iterator[float]:
         for name in (".", *files):
             with suppress(OSError):
                 yield os.lstat(os.path.join(directory, name)).st_ctime  # noqa: PTH118  a million files are looked at
+
+
+def _used(path: str) -> int:
+    return int(_run("du", "--summarize", "--one-file-system", "--block-size=1", path, most_s=DUMP_S).split()[0])
 
 
 def _delete(snapshot: Path) -> None:

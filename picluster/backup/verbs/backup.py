@@ -19,7 +19,7 @@ from datetime import datetime
 from typing import Any
 
 from picluster.backup.places import SPARE
-from picluster.backup.versions import Record, newest_record
+from picluster.backup.versions import Record, Version, newest_record, ordered
 from picluster.cli.shared.inventory_option import add_inventory_option
 from picluster.errors import BackupError
 from picluster.model.serialization import plain, rebuilt
@@ -143,9 +143,11 @@ def summary(answers: Mapping[str, Mapping[str, Any]]) -> list[dict[str, Any]]:
     services = {name: node for node, answer in answers.items() for name in answer["here"]}
     found = []
     for name, node in sorted(services.items()):
-        records = [rebuilt(Record, answer["records"][name]) for answer in answers.values() if name in answer["records"]]
-        versions = [version for version in answers[node]["versions"] if version["service"] == name]
-        record: Any = plain(newest_record(records))
+        records = {other: rebuilt(Record, one["records"][name]) for other, one in answers.items() if name in one["records"]}
+        own = (rebuilt(Version, version) for version in answers[node]["versions"] if version["service"] == name)
+        versions = plain(ordered(own, time.time()))
+        holders = [other for other, answer in answers.items() if name in answer["here"]]
+        record: Any = plain(newest_record(records, time.time(), holders))
         found.append({"service": name, "node": node, "versions": versions, **record})
     return found
 
@@ -153,8 +155,10 @@ def summary(answers: Mapping[str, Mapping[str, Any]]) -> list[dict[str, Any]]:
 def lines_of(services: Iterable[Mapping[str, Any]]) -> Iterator[str]:
     now_s = time.time()
     for one in services:
-        last = max((version["time_s"] for version in one["versions"]), default=0.0)
+        last = max((version["time_s"] for version in one["versions"] if not version["wrong_date"]), default=0.0)
         backed_up = f"last backup {duration(now_s - last)} ago" if last else "no backup yet"
+        if one["versions"] and one["versions"][-1]["wrong_date"]:
+            last, backed_up = 0.0, "the last backup has a wrong date; check the clock of its node"
         rehearsed = f"rehearsed {duration(now_s - one['rehearsed_s'])} ago" if one["rehearsed_s"] else "never rehearsed"
         well = last and not one["failure"] and (one["rehearsed_well"] or not one["rehearsed_s"])
         yield f"{'✓' if well else '!'} {one['service']}: {backed_up}, {rehearsed}"
@@ -164,4 +168,5 @@ def lines_of(services: Iterable[Mapping[str, Any]]) -> Iterator[str]:
             yield f"    {one['rehearsal']}"
         for version in reversed(one["versions"]):
             about = ", before a restore" if version["before_restore"] else ""
+            about += ", by a wrong clock" if version["wrong_date"] else ""
             yield f"    {datetime.fromtimestamp(version['time_s']).astimezone():%Y-%m-%d %H:%M}{about}"

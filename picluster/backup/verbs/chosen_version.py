@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 from picluster.backup.verbs.backup import add_here
-from picluster.backup.versions import Version, chosen
+from picluster.backup.versions import Version, chosen, ordered
 from picluster.cli.shared.inventory_option import add_inventory_option
 from picluster.cli.shared.time_arguments import FORMS, moment
 from picluster.errors import BackupError
@@ -43,7 +43,7 @@ def until(word: str) -> float:
 
 def found_version(versions: Iterable[Version], arguments: argparse.Namespace) -> Version:
     """Raises BackupError."""
-    return chosen(versions, arguments.service, time.time() if arguments.at is None else arguments.at)
+    return chosen(versions, arguments.service, arguments.at)
 
 
 def version_there(there: Cluster, arguments: argparse.Namespace) -> tuple[str, Version]:
@@ -62,8 +62,9 @@ def version_there(there: Cluster, arguments: argparse.Namespace) -> tuple[str, V
 def told_version(version: Version) -> str:
     """`2026-12-19 03:31 (1 d ago)`."""
     made = datetime.fromtimestamp(version.time_s).astimezone()
-    return f"{made:%Y-%m-%d %H:%M} ({duration(time.time() - version.time_s)} ago)"
+    age = "by a wrong clock" if version.wrong_date else f"{duration(max(0.0, time.time() - version.time_s))} ago"
+    return f"{made:%Y-%m-%d %H:%M} ({age})"
 
 
 def _versions(answer: Mapping[str, Any]) -> list[Version]:
-    return [rebuilt(Version, version) for version in answer["versions"]]
+    return list(ordered((rebuilt(Version, version) for version in answer["versions"]), time.time()))

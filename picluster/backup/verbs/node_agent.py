@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Mapping
 
 from picluster.adapters.control import ask
 from picluster.adapters.replicator_socket import ask_replicator
 from picluster.cli.shared.agent_commands import RUN_DIR
 from picluster.errors import BackupError, ControlError
+from picluster.model.inventory import Inventory
 from picluster.model.services import Service
-from picluster.model.snapshot import ClusterSnapshot
+from picluster.model.snapshot import ClusterSnapshot, NodeState
 from picluster.model.status import read_status
 
-__all__ = ["Agent", "closed", "opened", "told_address"]
+__all__ = ["Agent", "check_copies", "closed", "is_off", "opened", "told_address"]
 
 
 class Agent:
@@ -35,6 +37,34 @@ def told_address(name: str) -> str:
     if not endpoint:
         raise BackupError(f"{name}, which keeps the backups, is silent. Check that it is on, then run picluster backup")
     return endpoint.rpartition(":")[0].strip("[]")
+
+
+def is_off(inventory: Inventory, name: str) -> bool:
+    """Whether that is a node of the cluster which a majority no longer hears, and whose kernel does not answer either."""
+    node = inventory.node(name)
+    try:
+        cluster = Agent().snapshot()
+    except ControlError:
+        return False
+    view = next((one for one in cluster.nodes if one.name == name), None)
+    if node is None or view is None or not cluster.quorum.held or view.state not in (NodeState.SILENT, NodeState.LEFT):
+        return False
+    address = view.endpoint.rpartition(":")[0].strip("[]") or str(node.address or "")
+    try:
+        socket.create_connection((address, node.access.port), timeout=5).close()
+    except OSError as error:
+        return bool(address) and not isinstance(error, ConnectionRefusedError)
+    return False
+
+
+def check_copies(service: Service) -> None:
+    """Raises BackupError where emptying a volume would free nothing: a snapshot is kept for a node whose copy is behind."""
+    for volume in service.volumes:
+        if volume.copy_s:
+            current = ask_replicator({"do": "state"})["volumes"][volume.name].get("current", ())
+            if behind := " and ".join(node for node in volume.nodes if node not in current):
+                wrong = f"{volume.path} has no room for this version while a snapshot is kept for the copy on {behind}"
+                raise BackupError(f"{wrong}. Bring that node back, or make the volume larger (size_mb)")
 
 
 def opened(service: Service) -> None:

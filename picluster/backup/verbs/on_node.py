@@ -22,6 +22,7 @@ from picluster.agent.configuration import Place, read_place
 from picluster.backup.job import Job, Node
 from picluster.backup.places import backed_up
 from picluster.backup.repository import Repository, repository_of
+from picluster.backup.restoring import Restoring
 from picluster.cli.shared.own_machine import AGENT
 from picluster.errors import BackupError
 from picluster.inventory.value_reader import suggestion
@@ -42,6 +43,7 @@ class Here:
     place: Place
     backup: Backup
     job: Job
+    restoring: Restoring
     data: ServiceData
     records: Records
 
@@ -76,7 +78,7 @@ def here() -> Here:
     node = Node(
         place.node.name,
         place.inventory.cluster,
-        Restic(partial(repository, place, backup)),
+        Restic(partial(repository, place, backup), tell=say, is_dead=partial(is_dead, place)),
         data,
         time.time,
         progress.tell,
@@ -84,7 +86,14 @@ def here() -> Here:
         records.write,
         tuple(cluster_files()),
     )
-    return Here(place, backup, Job(node, backup), data, records)
+    job = Job(node, backup)
+    return Here(place, backup, job, Restoring(node, job), data, records)
+
+
+def is_dead(place: Place, host: str) -> bool:
+    from picluster.backup.verbs.node_agent import is_off  # noqa: PLC0415  most of a backup's own time are its imports
+
+    return is_off(place.inventory, host)
 
 
 def repository(place: Place, backup: Backup) -> Repository:

@@ -19,7 +19,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from picluster.backup.verbs.chosen_version import add_choice, found_version, version_there
-from picluster.errors import BackupError
+from picluster.errors import BackupError, DoesNotFitError
 from picluster.model.serialization import Plain
 from picluster.texts.amounts import duration
 
@@ -76,7 +76,7 @@ def rehearse_here(arguments: argparse.Namespace) -> int:
     version = found_version(node.job.versions(services), arguments)
     began_s = time.time()
     problem, ready_s = rehearsed(node, service, version)
-    age_s, took_s = began_s - version.time_s, time.time() - began_s
+    age_s, took_s = max(0.0, began_s - version.time_s), time.time() - began_s
     check = "passed its check" if service.check else "ran; it has no check that could say more"
     came = f"did not run with its restored data: {problem}" if problem else f"{check} {ready_s:.0f} s after its start"
     told = f"{service.name}: a second copy {came}. The data was {duration(age_s)} old, and all took {took_s:.0f} s"
@@ -90,7 +90,7 @@ def rehearse_here(arguments: argparse.Namespace) -> int:
 def rehearsed(node: Here, service: Service, version: Version) -> tuple[str, float]:
     """Why a copy with that version does not run, or an empty text; and how long it took to be ready."""
     from picluster.adapters.backup.second_copy import SecondCopy, free_memory  # noqa: PLC0415  as above
-    from picluster.backup.places import CACHE, SPARE  # noqa: PLC0415  as above
+    from picluster.backup.places import SPARE  # noqa: PLC0415  as above
     from picluster.backup.second_copy import limits  # noqa: PLC0415  as above
     from picluster.backup.verbs.on_node import say  # noqa: PLC0415  as above
 
@@ -98,14 +98,15 @@ def rehearsed(node: Here, service: Service, version: Version) -> tuple[str, floa
     if memory < service.memory_mb * MEGABYTE:
         wrong = f"{service.name} needs {service.memory_mb} MB of memory, and a second copy would get {memory // MEGABYTE}"
         raise BackupError(f"{wrong}. Stop something else on {node.name} first")
-    size, room = node.job.size(version), node.data.room(CACHE)
-    if room < size:
-        raise BackupError(f"{CACHE} on {node.name} has {room // MEGABYTE} MB free, and the data needs {size // MEGABYTE} MB")
+    try:
+        node.restoring.plan(service, version)
+    except DoesNotFitError as error:
+        return f"a restore would be refused: {error}", 0.0
     copy = SecondCopy()
     try:
         say(f"restoring {service.name}")
         place = node.data.empty(SPARE)
-        node.job.extract(version, place, *(volume.path for volume in service.volumes))
+        node.restoring.extract(service, version, place)
         with nullcontext() if service.container else copy.root_system():
             say("starting a second copy")
             with copy.running(text_of(service, copy, place) + limits(memory)):
