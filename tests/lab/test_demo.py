@@ -129,8 +129,8 @@ def test_ctrl_c_ends_it_quietly(place: Path, mode: str) -> None:
         assert b"Traceback" not in said
 
 
-# In loopback mode it takes as long again.
-@pytest.mark.parametrize("mode", [ALL_MODES[0], pytest.param("loopback", marks=pytest.mark.scenario)])
+@pytest.mark.scenario
+@pytest.mark.parametrize("mode", [ALL_MODES[0], "loopback"])
 def test_the_script_ends_well_and_no_two_nodes_ever_answer(tmp_path: Path, mode: str) -> None:
     logs, picture = tmp_path / "logs", tmp_path / "dashboard.svg"
     command = demo("--json", "--mode", mode, "--keep-logs", str(logs), "--picture", str(picture))
