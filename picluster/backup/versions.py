@@ -96,10 +96,10 @@ def ordered(versions: Iterable[Version], now_s: float) -> tuple[Version, ...]:
         if not one.number:
             placed.append((0.0 if wrong else one.time_s, replace(one, wrong_date=wrong)))
             continue
-        # The number of a version counts those without one that were there before it.
-        before_s = plain_s[min(len(plain_s), numbered[0].number - 1) - 1] if plain_s and numbered[0].number > 1 else 0.0
-        wrong = wrong or one.time_s < before_s
-        last_s = max(last_s, before_s) if wrong else one.time_s
+        # Numbers that begin above 1 have counted versions of 0.2.0: they are not older than all of these.
+        early = numbered[0].number > 1 and bool(plain_s) and one.time_s < plain_s[0]
+        wrong = wrong or early
+        last_s = max(last_s, *plain_s[-1:], 0.0) if wrong else one.time_s
         placed.append((last_s, replace(one, wrong_date=wrong)))
     return tuple(one for _, one in sorted(placed, key=lambda pair: pair[0]))
 
@@ -108,7 +108,8 @@ def late_count(versions: Sequence[Version]) -> int:
     """How many of these ordered versions may take the place of a wanted one through a date that is too late. The node that
     has just made the last one cannot know that about it, so a leap counts."""
     leap = len(versions) > 1 and versions[-1].time_s - versions[-2].time_s > UNDO_S
-    return leap + sum(one.wrong_date and one.time_s >= versions[-1].time_s for one in versions)
+    believed_s = max((one.time_s for one in versions if not one.wrong_date), default=0.0)
+    return leap + sum(one.time_s > believed_s for one in versions)
 
 
 def protected(versions: Sequence[Version], days: int) -> set[str]:
