@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Mapping
 
+from picluster.adapters.backup.presence import answers
 from picluster.adapters.control import ask
 from picluster.adapters.replicator_socket import ask_replicator
 from picluster.cli.shared.agent_commands import RUN_DIR
@@ -50,11 +50,7 @@ def is_off(inventory: Inventory, name: str) -> bool:
     if node is None or view is None or not cluster.quorum.held or view.state not in (NodeState.SILENT, NodeState.LEFT):
         return False
     address = view.endpoint.rpartition(":")[0].strip("[]") or str(node.address or "")
-    try:
-        socket.create_connection((address, node.access.port), timeout=5).close()
-    except OSError as error:
-        return bool(address) and not isinstance(error, ConnectionRefusedError)
-    return False
+    return bool(address) and not answers(address, node.access.port)
 
 
 def check_copies(service: Service) -> None:
