@@ -15,7 +15,7 @@ from picluster.errors import BackupError, NoRepositoryError, RepositoryBusyError
 from picluster.model.backup import Backup
 from picluster.model.inventory import Inventory
 
-__all__ = ["ANSWER_S", "FOLDER", "TAG", "Repository", "error_lines", "error_of", "forgetting", "repository_of", "variables"]
+__all__ = ["ANSWER_S", "FOLDER", "TAG", "Repository", "error_of", "forgetting", "repository_of", "variables"]
 
 TAG = "picluster"
 """All versions have it, since others may use the same repository."""
@@ -114,7 +114,7 @@ def forgetting(backup: Backup, more: int = 0) -> tuple[str, ...]:
     return ("forget", f"--tag={TAG}", "--group-by=host,tags", f"--keep-within={UNDO_DAYS}d", *words, "--dry-run")
 
 
-def error_lines(said: str) -> list[str]:
+def _lines(said: str) -> list[str]:
     """restic's standard error as plain lines; since 0.17 some of it is JSON."""
     lines = []
     for line in said.splitlines():
@@ -130,7 +130,7 @@ def error_lines(said: str) -> list[str]:
 
 def error_of(said: str, place: str) -> BackupError:
     """What restic's last words mean, and what to do."""
-    lines = error_lines(said)
+    lines = _lines(said)
     for pattern, kind, wrong, mend in ERRORS:
         for line in lines:
             if re.search(pattern, line, re.IGNORECASE):

@@ -6,6 +6,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import stat
 import subprocess
 import tarfile
 import threading
@@ -13,11 +14,12 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property
+from pathlib import Path
 from typing import IO, Any
 
 from picluster.adapters.backup import sparse_files
 from picluster.backup.places import CACHE, PASSWORD
-from picluster.backup.repository import ANSWER_S, Repository, error_lines, error_of
+from picluster.backup.repository import ANSWER_S, Repository, error_of
 from picluster.errors import BackupError, FilesVanishedError, NoRepositoryError, RepositoryBusyError
 
 __all__ = ["Restic"]
@@ -30,7 +32,6 @@ BUSY_S, AGAIN_S = 1_860.0, 10.0
 READING = ("cat", "dump", "list", "ls", "restore", "snapshots", "stats")
 """These need no lock: at worst they fail while old versions are deleted."""
 INCOMPLETE = 3
-VANISHED = re.compile(r'no such file or directory|"Err": ?2\b')
 
 
 class Restic:
@@ -192,8 +193,7 @@ class Restic:
             listener.join()
         said = "".join(errors)
         if process.returncode == INCOMPLETE and words[0] == "backup":
-            unread = [line for line in error_lines(said) if not line.startswith("Warning: at least one")]
-            if others := [line for line in unread if not VANISHED.search(line)]:
+            if others := [*filter(None, map(_unreadable, errors))]:
                 raise BackupError(f"some files could not be read, and are not in the backup: {'; '.join(others[:3])}")
             raise FilesVanishedError("some files vanished while they were read")
         if process.returncode != 0 or broken:
@@ -213,6 +213,27 @@ class Restic:
                     self._tell(f"trying again: {line.strip()}")
                 if "<config" in line and time.monotonic() >= first_s + self._answer_s:
                     process.kill()
+
+
+def _unreadable(line: str) -> str:
+    """Why the file that this error is about cannot be read; empty where it has vanished, or is there again. restic 0.14
+    gives no reason, so the file itself is tried."""
+    message = _read(line.encode())
+    if not isinstance(message, dict) or message.get("message_type") != "error":
+        return ""
+    path = Path(message.get("item", ""))
+    try:
+        if stat.S_ISDIR(mode := path.lstat().st_mode):
+            list(path.iterdir())
+        elif stat.S_ISREG(mode):
+            with path.open("rb") as file:
+                while file.read(1 << 20):
+                    pass
+    except FileNotFoundError:
+        return ""
+    except OSError as error:
+        return f"{path}: {error.strerror}"
+    return ""
 
 
 def _read(line: bytes) -> Any:
