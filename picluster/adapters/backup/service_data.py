@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import signal
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -29,7 +30,7 @@ SNAPSHOT = "backup"
 DUMP_S = 3_600.0
 ROOM_S = 180.0
 """btrfs gives the space of deleted files back some time after their last snapshot has gone."""
-LOOK_S = 0.2
+LOOK_S = 0.05
 _run = partial(run, kind=BackupError)
 
 
@@ -93,23 +94,23 @@ class ServiceData:
         after `most_s` at the latest, even if this process is killed meanwhile.
 
         This is done in its control group (Documentation/admin-guide/cgroup-v2.rst). After `systemctl freeze`, systemd
-        257 refuses to start, stop or thaw a unit whose processes were killed."""
+        257 refuses to start, stop or thaw a unit whose processes were killed. Thawing must not need systemd, which
+        itself waits while it starts a command in a frozen group."""
         guard = f"picluster-thaw-{service.name}"
         try:
             group = _run("systemctl", "show", "--property=ControlGroup", "--value", service.unit).strip().lstrip("/")
             switch = next(one for root in ROOTS if group and (one := root / group / "cgroup.freeze").exists())
-            timer = (f"--unit={guard}", f"--on-active={most_s}", "--timer-property=AccuracySec=100ms")
-            thaw = (f"--working-directory={switch.parent}", "sh", "-c", "echo 0 >cgroup.freeze")
-            _run("systemd-run", "--quiet", "--collect", *timer, *thaw)
+            thaw = (f"--working-directory={switch.parent}", "sh", "-c", f"sleep {most_s}; echo 0 >cgroup.freeze")
+            _run("systemd-run", "--quiet", "--collect", "--service-type=exec", f"--unit={guard}", *thaw)
         except (BackupError, StopIteration):  # it does not run, or control groups have version 1
             yield lambda: False
             return
         over = threading.Event()
 
         def thaw_in_time() -> None:
-            with suppress(BackupError):
-                while not over.wait(LOOK_S):
-                    _run("systemctl", "is-active", service.unit)
+            with suppress(OSError):
+                while not over.wait(LOOK_S) and _processes(switch.parent) == before:
+                    pass
             with suppress(OSError):  # the group has gone with its processes
                 switch.write_text("0", encoding="ascii")
 
@@ -118,8 +119,10 @@ class ServiceData:
                 return switch.read_text(encoding="ascii").strip() == "1"
             return False
 
+        before = None
         with suppress(OSError):
             switch.write_text("1", encoding="ascii")
+            before = _processes(switch.parent)
         watcher = threading.Thread(target=thaw_in_time, daemon=True)
         watcher.start()
         try:
@@ -128,7 +131,7 @@ class ServiceData:
             over.set()
             watcher.join()
             with suppress(BackupError):
-                _run("systemctl", "stop", f"{guard}.timer")
+                _run("systemctl", "stop", f"{guard}.service")
 
     # ── an older version ────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -219,6 +222,16 @@ def _change_times(path: str) -> Iterator[float]:
         for name in (".", *files):
             with suppress(OSError):
                 yield os.lstat(os.path.join(directory, name)).st_ctime  # noqa: PTH118  a million files are looked at
+
+
+def _processes(group: Path) -> dict[str, bool]:
+    """Each process of a control group, and whether a request to end waits for it (man 5 proc, ShdPnd). Raises OSError."""
+    found = {}
+    for file in group.rglob("cgroup.procs"):
+        for pid in file.read_text(encoding="ascii").split():
+            pending = Path("/proc", pid, "status").read_bytes().partition(b"ShdPnd:")[2].split()[0]
+            found[pid] = bool(int(pending, 16) & (1 << signal.SIGTERM - 1 | 1 << signal.SIGINT - 1))
+    return found
 
 
 def _used(path: str) -> int:
