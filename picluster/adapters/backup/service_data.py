@@ -122,6 +122,7 @@ class ServiceData:
         before = None
         with suppress(OSError):
             switch.write_text("1", encoding="ascii")
+            _await_frozen(switch.parent)
             before = _processes(switch.parent)
         watcher = threading.Thread(target=thaw_in_time, daemon=True)
         watcher.start()
@@ -222,6 +223,13 @@ def _change_times(path: str) -> Iterator[float]:
         for name in (".", *files):
             with suppress(OSError):
                 yield os.lstat(os.path.join(directory, name)).st_ctime  # noqa: PTH118  a million files are looked at
+
+
+def _await_frozen(group: Path) -> None:
+    """For a second at most: a process that waits for the disk freezes when that is done. Raises OSError."""
+    deadline_s = time.monotonic() + 1.0
+    while "frozen 1" not in (group / "cgroup.events").read_text(encoding="ascii") and time.monotonic() < deadline_s:
+        time.sleep(0.005)
 
 
 def _processes(group: Path) -> dict[str, bool]:
