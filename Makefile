@@ -95,7 +95,7 @@ emulated: $(VENV)/dev
 # No confirmed write may be lost: the node that writes loses its power or its network, again and again.
 cuts: $(VENV)/dev
 	@$(PROGRAMS) --if-root all
-	@CUTS=$(CUTS) $(BIN)/python -m pytest tests/machines/test_mirrors.py tests/machines/test_shared_folder.py -m machine --capture=no $(ARGS)
+	@CUTS=$(CUTS) $(BIN)/python -m pytest tests/machines/services/test_mirrors.py tests/machines/services/test_shared_folder.py -m machine --capture=no $(ARGS)
 
 household: $(VENV)/dev
 	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd

@@ -28,14 +28,14 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from picluster.adapters.decompression import examine
-from picluster.adapters.fat import BootFat
-from picluster.adapters.image_file import ImageFile
-from picluster.flashing.card_writer import Job
-from picluster.flashing.flash import flash
-from picluster.flashing.source import Image
-from picluster.imaging.card import Card, KeyPair
-from picluster.imaging.first_boot_kind import detect
+from picluster.cards.card import Card, KeyPair
+from picluster.cards.first_boot_kind import detect
+from picluster.cards.flashing.card_writer import Job
+from picluster.cards.flashing.flash import flash
+from picluster.cards.flashing.source import Image
+from picluster.cards.system.decompression import examine
+from picluster.cards.system.fat import BootFat
+from picluster.cards.system.image_file import ImageFile
 from tests.images_made import TRIXIE, make_image
 
 GOAL = 1.3

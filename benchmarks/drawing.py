@@ -6,8 +6,8 @@ import math
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from picluster.dashboard import svg_frame
-from picluster.dashboard.svg_frame import WIDTH, text
+from picluster.monitoring.history import svg_frame
+from picluster.monitoring.history.svg_frame import WIDTH, text
 
 __all__ = ["BAR", "WIDTH", "LogarithmicScale", "bar", "framed", "in_seconds", "text"]
 

@@ -23,10 +23,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from picluster.errors import LabError
+from picluster.lab.booted.control_groups import processes
+from picluster.lab.booted.fresh_pis import FreshWorld, run_fresh
+from picluster.lab.booted.stock_system import card_of
 from picluster.lab.cluster_files import Stack
-from picluster.lab.control_groups import processes
-from picluster.lab.fresh_pis import FreshWorld, run_fresh
-from picluster.lab.stock_system import card_of
 from picluster.provision.system import LOGIN_DROP_IN, LOGIN_TEXT
 
 BANDWIDTH = Path("/sys/fs/cgroup/cpu")

@@ -21,11 +21,11 @@ from benchmarks.plan import Part
 from benchmarks.results import Finding, findings
 from benchmarks.scenarios import Scenario
 from benchmarks.stage import Stage
-from picluster.adapters.namespaces import run_isolated
-from picluster.adapters.realtime import PRIORITY
+from picluster.core.system.network.namespaces import run_isolated
+from picluster.core.system.realtime import PRIORITY
 from picluster.errors import PiclusterError
-from picluster.lab import demo_report
 from picluster.lab.backend import memory_place
+from picluster.lab.demo import report as demo_report
 
 __all__ = ["Manner", "run"]
 

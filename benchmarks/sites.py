@@ -27,11 +27,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from picluster.adapters.front_door import serve
-from picluster.adapters.http_server import listen
+from picluster.core.system.network.http_server import listen
 from picluster.inventory import load
 from picluster.sites.haproxy import CERTIFICATES, CONFIGURATION, HANDED_OUT, OVERVIEW, SOCKET, STATE
 from picluster.sites.readiness import LEAVING, READY
+from picluster.sites.system.front_door import serve
 
 GOAL = 0.95
 RELOADS = 5

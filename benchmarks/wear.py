@@ -23,9 +23,9 @@ from collections.abc import Generator, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
-from picluster.adapters.btrfs import VolumeFiles
-from picluster.adapters.disk_commands import device_of, run
-from picluster.model.containers import Volume
+from picluster.core.model.containers import Volume
+from picluster.core.system.programs import device_of, run
+from picluster.volumes.system.btrfs import VolumeFiles
 
 WORKLOADS = {"one row": (1, ()), "recorder": (20, ("entity, time", "time", "context", "state"))}
 """The rows of a round, and the indexes."""

@@ -2,10 +2,10 @@
 
     PACKAGE/inventory  its keys in the inventory              picluster.inventory.section.Section
     PACKAGE/node       what a node needs for it               picluster.provision.needs.Needs
-    PACKAGE/worker     what runs beside the agent             picluster.companion.workers.Worker
-    PACKAGE/checks     its checks for `picluster doctor`      picluster.doctor.checks.Checks
-    PACKAGE/panel      its lines on the dashboard             picluster.dashboard.canvas.Panel
-    PACKAGE/verbs      its commands                           picluster.cli.shared.feature_verbs.Verbs
+    PACKAGE/worker     what runs beside the agent             picluster.agent.companion.workers.Worker
+    PACKAGE/checks     its checks for `picluster doctor`      picluster.monitoring.doctor.checks.Checks
+    PACKAGE/panel      its lines on the dashboard             picluster.core.console.canvas.Panel
+    PACKAGE/verbs      its commands                           picluster.cli.feature_verbs.Verbs
 
 Each part is a module, or a package, with an object `PART` of that type; a feature has only the parts that it needs. To
 add a feature, write its package and name it in `FEATURES`.
@@ -25,10 +25,10 @@ __all__ = ["FEATURES", "named_parts", "parts"]
 
 FEATURES: tuple[str, ...] = (
     "picluster.lights",
-    "picluster.web",
+    "picluster.monitoring.web",
     "picluster.jobs",
     "picluster.backup",
-    "picluster.certificates",
+    "picluster.sites.certificates",
     "picluster.sites",
 )
 

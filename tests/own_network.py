@@ -8,8 +8,8 @@ The first process of a run enters it, and all others inherit it. What has to be 
 import os
 from contextlib import contextmanager
 
-from picluster.adapters.links import Links
-from picluster.adapters.namespaces import NetworkNamespace, leave_network
+from picluster.core.system.network.links import Links
+from picluster.core.system.network.namespaces import NetworkNamespace, leave_network
 
 OUTSIDE = "PICLUSTER_TESTS_OUTSIDE"
 """The path of the network in which the run was started, for the processes that inherit the other one."""

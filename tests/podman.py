@@ -11,9 +11,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from picluster.inventory import load
-from picluster.provision.container_mounts import STARTER, STARTER_TEXT
-from picluster.provision.containers import unit_text
-from tests.provision.nodes import INVENTORY
+from picluster.services.containers.container_mounts import STARTER, STARTER_TEXT
+from picluster.services.containers.install import unit_text
+from tests.provision.example_nodes import INVENTORY
 
 OWNER = 1234
 """Of /data and all in it, in the image."""

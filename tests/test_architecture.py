@@ -66,9 +66,9 @@ EXCEPTIONS = {
     "agent/entry.py": None,
     "companion/entry.py": None,
     "executor/entry.py": None,
-    "replicator/client.py": {"picluster.adapters.replicator_request"},
+    "replicator/client.py": {"picluster.volumes.system.replicator_request"},
     "replicator/entry.py": None,
-    "dashboard/live.py": {"picluster.adapters.terminal"},
+    "dashboard/live.py": {"picluster.core.system.terminal"},
 }
 """Modules of other packages that choose adapters too, and which; None: any."""
 
@@ -237,7 +237,7 @@ def loaded_by(*modules: str) -> set[str]:
 
 def test_the_agent_starts_light() -> None:
     """What it loads before its first word: no dashboard, no lab, nothing that a Pi Zero would need seconds for."""
-    loaded = loaded_by("picluster.cli.agent")
+    loaded = loaded_by("picluster.agent.commands.agent")
     assert "picluster.agent.daemon" in loaded
     heavy = {
         "asyncio",
@@ -257,18 +257,18 @@ def test_the_agent_starts_light() -> None:
     rooms = {name.split(".")[1] for name in loaded if name.startswith("picluster.")}
     rooms -= {"lights", "web", "backup"}  # of features the command line knows the verbs
     assert not rooms & {"controller", "dashboard", "scan", "setup", "lab", "provision", "remote", "simulated", "trust"}
-    assert {name for name in loaded if name.startswith("picluster.lights.")} <= {"picluster.lights.verbs"}
+    assert {name for name in loaded if name.startswith("picluster.lights.")} <= {"picluster.lights.commands"}
 
 
 def test_the_companion_loads_no_rules_of_failover() -> None:
-    assert "picluster.failover.member" not in loaded_by("picluster.cli.companion")
+    assert "picluster.failover.member" not in loaded_by("picluster.agent.commands.companion")
 
 
 def test_a_cluster_is_begun_without_the_libraries_for_ssh() -> None:
     """Keys are made for it, and nobody logs in anywhere."""
-    assert not {"fabric", "paramiko"} & loaded_by("picluster.cli.new", "picluster.adapters.ssh.keys")
+    assert not {"fabric", "paramiko"} & loaded_by("picluster.controller.commands.new", "picluster.provision.ssh.keys")
 
 
 def test_a_job_begins_without_the_libraries_for_ssh() -> None:
     """OpenSSH connects, and its first piece is to run soon after Enter."""
-    assert not {"fabric", "paramiko", "rich"} & loaded_by("picluster.jobs.verbs.spread")
+    assert not {"fabric", "paramiko", "rich"} & loaded_by("picluster.jobs.commands.spread")

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from picluster.core.model.inventory import Inventory, Role
 from picluster.inventory import load
-from picluster.model.inventory import Inventory, Role
 
 ROOT = Path(__file__).parents[1]
 PAGE = (ROOT / "hardware.md").read_text(encoding="utf-8")

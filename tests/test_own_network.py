@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from picluster.adapters.namespaces import why_not
+from picluster.core.system.network.namespaces import why_not
 
 
 @pytest.mark.skipif(bool(why_not()), reason="this system forbids network namespaces")

@@ -11,21 +11,21 @@ from pathlib import Path
 
 import pytest
 
-from picluster.adapters.boot_state import FileBootRecord
-from picluster.adapters.clock import BootClock
-from picluster.adapters.record_file import RecordFile
 from picluster.agent.configuration import read_configuration, read_inventory
-from picluster.controller.cluster.secrets import open_secrets
-from picluster.controller.drill import past_drills
-from picluster.controller.plan.container_images import read_notes
+from picluster.cards.cache_metadata import Kept
+from picluster.core.model.file_format import FORMAT
+from picluster.core.system.clock import BootClock
 from picluster.errors import InventoryError, PiclusterError
-from picluster.imaging.cache_metadata import Kept
-from picluster.model.file_format import FORMAT
-from picluster.remote.failure import Failure
-from picluster.remote.manifest import Manifest
-from picluster.remote.node import STATE, Node
-from picluster.remote.step_context import Work
-from picluster.remote.undo import undo
+from picluster.failover.system.boot_state import FileBootRecord
+from picluster.power.drill import past_drills
+from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.manifest import Manifest
+from picluster.provision.remote.node import STATE, Node
+from picluster.provision.remote.step_context import Work
+from picluster.provision.remote.undo import undo
+from picluster.provision.secrets import open_secrets
+from picluster.services.containers.image_choice import read_notes
+from picluster.volumes.system.record_file import RecordFile
 from tests.needs import need
 
 RELEASED = "afcb0a0"
@@ -46,11 +46,11 @@ WRITE = """
 import datetime, json, sys
 from pathlib import Path
 from picluster.adapters.boot import FileBootRecord
-from picluster.adapters.clock import BootClock
+from picluster.core.system.clock import BootClock
 from picluster.controller import history
-from picluster.imaging.kept import Kept
-from picluster.remote.manifest import Manifest
-from picluster.remote.node import Node
+from picluster.cards.kept import Kept
+from picluster.provision.remote.manifest import Manifest
+from picluster.provision.remote.node import Node
 
 place, drill = Path(sys.argv[1]), json.loads(sys.argv[2])
 history.remember(history.history_of(place / "home.toml"), drill)

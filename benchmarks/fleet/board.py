@@ -10,14 +10,14 @@ from random import Random
 from picluster.agent.configuration import AgentConfiguration
 from picluster.agent.daemon import Agent, Ports
 from picluster.agent.messenger import Identity
-from picluster.model.endpoint import Endpoint
-from picluster.model.events import Event, Logged
-from picluster.model.executor_messages import Answer, Request
-from picluster.model.inventory import FloatingAddress, IPAddress
-from picluster.model.services import MaintenanceOrder, ServiceOrder
-from picluster.model.sighting import Sighting
-from picluster.ports import EVERYTHING, Observation
-from picluster.simulated.timeline import NEVER_NS, Timeline
+from picluster.core.model.endpoint import Endpoint
+from picluster.core.model.events import Event, Logged
+from picluster.core.model.executor_messages import Answer, Request
+from picluster.core.model.inventory import FloatingAddress, IPAddress
+from picluster.core.model.services import MaintenanceOrder, ServiceOrder
+from picluster.core.model.sighting import Sighting
+from picluster.core.ports import EVERYTHING, Observation
+from picluster.lab.simulation.timeline import NEVER_NS, Timeline
 
 __all__ = ["Board", "Spent"]
 

@@ -9,12 +9,12 @@ from random import Random
 from benchmarks.fleet.board import Board, Spent
 from picluster.agent.configuration import AgentConfiguration
 from picluster.agent.daemon import Agent
+from picluster.core.model.endpoint import Endpoint
+from picluster.core.model.inventory import Inventory
+from picluster.failover.wire import Keyring
 from picluster.inventory import load
-from picluster.model.endpoint import Endpoint
-from picluster.model.inventory import Inventory
-from picluster.simulated.network import Network, NetworkFaults
-from picluster.simulated.timeline import Timeline
-from picluster.wire import Keyring
+from picluster.lab.simulation.network import Network, NetworkFaults
+from picluster.lab.simulation.timeline import Timeline
 
 __all__ = ["Fleet", "Kind", "inventory"]
 

@@ -18,7 +18,7 @@ from importlib.metadata import distributions
 from pathlib import Path
 
 from benchmarks.provisioning.hosts import KNOWN_HOSTS, Host
-from picluster.trust.known_hosts import KnownHosts
+from picluster.provision.trust.known_hosts import KnownHosts
 
 __all__ = ["CONTESTANTS", "Contestant", "command_of", "contestant", "install", "is_installed", "versions"]
 

@@ -21,9 +21,9 @@ from dataclasses import asdict
 from pathlib import Path
 
 from benchmarks.provisioning.hosts import Host
-from picluster.provision import wheel_archive
+from picluster.provision.software import wheel_archive
+from picluster.provision.software.wheels import PLAIN_TAG
 from picluster.provision.steps import Blob
-from picluster.provision.wheels import PLAIN_TAG
 
 __all__ = ["PACKAGES", "STEPS", "write_job"]
 

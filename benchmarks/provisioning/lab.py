@@ -1,5 +1,5 @@
-"""Fresh nodes for one contestant: virtual Pis that boot (`picluster.lab.fresh_pis`), on cards that let the controller in by
-key.
+"""Fresh nodes for one contestant: virtual Pis that boot (`picluster.lab.booted.fresh_pis`), on cards that let the controller
+in by key.
 
 Host keys are made beforehand, so that nobody has to believe a stranger; sudo asks for no password, which is the easiest for
 all. Needs root, and whatever else virtual Pis that boot need.
@@ -18,9 +18,9 @@ from benchmarks.provisioning.hosts import Host
 from benchmarks.provisioning.runner import measure
 from benchmarks.results import Finding, findings
 from picluster.errors import LabError
+from picluster.lab.booted.fresh_pis import FreshWorld, run_fresh
+from picluster.lab.booted.stock_system import Card
 from picluster.lab.cluster_files import Stack
-from picluster.lab.fresh_pis import FreshWorld, run_fresh
-from picluster.lab.stock_system import Card
 
 __all__ = ["measured_in_lab"]
 

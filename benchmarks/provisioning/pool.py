@@ -17,22 +17,22 @@ from pathlib import Path
 
 from benchmarks.provisioning.hosts import KNOWN_HOSTS, Host, hosts_from
 from benchmarks.provisioning.recipe import Recipe
-from picluster.adapters.ssh.host_keys import Trust
-from picluster.adapters.ssh.login import Credentials
-from picluster.adapters.ssh.shell import connect
-from picluster.adapters.ssh.user_config import Configuration, Target
-from picluster.controller.nodes.node_client import Applied, ask_facts, labelled, obey
-from picluster.controller.nodes.pool import NodePool
-from picluster.controller.nodes.progress import Progress
-from picluster.controller.nodes.prompts import Prompts
-from picluster.controller.nodes.shell import Shell
 from picluster.controller.plan.up import FACTS_S, STEPS_S
+from picluster.core.model.inventory import Node
 from picluster.errors import AccessError
-from picluster.model.inventory import Node
 from picluster.provision.compare import compare, question
 from picluster.provision.facts import Facts
+from picluster.provision.nodes.node_client import Applied, ask_facts, labelled, obey
+from picluster.provision.nodes.pool import NodePool
+from picluster.provision.nodes.progress import Progress
+from picluster.provision.nodes.prompts import Prompts
+from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
 from picluster.provision.resources import Resource
+from picluster.provision.ssh.host_keys import Trust
+from picluster.provision.ssh.login import Credentials
+from picluster.provision.ssh.shell import connect
+from picluster.provision.ssh.user_config import Configuration, Target
 from picluster.provision.text import told
 
 __all__ = ["JobNodes", "Onlooker", "main"]

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.provisioning.hosts import Host
-from picluster.remote.node import STATE
+from picluster.provision.remote.node import STATE
 
 __all__ = ["values_of", "variables_of"]
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from benchmarks.small_board import SmallBoard
 from benchmarks.systems.machines import Machines
-from picluster.adapters.control import ask
+from picluster.agent.system.control import ask
 
 __all__ = ["PiclusterMachines", "SmallPiclusterMachines"]
 

@@ -13,7 +13,7 @@ The inventory is the same file on every node; this file has what differs between
     ports = { web = 18080 }       # with mode = "loopback", the port in place of each floating address
     switch = 18000                # optional: send all datagrams through a relay on this port of 127.0.0.1
 
-`picluster.wire.keys` describes the key file.
+`picluster.failover.wire.keys` describes the key file.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import TypeVar
 
+from picluster.core.model.encoding import Document, decode
+from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import InventoryError, Mistake
+from picluster.failover.wire.keys import Keyring
 from picluster.inventory import load
-from picluster.inventory.toml_syntax import parse, plain
+from picluster.inventory.toml.syntax import parse, plain
 from picluster.inventory.value_reader import Findings, Schema, Table, quoted, suggestion
-from picluster.model.encoding import Document, decode
-from picluster.model.inventory import Inventory, Node
-from picluster.wire.keys import Keyring
 
 Value = TypeVar("Value")
 

@@ -22,7 +22,7 @@
     {"do": "maintenance", "switch": "on"}         → {"ok": true}: of all nodes, until "off"; "nodes": "pi1 pi2" for some
     {"do": "reload"}                              → {"ok": true}: configuration, inventory and keys were read again
 
-`picluster.adapters.control` is the socket.
+`picluster.agent.system.control` is the socket.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ from contextlib import suppress
 
 from picluster import __version__
 from picluster.agent.daemon import Agent
+from picluster.core.model.events import Event, EventKind, Logged, Severity
+from picluster.core.model.serialization import Plain, plain, rebuilt
+from picluster.core.model.vitals import Vitals
+from picluster.core.ports import Callers
 from picluster.errors import PiclusterError
-from picluster.model.events import Event, EventKind, Logged, Severity
-from picluster.model.serialization import Plain, plain, rebuilt
-from picluster.model.vitals import Vitals
-from picluster.ports import Callers
 
 
 class Control:
@@ -185,7 +185,7 @@ def vitals_of(request: Mapping[str, str]) -> Vitals:
     try:
         return rebuilt(Vitals, json.loads(request.get("vitals", "")))
     except (TypeError, ValueError, RecursionError):
-        raise ValueError("vitals are a JSON object with the fields of picluster.model.vitals") from None
+        raise ValueError("vitals are a JSON object with the fields of picluster.core.model.vitals") from None
 
 
 def status_of(agent: Agent) -> Plain:

@@ -20,24 +20,21 @@ from picluster.agent.configuration import AgentConfiguration
 from picluster.agent.effect_runner import EffectRunner
 from picluster.agent.granted_terms import Terms
 from picluster.agent.heartbeat_schedule import TOLD_AT_ONCE, HeartbeatSchedule
+from picluster.agent.hosting.services import LocalServices
 from picluster.agent.interface_choice import Placement
-from picluster.agent.last_takeovers import LastTakeovers
 from picluster.agent.latency_probe import Listener, Surveyor
 from picluster.agent.local_status import Condition
 from picluster.agent.messenger import Identity, Messenger
+from picluster.agent.observation.last_takeovers import LastTakeovers
+from picluster.agent.observation.snapshot_builder import PeerReport, take_snapshot, take_view, testimonies_of
 from picluster.agent.quorum_watch import QuorumWatch
 from picluster.agent.reachability import Reachability
-from picluster.agent.services import LocalServices
 from picluster.agent.silent_holders import Silence
-from picluster.agent.snapshot_builder import PeerReport, take_snapshot, take_view, testimonies_of
-from picluster.errors import KernelError, TransitionError
-from picluster.failover.effects import Effect
-from picluster.failover.member import Member
-from picluster.model.events import Event, EventKind, Logged, Severity
-from picluster.model.inventory import FloatingAddress
-from picluster.model.messages import Heartbeat, Services
-from picluster.model.snapshot import ClusterSnapshot, EventView, NodeView
-from picluster.ports import (
+from picluster.core.model.events import Event, EventKind, Logged, Severity
+from picluster.core.model.inventory import FloatingAddress
+from picluster.core.model.messages import Heartbeat, Services
+from picluster.core.model.snapshot import ClusterSnapshot, EventView, NodeView
+from picluster.core.ports import (
     EVERYTHING,
     AddressKeeper,
     AddressRemoved,
@@ -51,7 +48,10 @@ from picluster.ports import (
     GatewayAnswered,
     Observation,
 )
-from picluster.texts.services import told_refusal
+from picluster.core.texts.services import told_refusal
+from picluster.errors import KernelError, TransitionError
+from picluster.failover.effects import Effect
+from picluster.failover.member import Member
 
 EVENTS_KEPT = 200
 MOVES = (EventKind.TOOK, EventKind.LOST, EventKind.RELEASED, EventKind.STAYED)

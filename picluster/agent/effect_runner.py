@@ -8,9 +8,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from picluster.agent.granted_terms import Terms
+from picluster.agent.hosting.services import LocalServices
 from picluster.agent.interface_choice import Placement
 from picluster.agent.messenger import Messenger
-from picluster.agent.services import LocalServices
+from picluster.core.model.events import Event, EventKind, Severity
+from picluster.core.model.inventory import FloatingAddress
+from picluster.core.ports import AddressKeeper, Clock
 from picluster.errors import KernelError
 from picluster.failover.effects import (
     Announce,
@@ -30,9 +33,6 @@ from picluster.failover.effects import (
     Tell,
 )
 from picluster.failover.member import Member
-from picluster.model.events import Event, EventKind, Severity
-from picluster.model.inventory import FloatingAddress
-from picluster.ports import AddressKeeper, Clock
 
 __all__ = ["EffectRunner"]
 

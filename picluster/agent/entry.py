@@ -11,15 +11,6 @@ from random import SystemRandom
 from typing import TYPE_CHECKING
 
 from picluster import __version__
-from picluster.adapters.beacon import ZeroconfBeacon
-from picluster.adapters.boot_state import FileBootRecord
-from picluster.adapters.clock import BootClock
-from picluster.adapters.control import ControlSocket
-from picluster.adapters.datagrams import UdpDatagrams
-from picluster.adapters.executor_socket import AgentEnd
-from picluster.adapters.sd_notify import Supervisor
-from picluster.adapters.service_processes import ServiceProcesses
-from picluster.adapters.signals import Signals
 from picluster.agent.configuration import AgentConfiguration, Mode, read_configuration
 from picluster.agent.control import Control
 from picluster.agent.daemon import Agent, Ports
@@ -27,16 +18,25 @@ from picluster.agent.journal import Journal
 from picluster.agent.log_handler import EventLogHandler
 from picluster.agent.loop import run
 from picluster.agent.messenger import Identity
-from picluster.agent.observer import Observer, ObserverPorts
+from picluster.agent.observation.observer import Observer, ObserverPorts
+from picluster.agent.system.control import ControlSocket
+from picluster.agent.system.executor_socket import AgentEnd
+from picluster.agent.system.service_processes import ServiceProcesses
+from picluster.core.model.events import Event, EventKind, Severity
+from picluster.core.model.inventory import Inventory, Role
+from picluster.core.ports import AddressKeeper, Clock, Datagrams
+from picluster.core.system.clock import BootClock
+from picluster.core.system.sd_notify import Supervisor
+from picluster.core.system.signals import Signals
 from picluster.discovery.records import Announcement
+from picluster.discovery.system.beacon import ZeroconfBeacon
 from picluster.errors import PiclusterError
-from picluster.model.events import Event, EventKind, Severity
-from picluster.model.inventory import Inventory, Role
-from picluster.ports import AddressKeeper, Clock, Datagrams
-from picluster.wire import Keyring
+from picluster.failover.system.boot_state import FileBootRecord
+from picluster.failover.system.datagrams import UdpDatagrams
+from picluster.failover.wire import Keyring
 
 if TYPE_CHECKING:
-    from picluster.adapters.service_gate import ServiceGate
+    from picluster.agent.system.service_gate import ServiceGate
 
 SERIAL_FILE = Path("/proc/device-tree/serial-number")
 
@@ -95,7 +95,7 @@ def clean_up(path: Path) -> None:
 def become_urgent() -> Sequence[str]:
     """Request real-time priority and locked memory. To be called before the first other thread starts. Returns what the
     system refused."""
-    from picluster.adapters import realtime  # noqa: PLC0415  Linux alone has it
+    from picluster.core.system import realtime  # noqa: PLC0415  Linux alone has it
 
     return tuple(realtime.become_urgent())
 
@@ -116,7 +116,7 @@ def open_ports(settings: AgentConfiguration, identity: Identity, last: ExitStack
 
 
 def make_service_gate() -> ServiceGate:
-    from picluster.adapters.service_gate import ServiceGate  # noqa: PLC0415  Linux alone has netlink
+    from picluster.agent.system.service_gate import ServiceGate  # noqa: PLC0415  Linux alone has netlink
 
     return ServiceGate()
 
@@ -135,7 +135,7 @@ def open_datagrams(port: int, hosts: Sequence[str], switch: int | None) -> Datag
     """A socket for datagrams directly to the peers, or through the relay of a lab."""
     if switch is None:
         return UdpDatagrams(port, hosts)
-    from picluster.adapters.relay_udp import SwitchedDatagrams  # noqa: PLC0415  only labs need it
+    from picluster.failover.system.relay_udp import SwitchedDatagrams  # noqa: PLC0415  only labs need it
 
     return SwitchedDatagrams(port, switch)
 
@@ -149,10 +149,10 @@ def open_beacon(inventory: Inventory, identity: Identity, port: int, hosts: Sequ
 def open_keeper(settings: AgentConfiguration, clock: Clock) -> AddressKeeper:
     """The address keeper for the mode. Each kind is imported only where it is needed: only Linux has netlink."""
     if settings.mode is Mode.LOOPBACK:
-        from picluster.adapters.loopback_keeper import LoopbackAddressKeeper  # noqa: PLC0415  one of the two is enough
+        from picluster.failover.system.loopback_keeper import LoopbackAddressKeeper  # noqa: PLC0415  one of the two is enough
 
         return LoopbackAddressKeeper(settings.node.name, settings.loopback_ports, clock)
-    from picluster.adapters.address_keeper import KernelAddressKeeper  # noqa: PLC0415  Linux alone has netlink
+    from picluster.failover.system.address_keeper import KernelAddressKeeper  # noqa: PLC0415  Linux alone has netlink
 
     return KernelAddressKeeper(clock)
 

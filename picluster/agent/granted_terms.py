@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from picluster.core.model.events import Event, EventKind, Severity
+from picluster.core.model.inventory import Configuration
+from picluster.core.ports import BootRecord
 from picluster.failover.voter import Remembered, quarantine_ns
-from picluster.model.events import Event, EventKind, Severity
-from picluster.model.inventory import Configuration
-from picluster.ports import BootRecord
 
 __all__ = ["Terms"]
 

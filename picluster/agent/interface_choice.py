@@ -13,13 +13,13 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from picluster.core.model.events import Event, EventKind, Severity
+from picluster.core.model.inventory import AUTO, FORMER_INTERFACE, FloatingAddress, Inventory, IPAddress
+from picluster.core.model.local_network import NetworkInterface
+from picluster.core.ports import AddressKeeper
 from picluster.errors import KernelError
 from picluster.failover.effects import Effect, Tell
 from picluster.failover.member import Member
-from picluster.model.events import Event, EventKind, Severity
-from picluster.model.inventory import AUTO, FORMER_INTERFACE, FloatingAddress, Inventory, IPAddress
-from picluster.model.local_network import NetworkInterface
-from picluster.ports import AddressKeeper
 
 __all__ = ["Place", "Placement", "choose"]
 

@@ -15,7 +15,7 @@ import time
 from contextlib import suppress
 from typing import TextIO
 
-from picluster.model.events import Event, Logged, Severity
+from picluster.core.model.events import Event, Logged, Severity
 
 _PRIORITIES = {Severity.INFO: 6, Severity.WARNING: 4, Severity.BAD: 3}
 MOST_WAITING = 10_000

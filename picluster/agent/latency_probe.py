@@ -25,14 +25,14 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from picluster.agent.messenger import Messenger
+from picluster.core.model.inventory import Configuration, Inventory
+from picluster.core.model.messages import Claim, Envelope, Grant, Refusal
+from picluster.core.model.serialization import Plain, plain
+from picluster.core.model.timing import LONGEST_LEASE_MS, NANOSECONDS_PER_MS
+from picluster.core.ports import Clock
 from picluster.failover.ballot import NEVER_NS
 from picluster.failover.member import Member
-from picluster.model.inventory import Configuration, Inventory
-from picluster.model.messages import Claim, Envelope, Grant, Refusal
-from picluster.model.serialization import Plain, plain
-from picluster.model.timing import LONGEST_LEASE_MS, NANOSECONDS_PER_MS
-from picluster.ports import Clock
-from picluster.tuning.measurement import Histogram, Measurement, Path
+from picluster.failover.tuning.measurement import Histogram, Measurement, Path
 
 __all__ = ["LatencyProbe", "Listener", "Surveyor", "Task", "task_of"]
 

@@ -1,14 +1,14 @@
 """A node's own status besides failover: sensor readings, the delay of its loop, and whether its LEDs identify the board.
 
-Failover does not depend on it. `picluster.companion`, a separate process, reads the sensors: some are slow, and the agent
-must not wait.
+Failover does not depend on it. `picluster.agent.companion`, a separate process, reads the sensors: some are slow, and the
+agent must not wait.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
 
-from picluster.model.vitals import Vitals
+from picluster.core.model.vitals import Vitals
 
 KEPT_NS = 30_000_000_000
 """How long sensor readings count; older ones are out of date."""

@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 from picluster.agent.control import Control
 from picluster.agent.daemon import Agent
-from picluster.ports import Order, Orders
+from picluster.core.ports import Order, Orders
 
 LONGEST_WAIT_S = 1.0
 PARTING_NS = 1_000_000_000

@@ -11,18 +11,18 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 from random import Random
 
+from picluster.core.model.endpoint import Endpoint
+from picluster.core.model.events import Event, EventKind, Severity
+from picluster.core.model.inventory import Inventory, Role
+from picluster.core.model.membership import PeerView
+from picluster.core.model.messages import Envelope, Hearing, Heartbeat, Message, Services
+from picluster.core.model.sighting import Sighting
+from picluster.core.ports import EVERYTHING, Datagrams
+from picluster.core.texts.amounts import duration
 from picluster.discovery.sightings import SightingTable
 from picluster.errors import WireError
-from picluster.membership.peer_link import Link, silent_after_ns
-from picluster.model.endpoint import Endpoint
-from picluster.model.events import Event, EventKind, Severity
-from picluster.model.inventory import Inventory, Role
-from picluster.model.membership import PeerView
-from picluster.model.messages import Envelope, Hearing, Heartbeat, Message, Services
-from picluster.model.sighting import Sighting
-from picluster.ports import EVERYTHING, Datagrams
-from picluster.texts.amounts import duration
-from picluster.wire import Codec, Keyring, WireFault
+from picluster.failover.membership.peer_link import Link, silent_after_ns
+from picluster.failover.wire import Codec, Keyring, WireFault
 
 OBSERVER_HINTS = 3
 """Endpoints that are tried for one dashboard: each costs a datagram a heartbeat, and anybody may say that it is one."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from picluster.model.events import Event, EventKind, Severity
-from picluster.model.inventory import Configuration
+from picluster.core.model.events import Event, EventKind, Severity
+from picluster.core.model.inventory import Configuration
 
 __all__ = ["QuorumWatch"]
 

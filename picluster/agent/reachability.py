@@ -17,10 +17,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from picluster.core.model.inventory import FloatingAddress
+from picluster.core.model.messages import Heartbeat
+from picluster.core.ports import AddressKeeper
 from picluster.errors import KernelError
-from picluster.model.inventory import FloatingAddress
-from picluster.model.messages import Heartbeat
-from picluster.ports import AddressKeeper
 
 __all__ = ["Reachability"]
 

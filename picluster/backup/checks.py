@@ -9,13 +9,13 @@ from statistics import median_low
 
 from picluster.backup.places import RECORDS, backed_up
 from picluster.backup.versions import AHEAD_S, Record, newest_record
-from picluster.doctor.checks import Check, Checks
-from picluster.doctor.evidence import Evidence, ExaminedNode
-from picluster.doctor.findings import Finding, good, hint, warning
-from picluster.model.inventory import Inventory
-from picluster.model.serialization import rebuilt
-from picluster.model.services import Service
-from picluster.texts.amounts import duration
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.serialization import rebuilt
+from picluster.core.model.services import Service
+from picluster.core.texts.amounts import duration
+from picluster.monitoring.doctor.checks import Check, Checks
+from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
+from picluster.monitoring.doctor.findings import Finding, good, hint, warning
 
 __all__ = ["PART"]
 

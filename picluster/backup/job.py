@@ -15,10 +15,10 @@ from typing import Any, Protocol
 from picluster.backup.places import FETCHED
 from picluster.backup.repository import TAG, forgetting
 from picluster.backup.versions import AHEAD_S, BEFORE_RESTORE, NUMBER, Record, Version, late_count, protected, read_versions
+from picluster.core.model.backup import Backup
+from picluster.core.model.containers import Volume
+from picluster.core.model.services import Run, Service
 from picluster.errors import BackupError, FilesVanishedError, NoRepositoryError
-from picluster.model.backup import Backup
-from picluster.model.containers import Volume
-from picluster.model.services import Run, Service
 
 __all__ = ["Data", "Job", "Node", "Restic", "Result"]
 
@@ -28,7 +28,7 @@ Message = Mapping[str, Any]
 
 
 class Restic(Protocol):
-    """`picluster.adapters.backup.restic`. Every method raises BackupError."""
+    """`picluster.backup.system.restic`. Every method raises BackupError."""
 
     def make(self) -> None: ...
     def run(
@@ -45,7 +45,7 @@ class Restic(Protocol):
 
 
 class Data(Protocol):
-    """`picluster.adapters.backup.service_data`. Every method raises BackupError."""
+    """`picluster.backup.system.service_data`. Every method raises BackupError."""
 
     def dump(self, service: Service) -> None: ...
     def snapshots(self, volumes: Iterable[Volume]) -> AbstractContextManager[dict[str, str]]: ...

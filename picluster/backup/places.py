@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from picluster.model.inventory import Inventory
-from picluster.model.services import Service
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.services import Service
 
 __all__ = [
     "ACCOUNT",

@@ -11,9 +11,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from picluster.backup.places import ACCOUNT, KEY, KNOWN_HOSTS, REPOSITORY
+from picluster.core.model.backup import Backup
+from picluster.core.model.inventory import Inventory
 from picluster.errors import BackupError, NoRepositoryError, RepositoryBusyError
-from picluster.model.backup import Backup
-from picluster.model.inventory import Inventory
 
 __all__ = ["ANSWER_S", "FOLDER", "TAG", "Repository", "error_of", "forgetting", "repository_of", "variables"]
 

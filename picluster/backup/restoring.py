@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from picluster.backup.job import Job, Node
 from picluster.backup.places import FETCHED
 from picluster.backup.versions import Version
+from picluster.core.model.services import Service
 from picluster.errors import BackupError, DoesNotFitError
-from picluster.model.services import Service
 
 __all__ = ["Plan", "Restoring"]
 

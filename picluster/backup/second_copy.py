@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from picluster.model.containers import Container, Mount, Port, is_within
-from picluster.model.services import Check, CheckKind, Run, Service
+from picluster.core.model.containers import Container, Mount, Port, is_within
+from picluster.core.model.services import Check, CheckKind, Run, Service
 
 __all__ = ["NAME", "UNIT", "container_copy", "inner_check", "limits", "unit_copy"]
 

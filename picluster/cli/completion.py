@@ -16,8 +16,8 @@ from collections.abc import Iterator
 
 from picluster.cli.docs import pages
 from picluster.cli.main import parser_of
-from picluster.cli.shared.inventory_option import named
 from picluster.cli.verbs import VERBS
+from picluster.inventory.commands.inventory_option import named
 
 FILES = "find . inventory -maxdepth 1 -name '[!.]*.toml' -exec grep -ls '^[^!-~]*\\[cluster\\]' '{}' + 2>/dev/null"
 INVENTORIES = f"{FILES} | sed 's|.*/||; s|\\.toml$||' | sort -u"

@@ -30,8 +30,8 @@ CONSOLE_LIBRARIES = {
 }
 """Libraries that nodes lack: by module name, the project's name and its purpose."""
 
-CONSOLE_PACKAGES = ("picluster.dashboard", "picluster.lab", "picluster.simulated")
-"""Our own packages that nodes do not get (`picluster.adapters.agent_wheels`)."""
+CONSOLE_PACKAGES = ("picluster.dashboard", "picluster.lab", "picluster.lab.simulation")
+"""Our own packages that nodes do not get (`picluster.provision.software.agent_wheels`)."""
 
 
 class Verb(Protocol):

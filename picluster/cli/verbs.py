@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from picluster import features
-from picluster.cli.shared.feature_verbs import Verbs
+from picluster.cli.feature_verbs import Verbs
 
 __all__ = ["ANOTHER_WORD", "GROUPS", "VERBS", "module_of"]
 

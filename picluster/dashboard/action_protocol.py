@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from picluster.dashboard.footer import Key
-from picluster.model.snapshot import ClusterSnapshot
+from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.dashboard.panels.footer import Key
 
 __all__ = ["Onlooker", "Operator"]
 

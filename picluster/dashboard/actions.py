@@ -12,8 +12,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from picluster.dashboard.footer import Key
-from picluster.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView
+from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView
+from picluster.dashboard.panels.footer import Key
 
 __all__ = ["Begin", "ChildCommand", "ClusterActions"]
 

@@ -14,7 +14,7 @@ from html import escape
 from rich.cells import cell_len
 from rich.style import Style
 
-from picluster.dashboard.canvas import Line
+from picluster.core.console.canvas import Line
 from picluster.dashboard.export import FONTS, THEME
 
 CELL_WIDTH, CELL_HEIGHT, MARGIN = 9, 20, 14

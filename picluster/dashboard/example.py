@@ -10,15 +10,14 @@ from typing import Any
 
 from rich.console import Console
 
-from picluster.dashboard.canvas import Frame, Lines, Panel
-from picluster.dashboard.footer import Key
-from picluster.dashboard.palette import QUIET
-from picluster.dashboard.recent_history import Past
-from picluster.model.events import Severity
-from picluster.model.inventory import Role
-from picluster.model.messages import Cause
-from picluster.model.services import Run, ServiceState
-from picluster.model.snapshot import (
+from picluster.core.console.canvas import Frame, Lines, Panel
+from picluster.core.console.palette import QUIET
+from picluster.core.console.recent_history import Past
+from picluster.core.model.events import Severity
+from picluster.core.model.inventory import Role
+from picluster.core.model.messages import Cause
+from picluster.core.model.services import Run, ServiceState
+from picluster.core.model.snapshot import (
     ClientView,
     ClusterSnapshot,
     EventView,
@@ -30,8 +29,9 @@ from picluster.model.snapshot import (
     ServiceNodeView,
     ServiceView,
 )
-from picluster.model.vitals import Vitals
-from picluster.texts.links import AWAY
+from picluster.core.model.vitals import Vitals
+from picluster.core.texts.links import AWAY
+from picluster.dashboard.panels.footer import Key
 
 DEMO_KEYS = (
     Key("1-5", "power", "pull that Pi's power, or plug it in again"),

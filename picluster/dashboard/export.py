@@ -14,10 +14,10 @@ from rich.console import Console
 from rich.segment import Segment
 from rich.terminal_theme import TerminalTheme
 
-from picluster.dashboard.canvas import Line, Lines
-from picluster.dashboard.glyphs import UNICODE, Glyphs
+from picluster.core.console.canvas import Line, Lines
+from picluster.core.console.glyphs import UNICODE, Glyphs
+from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.dashboard.screen import View, lines, natural_height
-from picluster.model.snapshot import ClusterSnapshot
 
 NARROWEST = 40
 THEME = TerminalTheme(

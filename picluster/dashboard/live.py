@@ -18,18 +18,18 @@ from collections.abc import Callable, Hashable
 from dataclasses import replace
 from typing import TextIO
 
-from picluster.adapters.terminal import Terminal
+from picluster.core.console.canvas import Line
+from picluster.core.console.diff_renderer import DiffRenderer
+from picluster.core.console.glyphs import for_encoding
+from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.core.system.terminal import Terminal
 from picluster.dashboard.action_protocol import Onlooker, Operator
 from picluster.dashboard.asciicast import Recording
-from picluster.dashboard.canvas import Line
-from picluster.dashboard.diff_renderer import DiffRenderer
 from picluster.dashboard.export import plain
-from picluster.dashboard.glyphs import for_encoding
-from picluster.dashboard.lamp_glyphs import at_moment
 from picluster.dashboard.navigation import Navigation
-from picluster.dashboard.nodes import matches
+from picluster.dashboard.panels.nodes import matches
 from picluster.dashboard.screen import View, lines
-from picluster.model.snapshot import ClusterSnapshot
+from picluster.lights.lamp_glyphs import at_moment
 
 Source = Callable[[], ClusterSnapshot]
 """Returns the latest snapshot without waiting. Another thread may produce it, since snapshots are immutable."""

@@ -13,11 +13,15 @@ from dataclasses import dataclass, replace
 
 from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
 
-from picluster.dashboard import (
+from picluster.core.console.canvas import Frame, Line, Lines, Panel, together
+from picluster.core.console.glyphs import UNICODE, Glyphs
+from picluster.core.console.recent_history import Past
+from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.dashboard.navigation import Navigation, Page
+from picluster.dashboard.panels import (
     addresses,
     banner,
     cluster_notices,
-    command_output,
     demo_client,
     events,
     headline,
@@ -27,14 +31,10 @@ from picluster.dashboard import (
     services,
     trends,
 )
-from picluster.dashboard.canvas import Frame, Line, Lines, Panel, together
-from picluster.dashboard.footer import Key, help_page, key_line
-from picluster.dashboard.glyphs import UNICODE, Glyphs
-from picluster.dashboard.navigation import Navigation, Page
-from picluster.dashboard.node_detail import READINGS, inspection
-from picluster.dashboard.recent_history import Past
+from picluster.dashboard.panels.footer import Key, help_page, key_line
+from picluster.dashboard.panels.node_detail import READINGS, inspection
 from picluster.features import parts
-from picluster.model.snapshot import ClusterSnapshot
+from picluster.provision.nodes import command_output
 
 TWO_COLUMNS = 140
 """The width from which there is a second column."""

@@ -22,9 +22,9 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from picluster.model.endpoint import Endpoint
-from picluster.model.inventory import IPAddress, Role
-from picluster.model.sighting import Sighting
+from picluster.core.model.endpoint import Endpoint
+from picluster.core.model.inventory import IPAddress, Role
+from picluster.core.model.sighting import Sighting
 
 SERVICE_TYPE = "_picluster._udp.local."
 MOST_ADDRESSES = 8

@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from itertools import chain, islice
 from typing import TypeVar
 
-from picluster.model.endpoint import Endpoint
-from picluster.model.inventory import Role
-from picluster.model.sighting import Sighting
+from picluster.core.model.endpoint import Endpoint
+from picluster.core.model.inventory import Role
+from picluster.core.model.sighting import Sighting
 
 FORGET_NS = 600 * 1_000_000_000
 """Nanoseconds. Running agents are sighted about every two minutes, so five sightings in a row may be missed."""

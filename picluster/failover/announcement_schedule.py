@@ -10,8 +10,8 @@ expires, up to a minute.
 
 from __future__ import annotations
 
+from picluster.core.model.timing import NANOSECONDS_PER_MS
 from picluster.failover.ballot import NEVER_NS
-from picluster.model.timing import NANOSECONDS_PER_MS
 
 SOON_AFTER_NS = tuple(ms * NANOSECONDS_PER_MS for ms in (0, 50, 200, 1_000, 3_000))
 """Times of the first announcements after the takeover."""

@@ -5,6 +5,9 @@
 
 from __future__ import annotations
 
+from picluster.core.model.inventory import FloatingAddress
+from picluster.core.model.messages import Cause, Claim, Grant, Offer, Refusal, RefusalReason, Release
+from picluster.core.model.timing import grant_length_ns
 from picluster.failover import event_text
 from picluster.failover.ballot import GATEWAY, NEVER_NS, Ballot, SentClaim
 from picluster.failover.candidacy_context import CandidacyContext
@@ -16,9 +19,6 @@ from picluster.failover.phase import Phase, check_transition
 from picluster.failover.previous_holder import PreviousHolder
 from picluster.failover.retry_limits import CLAIM_ROUNDS, FOREIGN_PAUSE_NS, PROBES
 from picluster.failover.voter import Holder
-from picluster.model.inventory import FloatingAddress
-from picluster.model.messages import Cause, Claim, Grant, Offer, Refusal, RefusalReason, Release
-from picluster.model.timing import grant_length_ns
 
 PASSING = (RefusalReason.HELD, RefusalReason.RESTARTED)
 

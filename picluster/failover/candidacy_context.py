@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Protocol
 
+from picluster.core.model.inventory import Configuration, FloatingAddress
+from picluster.core.model.messages import Claim, Grant, Refusal
 from picluster.failover.effects import Effect
 from picluster.failover.renewal_schedule import RenewalSchedule
 from picluster.failover.voter import Holder
-from picluster.model.inventory import Configuration, FloatingAddress
-from picluster.model.messages import Claim, Grant, Refusal
 
 
 class CandidacyContext(Protocol):

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from picluster.core.model.inventory import FloatingAddress
+from picluster.core.model.messages import Claim, Grant, Refusal
 from picluster.failover.ballot import GATEWAY, Ballot
 from picluster.failover.candidacy_context import CandidacyContext
 from picluster.failover.effects import AskGateway, Send
 from picluster.failover.lease_term import Term
 from picluster.failover.previous_holder import PreviousHolder
-from picluster.model.inventory import FloatingAddress
-from picluster.model.messages import Claim, Grant, Refusal
 
 __all__ = ["Claims"]
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from picluster.core.model.inventory import Configuration
 from picluster.errors import TransitionError
 from picluster.failover.ballot import GATEWAY
-from picluster.model.inventory import Configuration
 
 __all__ = ["check_step"]
 

@@ -6,9 +6,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from picluster.core.model.events import Event
+from picluster.core.model.messages import Claim, FencingMessage, LeaseMessage
 from picluster.failover.voter import Holder
-from picluster.model.events import Event
-from picluster.model.messages import Claim, FencingMessage, LeaseMessage
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from picluster.model.events import Event, EventKind, Severity
-from picluster.model.inventory import FloatingAddress
-from picluster.model.messages import Cause
-from picluster.model.timing import NANOSECONDS_PER_MS
+from picluster.core.model.events import Event, EventKind, Severity
+from picluster.core.model.inventory import FloatingAddress
+from picluster.core.model.messages import Cause
+from picluster.core.model.timing import NANOSECONDS_PER_MS
 
 __all__ = [
     "conflict",

@@ -15,11 +15,11 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Protocol
 
+from picluster.core.model.events import Event, EventKind, Severity
+from picluster.core.model.inventory import Configuration, FloatingAddress
+from picluster.core.model.messages import Dead, FencingMessage, Refusal, RefusalReason, Unheard
 from picluster.failover.effects import Effect, Send, Tell
 from picluster.failover.voter import Holder
-from picluster.model.events import Event, EventKind, Severity
-from picluster.model.inventory import Configuration, FloatingAddress
-from picluster.model.messages import Dead, FencingMessage, Refusal, RefusalReason, Unheard
 
 __all__ = ["FencedNode", "Fencing"]
 

@@ -4,14 +4,14 @@
     obstacles    of single addresses: none of its interfaces could carry them            it holds the others
     unable       of single addresses: their services do not run there, or not well       others are preferred
 
-`picluster.agent` finds the first two, `picluster.agent.services` the last.
+`picluster.agent` finds the first two, `picluster.agent.hosting.services` the last.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from picluster.model.messages import unable_note
+from picluster.core.model.messages import unable_note
 
 __all__ = ["Fitness"]
 

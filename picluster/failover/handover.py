@@ -15,8 +15,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from picluster.model.inventory import Configuration
-from picluster.model.messages import Cause
+from picluster.core.model.inventory import Configuration
+from picluster.core.model.messages import Cause
 
 __all__ = ["PATIENCE_NS", "Handover", "decide_alone"]
 

@@ -6,6 +6,8 @@ together, since each voter's own grant outlasts what is counted for it. That is 
 
 from __future__ import annotations
 
+from picluster.core.model.inventory import FloatingAddress
+from picluster.core.model.messages import Held
 from picluster.failover import event_text
 from picluster.failover.announcement_schedule import Announcements
 from picluster.failover.ballot import NEVER_NS
@@ -15,8 +17,6 @@ from picluster.failover.effects import Announce, Hold, Tell
 from picluster.failover.previous_holder import PreviousHolder
 from picluster.failover.renewal_schedule import OTHERS_EVERY, committee
 from picluster.failover.retry_limits import CONFLICT_PAUSE_NS
-from picluster.model.inventory import FloatingAddress
-from picluster.model.messages import Held
 
 __all__ = ["Lease"]
 

@@ -16,6 +16,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from picluster.core.model.inventory import FloatingAddress
+from picluster.core.model.messages import Cause, Claim, Offer, Release
 from picluster.failover import event_text
 from picluster.failover.ballot import GATEWAY, NEVER_NS
 from picluster.failover.candidacy_context import CandidacyContext
@@ -27,8 +29,6 @@ from picluster.failover.previous_holder import PreviousHolder
 from picluster.failover.release_schedule import Releases
 from picluster.failover.retry_limits import BARRED_NS, UNFIT_NS
 from picluster.failover.voter import Holder
-from picluster.model.inventory import FloatingAddress
-from picluster.model.messages import Cause, Claim, Offer, Release
 
 __all__ = ["LONGEST_COPY_NS", "LONGEST_END_NS", "Leaving"]
 

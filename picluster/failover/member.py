@@ -14,19 +14,10 @@ from collections.abc import Callable, Collection, Mapping
 from operator import attrgetter
 from random import Random
 
-from picluster.failover import ranking
-from picluster.failover.ballot import NEVER_NS
-from picluster.failover.candidacy import Candidacy
-from picluster.failover.configuration_step import check_step
-from picluster.failover.effects import Effect, RememberTerm, Send, Tell
-from picluster.failover.fencing import Fencing
-from picluster.failover.fitness import Fitness
-from picluster.failover.renewal_schedule import RenewalSchedule
-from picluster.failover.voter import LONGEST_TERM_US, Holder, Remembered, Voter
-from picluster.model.events import Event, EventKind, Severity
-from picluster.model.inventory import Configuration, FloatingAddress
-from picluster.model.membership import PeerView
-from picluster.model.messages import (
+from picluster.core.model.events import Event, EventKind, Severity
+from picluster.core.model.inventory import Configuration, FloatingAddress
+from picluster.core.model.membership import PeerView
+from picluster.core.model.messages import (
     Cause,
     Claim,
     FencingMessage,
@@ -37,7 +28,16 @@ from picluster.model.messages import (
     Refusal,
     Release,
 )
-from picluster.model.timing import LONGEST_LEASE_MS, NANOSECONDS_PER_MS
+from picluster.core.model.timing import LONGEST_LEASE_MS, NANOSECONDS_PER_MS
+from picluster.failover import ranking
+from picluster.failover.ballot import NEVER_NS
+from picluster.failover.candidacy import Candidacy
+from picluster.failover.configuration_step import check_step
+from picluster.failover.effects import Effect, RememberTerm, Send, Tell
+from picluster.failover.fencing import Fencing
+from picluster.failover.fitness import Fitness
+from picluster.failover.renewal_schedule import RenewalSchedule
+from picluster.failover.voter import LONGEST_TERM_US, Holder, Remembered, Voter
 
 CALM_NS = 10_000 * NANOSECONDS_PER_MS
 """So long an address stays at least before it goes where its services are better."""

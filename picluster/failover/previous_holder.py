@@ -6,8 +6,8 @@ until then, in case that node withdraws its claim.
 
 from __future__ import annotations
 
+from picluster.core.model.messages import Cause
 from picluster.failover.voter import Holder
-from picluster.model.messages import Cause
 
 __all__ = ["PreviousHolder"]
 

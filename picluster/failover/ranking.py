@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from picluster.model.inventory import FloatingAddress
-from picluster.model.membership import PeerView
+from picluster.core.model.inventory import FloatingAddress
+from picluster.core.model.membership import PeerView
 
 
 def eligible(floating: FloatingAddress, peers: Mapping[str, PeerView], without: Iterable[str] = ()) -> list[str]:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from picluster.core.model.messages import Release
 from picluster.failover.ballot import NEVER_NS
-from picluster.model.messages import Release
 
 REPEATS = 2
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from picluster.model.timing import NANOSECONDS_PER_MS
+from picluster.core.model.timing import NANOSECONDS_PER_MS
 
 PROBES = 3
 FOREIGN_PAUSE_NS = 5_000 * NANOSECONDS_PER_MS

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from picluster.model.messages import Claim, Grant, Refusal, RefusalReason, Release
-from picluster.model.timing import LONGEST_LEASE_MS, grant_length_ns
+from picluster.core.model.messages import Claim, Grant, Refusal, RefusalReason, Release
+from picluster.core.model.timing import LONGEST_LEASE_MS, grant_length_ns
 
 LONGEST_TERM_US = LONGEST_LEASE_MS * 1_000
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import re
 
+from picluster.core.model.inventory import Access
 from picluster.inventory.value_reader import Table, quoted
-from picluster.model.inventory import Access
 
 USER = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,31}")
 """Names that useradd(8) accepts on Debian and its relatives, without those that need quotes in a shell."""

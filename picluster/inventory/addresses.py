@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from picluster.core.model.inventory import Candidate, FloatingAddress, IPAddress, Node, Role
 from picluster.inventory.network import Network, read_interface
 from picluster.inventory.value_reader import Table, quoted, suggestion
-from picluster.model.inventory import Candidate, FloatingAddress, IPAddress, Node, Role
 
 HIGHEST_PRIORITY = 1_000
 

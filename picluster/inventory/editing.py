@@ -12,13 +12,13 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.loader import load
-from picluster.inventory.toml_editor import Setting, TomlEditor, spelled
-from picluster.inventory.toml_positions import KeyPath, Lines
-from picluster.inventory.toml_syntax import parse, plain
+from picluster.inventory.toml.editor import Setting, TomlEditor, spelled
+from picluster.inventory.toml.positions import KeyPath, Lines
+from picluster.inventory.toml.syntax import parse, plain
 from picluster.inventory.value_reader import spelled_out, suggestion
-from picluster.model.inventory import Inventory
 
 __all__ = ["with_board", "with_node", "with_timers", "with_voters", "without_node"]
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from typing import Any, cast
 
+from picluster.core.model.inventory import AUTO, FORMER_INTERFACE, Inventory
+from picluster.core.model.serialization import plain
 from picluster.features import parts
 from picluster.inventory.section import Section
-from picluster.model.inventory import AUTO, FORMER_INTERFACE, Inventory
-from picluster.model.serialization import plain
 
 __all__ = ["exported"]
 

@@ -6,9 +6,9 @@ before the next renewal, and each candidate that is down adds no more than a thi
 
 from __future__ import annotations
 
+from picluster.core.model.timing import LONGEST_LEASE_MS, PRESETS, Timing
 from picluster.inventory.keys import TIMERS
 from picluster.inventory.value_reader import Table
-from picluster.model.timing import LONGEST_LEASE_MS, PRESETS, Timing
 
 DEFAULT_PRESET = "wired"
 SHORTEST_LEASE_MS = 20

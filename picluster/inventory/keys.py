@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import fields
 
+from picluster.core.model.timing import Timing
 from picluster.features import parts
 from picluster.inventory.section import Section
 from picluster.inventory.value_reader import Schema
-from picluster.model.timing import Timing
 
 TIMERS: Sequence[str] = tuple(timer.name for timer in fields(Timing))
 

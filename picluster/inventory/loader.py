@@ -6,23 +6,23 @@ other. Only a text that is not valid TOML ends it early.
 
 from __future__ import annotations
 
+from picluster.backup.inventory import read_backup
+from picluster.core.model.inventory import Configuration, Inventory, Role
 from picluster.features import parts
 from picluster.inventory.access import read_access
 from picluster.inventory.addresses import check_unique_addresses, read_addresses
-from picluster.inventory.backup import read_backup
 from picluster.inventory.failover import read_timing
-from picluster.inventory.fencing import with_fencing
 from picluster.inventory.keys import all_keys
 from picluster.inventory.network import read_network
 from picluster.inventory.nodes import read_nodes
 from picluster.inventory.quorum import read_quorum
 from picluster.inventory.section import Section
-from picluster.inventory.services import read_services, with_leases
 from picluster.inventory.system import read_system
-from picluster.inventory.toml_syntax import parse, plain
+from picluster.inventory.toml.syntax import parse, plain
 from picluster.inventory.value_reader import Findings, Table, check_name
-from picluster.inventory.volumes import read_volumes
-from picluster.model.inventory import Configuration, Inventory, Role
+from picluster.power.inventory import with_fencing
+from picluster.services.inventory import read_services, with_leases
+from picluster.volumes.inventory import read_volumes
 
 HIGHEST_EPOCH = 2**32 - 1
 

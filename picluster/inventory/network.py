@@ -11,8 +11,8 @@ import ipaddress
 import re
 from dataclasses import dataclass, replace
 
+from picluster.core.model.inventory import AUTO, DEFAULT_PORT, IPAddress, IPNetwork
 from picluster.inventory.value_reader import Table, quoted
-from picluster.model.inventory import AUTO, DEFAULT_PORT, IPAddress, IPNetwork
 
 INTERFACE = re.compile(r"[^\s/:]{1,15}")
 """Interface names that Linux accepts (net/core/dev.c, dev_valid_name): under 16 bytes, no blank, slash or colon."""

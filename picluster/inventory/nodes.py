@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from picluster.core.model.inventory import AUTO, Access, IPAddress, Node, Role
 from picluster.features import parts
 from picluster.inventory.access import read_own_access
 from picluster.inventory.network import Network, read_interface
 from picluster.inventory.power import read_power
 from picluster.inventory.section import Section
 from picluster.inventory.value_reader import Table, quoted
-from picluster.model.inventory import AUTO, Access, IPAddress, Node, Role
 
 MOST_NODES = 100
 LONGEST_LABEL = 64

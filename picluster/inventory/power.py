@@ -9,8 +9,8 @@ import ipaddress
 import re
 from collections.abc import Mapping, Sequence
 
+from picluster.core.model.power import DEFAULT_USER, Commands, FenceAgent, Plug, PlugKind, Power
 from picluster.inventory.value_reader import Table, quoted, suggestion
-from picluster.model.power import DEFAULT_USER, Commands, FenceAgent, Plug, PlugKind, Power
 
 PLUG = ("host", "port", "outlet", "user", "secret")
 KINDS: Mapping[str, Sequence[str]] = {

@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from picluster.core.model.inventory import MOST_VOTERS, Node, Role
 from picluster.inventory.network import Network
 from picluster.inventory.value_reader import Table, quoted, suggestion
-from picluster.model.inventory import MOST_VOTERS, Node, Role
 
 TIE_BREAKERS = ("gateway",)
 FIRST_EPOCH = 1

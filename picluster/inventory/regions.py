@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Mapping
 from picluster.errors import Mistake
 from picluster.inventory.keys import all_keys
 from picluster.inventory.loader import load
-from picluster.inventory.toml_syntax import plain
+from picluster.inventory.toml.syntax import plain
 from picluster.inventory.value_reader import Findings, quoted
 
 __all__ = ["misplaced"]

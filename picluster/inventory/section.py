@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from picluster.core.model.inventory import Inventory
 from picluster.inventory.value_reader import Schema, Table
-from picluster.model.inventory import Inventory
 
 __all__ = ["Section"]
 

@@ -9,8 +9,8 @@ import re
 import unicodedata
 from collections.abc import Callable
 
+from picluster.core.model.inventory import System, WifiNetwork
 from picluster.inventory.value_reader import Table, quoted
-from picluster.model.inventory import System, WifiNetwork
 
 TIME_ZONE = re.compile(r"UTC|[A-Z][A-Za-z0-9_+-]*(?:/[A-Z][A-Za-z0-9_+-]*){1,2}")
 """`Area/City` or `Area/Region/City`: the names of the time zone database (its file `theory.html`). Its names of one word,

@@ -15,9 +15,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
 from typing import Any, TypeVar
 
+from picluster.core.model.inventory import IPAddress
 from picluster.errors import InventoryError, Mistake
-from picluster.inventory.toml_positions import KeyPath, Lines
-from picluster.model.inventory import IPAddress
+from picluster.inventory.toml.positions import KeyPath, Lines
 
 Value = TypeVar("Value")
 Schema = Mapping[str, Sequence[str]]

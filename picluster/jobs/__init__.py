@@ -6,6 +6,6 @@
     speed        how much faster all nodes are than one alone
     verbs        `picluster spread`
 
-`picluster.adapters.jobs` starts GNU parallel and connects to nodes, `picluster.remote.jobs` runs there.
+`picluster.jobs.system` starts GNU parallel and connects to nodes, `picluster.jobs.remote` runs there.
 docs/guides/batch-jobs.md is the page for users.
 """

@@ -14,7 +14,7 @@ __all__ = ["CONNECTING", "HOT_C", "TOO_HOT_C", "asked_for", "slots"]
 CONNECTING = "connecting"
 """Why a node that has not answered yet gets nothing."""
 HOT_C, TOO_HOT_C = 80.0, 85.0
-"""The levels of `picluster.vitals.thresholds`, which has their sources."""
+"""The levels of `picluster.core.vitals.thresholds`, which has their sources."""
 
 JOBS = re.compile(r"(?P<sign>[+-]?)(?P<number>\d{1,4})(?P<percent>%?)")
 

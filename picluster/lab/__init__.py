@@ -14,7 +14,7 @@
     client_log       the client's records, and the outages, losses and double answers that follow from them
     demo_script      the scenes that the demo plays by itself; `demo_report` prints the results
     demo_keys        the keys of the interactive demo
-    simulation       runs of the simulator (`picluster.simulated`), which needs no kernel
+    simulation       runs of the simulator (`picluster.lab.simulation`), which needs no kernel
 
 The lab starts agents by their command line, and uses their normal interfaces. Outages are measured by the client only, never
 by the agents.

@@ -61,7 +61,7 @@ def namespaces_refused() -> str:
     """Why a lab of namespaces cannot run here, as the end of a sentence; empty where it can. Takes about 50 ms."""
     if sys.platform != "linux":
         return f"{sys.platform} has no network namespaces"
-    from picluster.adapters.namespaces import run_isolated  # noqa: PLC0415  Linux alone has it
+    from picluster.core.system.network.namespaces import run_isolated  # noqa: PLC0415  Linux alone has it
 
     reading, writing = os.pipe()
     try:
@@ -76,8 +76,8 @@ def namespaces_refused() -> str:
 
 
 def _try_everything(writing: int) -> int:
-    from picluster.adapters.links import Links  # noqa: PLC0415  Linux alone has it
-    from picluster.adapters.namespaces import NetworkNamespace  # noqa: PLC0415  Linux alone has it
+    from picluster.core.system.network.links import Links  # noqa: PLC0415  Linux alone has it
+    from picluster.core.system.network.namespaces import NetworkNamespace  # noqa: PLC0415  Linux alone has it
 
     step = "a file system in memory"
     try:
@@ -113,7 +113,7 @@ def _run_loopback_world(stack: Stack, body: Callable[[World], int]) -> int:
 
 def memory_place() -> Path:
     """Mount an empty file system in memory, visible only in this mount namespace, and return its directory."""
-    from picluster.adapters.namespaces import mount_memory  # noqa: PLC0415  Linux alone has it
+    from picluster.core.system.network.namespaces import mount_memory  # noqa: PLC0415  Linux alone has it
 
     needed = [Path(path).resolve() for path in (sys.prefix, sys.base_prefix, sys.executable, __file__, Path.cwd())]
     for place in map(Path, MEMORY_PLACES):
@@ -126,7 +126,7 @@ def memory_place() -> Path:
 def _run_in_namespaces(function: Callable[[], int]) -> int:
     """Calls `run_isolated`, and passes signals that end this process on to the one inside. Otherwise that one would be
     killed before it could restore the terminal."""
-    from picluster.adapters.namespaces import run_isolated  # noqa: PLC0415  Linux alone has it
+    from picluster.core.system.network.namespaces import run_isolated  # noqa: PLC0415  Linux alone has it
 
     reading, writing = os.pipe()
 

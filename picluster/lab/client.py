@@ -21,7 +21,7 @@ import sys
 import time
 from collections.abc import Sequence
 
-from picluster.adapters.realtime import take_priority
+from picluster.core.system.realtime import take_priority
 from picluster.lab.client_log import (
     ANSWERED,
     ARP_ANSWERED,

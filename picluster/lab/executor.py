@@ -15,11 +15,11 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from picluster.adapters.clock import BootClock
-from picluster.adapters.executor_socket import LAB_SOCKET, ExecutorEnd
-from picluster.executor.daemon import Executor, World
-from picluster.executor.start_permits import HUNDREDTH_NS, Permits
+from picluster.agent.system.executor_socket import LAB_SOCKET, ExecutorEnd
+from picluster.core.system.clock import BootClock
 from picluster.lab.processes import environment
+from picluster.services.daemon.daemon import Executor, World
+from picluster.services.daemon.start_permits import HUNDREDTH_NS, Permits
 
 __all__ = ["main"]
 

@@ -12,11 +12,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 
-from picluster.adapters.control import ask
-from picluster.adapters.sensors import Sensors
+from picluster.agent.system.control import ask
+from picluster.agent.system.sensors import Sensors
+from picluster.core.model.serialization import plain
 from picluster.errors import ControlError
 from picluster.lab.world import World
-from picluster.model.serialization import plain
 
 PERIOD_S = 5.0
 LOOK_S = 0.25

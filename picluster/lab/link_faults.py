@@ -24,10 +24,10 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from picluster.adapters.realtime import take_priority
+from picluster.core.model.inventory import DEFAULT_PORT
+from picluster.core.model.timing import NANOSECONDS_PER_MS
+from picluster.core.system.realtime import take_priority
 from picluster.lab.processes import started
-from picluster.model.inventory import DEFAULT_PORT
-from picluster.model.timing import NANOSECONDS_PER_MS
 
 __all__ = ["Flaws", "is_agents", "main", "stand_in"]
 

@@ -6,7 +6,7 @@
                      dashboard
 
 The agents use a real kernel here: netlink, nftables and ARP are those of a Pi. A Pi gets a new namespace at each boot, so no
-address and no rule survives a power cut. This lab has to run within `picluster.adapters.namespaces.run_isolated`.
+address and no rule survives a power cut. This lab has to run within `picluster.core.system.network.namespaces.run_isolated`.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from picluster.adapters.namespaces import NetworkNamespace
+from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.lab.cluster_files import SERVICE_PORT, Stack, write_files
 from picluster.lab.link_faults import Flaws, stand_in
 from picluster.lab.processes import ClientFeed, kill, start, started

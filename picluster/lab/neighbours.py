@@ -12,8 +12,8 @@ import ipaddress
 import socket
 import struct
 
-from picluster.adapters.namespaces import NetworkNamespace
-from picluster.adapters.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_REPLACE, Netlink, attribute, attributes
+from picluster.core.system.network.namespaces import NetworkNamespace
+from picluster.core.system.network.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_REPLACE, Netlink, attribute, attributes
 
 __all__ = ["Belief", "NeighbourTable"]
 

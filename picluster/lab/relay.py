@@ -3,8 +3,8 @@
     python -m picluster.lab.relay 40000 40001 40002 40003
 
 It listens on the first port of 127.0.0.1; the others are those of the Pis. A frame begins with a port
-(`picluster.adapters.relay_udp`): the relay reads the receiver's, replaces it by the sender's, and forwards the frame, or
-drops it because of a partition or a loss. These two only affect frames between Pis; those of the dashboard always pass.
+(`picluster.failover.system.relay_udp`): the relay reads the receiver's, replaces it by the sender's, and forwards the frame,
+or drops it because of a partition or a loss. These two only affect frames between Pis; those of the dashboard always pass.
 
 It reads orders as lines from its standard input, and answers each with a line once it has taken effect. When the input ends,
 the relay ends.
@@ -22,7 +22,7 @@ import sys
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from picluster.adapters.relay_udp import HOST, LONGEST_FRAME, PORT
+from picluster.failover.system.relay_udp import HOST, LONGEST_FRAME, PORT
 
 __all__ = ["Rules", "main"]
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 import struct
 from collections.abc import Collection, Iterable, Sequence
 
-from picluster.adapters.links import Links
-from picluster.adapters.namespaces import NetworkNamespace
-from picluster.adapters.netlink import Netlink, attribute, nested, text
-from picluster.adapters.nftables import (
+from picluster.core.system.network.links import Links
+from picluster.core.system.network.namespaces import NetworkNamespace
+from picluster.core.system.network.netlink import Netlink, attribute, nested, text
+from picluster.core.system.network.nftables import (
     DROP,
     NETLINK_NETFILTER,
     batch,

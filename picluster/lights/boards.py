@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from picluster.model.inventory import Node
+from picluster.core.model.inventory import Node
 
 HIGHEST_PIN = 27
 """Highest BCM number on the 40-pin header."""

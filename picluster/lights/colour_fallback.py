@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
+from picluster.core.model.snapshot import NodeState, NodeView
 from picluster.lights.boards import Colour
 from picluster.lights.state_colours import LIGHTS, LOST, Light, Pattern, light_of, lit
-from picluster.model.snapshot import NodeState, NodeView
 
 Colours = frozenset[Colour]
 DARK = Colours()

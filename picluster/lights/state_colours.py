@@ -24,9 +24,9 @@ import enum
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
+from picluster.core.model.snapshot import NodeState, NodeView
+from picluster.core.model.timing import NANOSECONDS_PER_MS
 from picluster.lights.boards import Colour
-from picluster.model.snapshot import NodeState, NodeView
-from picluster.model.timing import NANOSECONDS_PER_MS
 
 
 class Pattern(enum.Enum):

@@ -5,7 +5,7 @@
     node ───────────────▶ facts ─────┘
 
 A node is asked once for everything that its resources compare (`facts`), and receives all changes at once (`steps`).
-`picluster.remote` does both on the node. So a node without changes costs one round trip.
+`picluster.provision.remote` does both on the node. So a node without changes costs one round trip.
 
 The running state is compared, and not only files: if a connection was cut before a restart, the next run detects that the
 restart is still due.

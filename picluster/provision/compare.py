@@ -15,14 +15,14 @@ import hashlib
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
+from picluster.controller.plan.desired_state import questions, wanted
+from picluster.controller.plan.preflight import notes, obstacle, too_full
+from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import ProvisionError
-from picluster.model.inventory import Inventory, Node
 from picluster.provision import steps
-from picluster.provision.desired_state import questions, wanted
 from picluster.provision.facts import Facts, FileFact, Question, covers, merged
 from picluster.provision.node_context import Material, NodeContext
 from picluster.provision.plan import Change, NodePlan
-from picluster.provision.preflight import notes, obstacle, too_full
 from picluster.provision.resources import Resource
 from picluster.provision.restarts import Effect, Handler, Service
 

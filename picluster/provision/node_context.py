@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from picluster.model.inventory import Inventory, Node, Role
-from picluster.provision.container_image import NodeImage
+from picluster.core.model.inventory import Inventory, Node, Role
 from picluster.provision.facts import Facts, Question
 from picluster.provision.steps import Blob
+from picluster.services.containers.image import NodeImage
 
 __all__ = [
     "COMMAND_LINE",
@@ -77,7 +77,7 @@ class Material:
     """The controller's files for a node."""
 
     cluster_key: bytes = field(repr=False)
-    """The content of the cluster's key file: `picluster.wire.keys`."""
+    """The content of the cluster's key file: `picluster.failover.wire.keys`."""
     inventory_text: bytes = field(repr=False)
     """The inventory exactly as the user wrote it."""
     authorized_key: str

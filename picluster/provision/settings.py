@@ -9,10 +9,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from picluster.errors import ProvisionError
-from picluster.provision import steps, wheels
+from picluster.provision import steps
 from picluster.provision.facts import Facts, Question
 from picluster.provision.plan import Change
 from picluster.provision.resources import Line, difference
+from picluster.provision.software import wheels
 from picluster.provision.steps import Blob, Step
 
 __all__ = ["Clock", "HostName", "Locale", "Members", "OldSoftware", "Packages", "Software", "Sysctl", "TimeZone", "User"]
@@ -24,7 +25,7 @@ SPANS = ((365 * 86_400, "years"), (86_400, "days"), (3_600, "hours"), (60, "minu
 ENVIRONMENTS = "environments"
 """The stamp that lists all environments that were begun and not removed yet, one path per line."""
 NO_SUCH_PACKAGES = "no-such-packages"
-"""The stamp with the names of packages that apt did not know (`picluster.remote.apt`)."""
+"""The stamp with the names of packages that apt did not know (`picluster.provision.remote.steps.apt`)."""
 SAME_ZONES = {"Etc/UTC": "UTC", "": "UTC"}
 """A node without /etc/localtime uses UTC (man 5 localtime)."""
 

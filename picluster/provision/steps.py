@@ -1,4 +1,4 @@
-"""The steps that a node can execute: `picluster.remote` runs them in order, and stops at the first failure.
+"""The steps that a node can execute: `picluster.provision.remote` runs them in order, and stops at the first failure.
 
 Every step can be repeated without harm, so an interrupted run is simply started again.
 """
@@ -88,7 +88,7 @@ class Step:
 
     __slots__ = ()
     do: ClassVar[str]
-    """Its name in `picluster.remote.apply`."""
+    """Its name in `picluster.provision.remote.apply`."""
     secret = False
     """Whether it contains secrets, which must not be shown."""
 
@@ -215,7 +215,8 @@ class MakeEnvironment(Step):
 
 @dataclass(frozen=True)
 class LoadImage(Step):
-    """Give Podman a container image. `service` is the one that uses it, which makes it stay (`picluster.remote.images`)."""
+    """Give Podman a container image. `service` is the one that uses it, which makes it stay
+    (`picluster.provision.remote.steps.images`)."""
 
     do = "image"
     service: str

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from picluster.model.inventory import Inventory, IPAddress, Node
-from picluster.model.services import Run, Service
+from picluster.core.model.inventory import Inventory, IPAddress, Node
+from picluster.core.model.services import Run, Service
 from picluster.sites.settings import Site
 
 __all__ = ["Server", "agent_port", "candidates", "host_name", "servers"]

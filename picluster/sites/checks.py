@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from picluster.doctor.checks import Check, Checks
-from picluster.doctor.evidence import Evidence
-from picluster.doctor.findings import Finding, good, warning
+from picluster.monitoring.doctor.checks import Check, Checks
+from picluster.monitoring.doctor.evidence import Evidence
+from picluster.monitoring.doctor.findings import Finding, good, warning
 
 __all__ = ["PART"]
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from picluster.model.inventory import Inventory, IPAddress
+from picluster.core.model.inventory import Inventory, IPAddress
 from picluster.sites.backends import Server, servers
 from picluster.sites.settings import HTTP_PORTS, Site, Sites
 

@@ -7,10 +7,10 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
+from picluster.core.model.inventory import Configuration, FloatingAddress, Inventory
+from picluster.core.model.services import Check, CheckKind, Run, Service
 from picluster.inventory.section import Section
 from picluster.inventory.value_reader import Table, quoted, suggestion
-from picluster.model.inventory import Configuration, FloatingAddress, Inventory
-from picluster.model.services import Check, CheckKind, Run, Service
 from picluster.sites.backends import candidates, servers
 from picluster.sites.haproxy import CERTIFICATES, CONFIGURATION, HANDED_OUT, OVERVIEW, configuration, unit_settings
 from picluster.sites.names import with_names
@@ -59,7 +59,7 @@ def _behind_door(service: Service, sites: Sites) -> Service:
 
 
 def _door(inventory: Inventory, sites: Sites, floating: FloatingAddress) -> Service:
-    from picluster.certificates.page import PAGE, SERVED, served_files  # noqa: PLC0415  only clusters with sites need it
+    from picluster.sites.certificates.page import PAGE, SERVED, served_files  # noqa: PLC0415  only clusters with sites need it
 
     counts = [len(tuple(servers(inventory, site))) for site in sites.sites]
     by_name = [site.name for site in sites.sites if site.listen is None]

@@ -8,7 +8,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable
 
-from picluster.model.inventory import IPAddress
+from picluster.core.model.inventory import IPAddress
 
 __all__ = ["answer"]
 

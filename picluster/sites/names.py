@@ -6,8 +6,8 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from picluster.model.inventory import Inventory, IPAddress
-from picluster.model.services import Service
+from picluster.core.model.inventory import Inventory, IPAddress
+from picluster.core.model.services import Service
 from picluster.sites.settings import Sites
 
 __all__ = ["NamesSeen", "names_seen", "names_to_enter", "with_names"]

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from html import escape
 
-from picluster.model.inventory import IPAddress
+from picluster.core.model.inventory import IPAddress
 from picluster.sites.settings import Site, Sites
 
 __all__ = ["overview"]

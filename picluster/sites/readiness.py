@@ -6,8 +6,8 @@ so a restart of the companion changes nothing.
 
 from __future__ import annotations
 
-from picluster.model.services import ServiceState
-from picluster.model.snapshot import ClusterSnapshot, NodeState
+from picluster.core.model.services import ServiceState
+from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 
 __all__ = ["LEAVING", "READY", "readiness"]
 

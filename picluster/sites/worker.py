@@ -7,17 +7,17 @@ from collections.abc import Iterator
 from functools import partial
 from ipaddress import ip_address, ip_network
 
+from picluster.agent.companion.agent_client import AgentClient
+from picluster.agent.companion.workers import Part, Worker
 from picluster.agent.configuration import Mode, Place
-from picluster.companion.agent_client import AgentClient
-from picluster.companion.workers import Part, Worker
+from picluster.core.model.inventory import IPAddress
 from picluster.errors import ControlError
-from picluster.model.inventory import IPAddress
+from picluster.monitoring.web.page_access import is_served_at
 from picluster.sites.backends import agent_port, host_name
 from picluster.sites.haproxy import NAMES_PORT
 from picluster.sites.name_answers import answer
 from picluster.sites.readiness import LEAVING, READY, readiness
 from picluster.sites.settings import Sites
-from picluster.web.page_access import is_served_at
 
 __all__ = ["PART"]
 
@@ -31,8 +31,8 @@ def threads(place: Place, watch: AgentClient) -> Iterator[Part]:
 
 def answer_haproxy(place: Place, watch: AgentClient) -> None:
     """Answer until the companion ends."""
-    from picluster.adapters.front_door import is_leaving, names_socket, serve  # noqa: PLC0415  only clusters with sites need it
-    from picluster.adapters.http_server import listen  # noqa: PLC0415  as above
+    from picluster.core.system.network.http_server import listen  # noqa: PLC0415  as above
+    from picluster.sites.system.front_door import is_leaving, names_socket, serve  # noqa: PLC0415  only clusters with sites need it
 
     own = place.node.name
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.agent.served import ServedAgent
+from tests.agent.support.served import ServedAgent
 
 
 @pytest.fixture

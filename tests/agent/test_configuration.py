@@ -11,8 +11,8 @@ import pytest
 
 from picluster.agent.configuration import Mode, read_configuration, read_inventory, read_place
 from picluster.errors import InventoryError, Mistake
-from picluster.wire.keys import Keyring
-from tests.agent.file_modes import file_modes_bind
+from picluster.failover.wire.keys import Keyring
+from tests.agent.support.file_modes import file_modes_bind
 
 INVENTORY = """
 [cluster]

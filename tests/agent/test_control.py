@@ -11,17 +11,17 @@ from dataclasses import replace
 import pytest
 
 from picluster import __version__
-from picluster.adapters.control import (
+from picluster.agent.control import read_request
+from picluster.agent.system.control import (
     follow,
 )
-from picluster.agent.control import read_request
+from picluster.core.model.events import EventKind
+from picluster.core.model.serialization import plain, rebuilt
+from picluster.core.model.snapshot import ClusterSnapshot, NodeView
+from picluster.core.model.vitals import Vitals
 from picluster.errors import ControlError, InventoryError, Mistake
-from picluster.model.events import EventKind
-from picluster.model.serialization import plain, rebuilt
-from picluster.model.snapshot import ClusterSnapshot, NodeView
-from picluster.model.vitals import Vitals
-from tests.agent.served import ServedAgent, happening, read_line
-from tests.agent.workbench import inventory
+from tests.agent.support.served import ServedAgent, happening, read_line
+from tests.agent.support.workbench import inventory
 from tests.patience import PATIENCE_S
 
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from picluster.model.events import EventKind, Severity
-from picluster.model.inventory import Role
-from picluster.model.messages import Claim, Grant, Heartbeat
-from picluster.model.sighting import Sighting
-from picluster.model.snapshot import Health, NodeState
-from picluster.wire import WireFault
-from tests.agent.workbench import STRANGER, TWO_ADDRESSES, Bench, releases
+from picluster.core.model.events import EventKind, Severity
+from picluster.core.model.inventory import Role
+from picluster.core.model.messages import Claim, Grant, Heartbeat
+from picluster.core.model.sighting import Sighting
+from picluster.core.model.snapshot import Health, NodeState
+from picluster.failover.wire import WireFault
+from tests.agent.support.workbench import STRANGER, TWO_ADDRESSES, Bench, releases
 
 
 def test_the_slate_is_clean_and_the_term_written_down_before_the_first_word() -> None:

@@ -9,10 +9,10 @@ from collections.abc import Callable
 
 import pytest
 
-from picluster.model.events import EventKind
-from picluster.model.messages import Claim, Envelope, Refusal, Release
-from picluster.wire import Codec, Keyring
-from tests.agent.workbench import HOMES, KEYRING, STRANGER, Bench
+from picluster.core.model.events import EventKind
+from picluster.core.model.messages import Claim, Envelope, Refusal, Release
+from picluster.failover.wire import Codec, Keyring
+from tests.agent.support.workbench import HOMES, KEYRING, STRANGER, Bench
 
 CLAIM = Claim("web", 1 << 40, 150_000, 1)
 RELEASE = Release("web", 1 << 40)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from picluster.model.events import EventKind
-from picluster.model.messages import Cause
+from picluster.core.model.events import EventKind
+from picluster.core.model.messages import Cause
 
 PAGE = (Path(__file__).parents[2] / "docs/help/events.md").read_text(encoding="utf-8")
 

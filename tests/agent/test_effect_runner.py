@@ -10,10 +10,10 @@ from collections.abc import Callable
 
 import pytest
 
-from picluster.model.events import EventKind, Severity
-from picluster.model.messages import Cause, Claim, Grant
-from picluster.ports import LinkChanged
-from tests.agent.workbench import SECOND, TWO_ADDRESSES, Bench, releases
+from picluster.core.model.events import EventKind, Severity
+from picluster.core.model.messages import Cause, Claim, Grant
+from picluster.core.ports import LinkChanged
+from tests.agent.support.workbench import SECOND, TWO_ADDRESSES, Bench, releases
 
 
 def leave(bench: Bench) -> None:

@@ -13,9 +13,9 @@ import pytest
 
 from picluster.agent.configuration import AgentConfiguration
 from picluster.agent.entry import check_board
+from picluster.core.model.inventory import Node
 from picluster.errors import PiclusterError
-from picluster.model.inventory import Node
-from tests.agent.workbench import KEYRING, inventory
+from tests.agent.support.workbench import KEYRING, inventory
 
 
 def settings(serial: str | None) -> AgentConfiguration:
@@ -44,7 +44,7 @@ def test_a_machine_without_a_number_and_an_inventory_without_one_are_not_checked
 
 SIGNALLED = """
 import os, select, signal, sys
-from picluster.adapters.signals import Signals
+from picluster.core.system.signals import Signals
 before = signal.getsignal(signal.SIGHUP)
 signals = Signals()
 print("ready", flush=True)

@@ -9,15 +9,15 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from picluster.agent.messenger import OBSERVER_HINTS, Identity, Messenger
+from picluster.core.model.endpoint import Endpoint
+from picluster.core.model.inventory import Role
+from picluster.core.model.messages import Heartbeat
+from picluster.core.model.sighting import Sighting
+from picluster.core.ports import EVERYTHING
 from picluster.discovery.records import encode_text, read
 from picluster.discovery.sightings import MOST_OBSERVERS
+from picluster.failover.wire import Keyring
 from picluster.inventory import load
-from picluster.model.endpoint import Endpoint
-from picluster.model.inventory import Role
-from picluster.model.messages import Heartbeat
-from picluster.model.sighting import Sighting
-from picluster.ports import EVERYTHING
-from picluster.wire import Keyring
 
 INVENTORY = load('[cluster]\nname = "home"\n[nodes.pi1]\n', "home.toml")
 BEAT = Heartbeat(Role.MEMBER, 1, fit=True, standby=False, leaving=False, uptime_us=1, version="0.1.0", challenge=7)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import pairwise
 
-from tests.agent.workbench import MS, TWO_ADDRESSES, Bench
+from tests.agent.support.workbench import MS, TWO_ADDRESSES, Bench
 
 
 def rhythm(bench: Bench, turns: int) -> list[tuple[int, set[str]]]:

@@ -8,12 +8,12 @@ from ipaddress import ip_address, ip_interface
 import pytest
 
 from picluster.agent.interface_choice import Place, choose
-from picluster.model.events import EventKind, Severity
-from picluster.model.inventory import AUTO, FloatingAddress
-from picluster.model.local_network import NetworkInterface
-from picluster.model.messages import Heartbeat
-from picluster.ports import LinkChanged
-from tests.agent.workbench import TWO_ADDRESSES, Bench, inventory
+from picluster.core.model.events import EventKind, Severity
+from picluster.core.model.inventory import AUTO, FloatingAddress
+from picluster.core.model.local_network import NetworkInterface
+from picluster.core.model.messages import Heartbeat
+from picluster.core.ports import LinkChanged
+from tests.agent.support.workbench import TWO_ADDRESSES, Bench, inventory
 
 WEB = FloatingAddress("web", ip_address("10.77.0.100"), AUTO, ())
 WEB6 = FloatingAddress("web6", ip_address("2001:db8::100"), AUTO, ())

@@ -12,7 +12,7 @@ import sys
 import pytest
 
 from picluster.agent.journal import MOST_WAITING, Journal, line_of
-from picluster.model.events import Event, EventKind, Severity
+from picluster.core.model.events import Event, EventKind, Severity
 
 TOOK = Event(EventKind.TOOK, Severity.INFO, "web taken", "web", "pi1", "no majority", 148.24)
 PLAIN = Event(EventKind.STARTED, Severity.BAD, "started")
@@ -96,7 +96,7 @@ def test_a_stream_that_was_closed_ends_nothing() -> None:
 def test_a_stream_that_blocks_keeps_neither_the_agent_nor_its_end_waiting() -> None:
     """A pipe that nobody reads, and more events than the journal keeps. Would it wait, this would take for ever."""
     program = (
-        "import sys; from picluster.agent.journal import *; from picluster.model.events import *; journal = Journal();"
+        "import sys; from picluster.agent.journal import *; from picluster.core.model.events import *; journal = Journal();"
         "event = Event(EventKind.STARTED, Severity.INFO, 'x' * 200);"
         f"[journal.log(event) for _ in range({2 * MOST_WAITING})]; journal.close(); print('ended')"
     )

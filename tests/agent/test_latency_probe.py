@@ -8,13 +8,13 @@ import pytest
 
 from picluster.agent.configuration import AgentConfiguration
 from picluster.agent.latency_probe import PATIENCE_NS, LatencyProbe, Task, task_of
+from picluster.core.model.inventory import Configuration
+from picluster.core.model.messages import Claim, Grant, Refusal, RefusalReason
+from picluster.core.model.serialization import Plain, rebuilt
 from picluster.failover.ballot import NEVER_NS
+from picluster.failover.tuning.measurement import Measurement
 from picluster.inventory import load
-from picluster.model.inventory import Configuration
-from picluster.model.messages import Claim, Grant, Refusal, RefusalReason
-from picluster.model.serialization import Plain, rebuilt
-from picluster.tuning.measurement import Measurement
-from tests.agent.workbench import KEYRING, MS, SECOND, Bench, inventory
+from tests.agent.support.workbench import KEYRING, MS, SECOND, Bench, inventory
 
 TASK = Task("pi1", "home", "web", ("pi2", "pi3"), 1, 150_000, 1, 10 * MS)
 

@@ -7,11 +7,11 @@ from dataclasses import replace
 import pytest
 
 from picluster.agent.local_status import KEPT_NS, WINDOW_NS, Condition
-from picluster.model.events import EventKind
-from picluster.model.messages import Heartbeat
-from picluster.model.snapshot import NodeView
-from picluster.model.vitals import Vitals
-from tests.agent.workbench import MS, SECOND, Bench
+from picluster.core.model.events import EventKind
+from picluster.core.model.messages import Heartbeat
+from picluster.core.model.snapshot import NodeView
+from picluster.core.model.vitals import Vitals
+from tests.agent.support.workbench import MS, SECOND, Bench
 
 WARM = Vitals(temperature_c=61.5, throttled=0, memory_percent=40)
 

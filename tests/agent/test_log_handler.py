@@ -8,10 +8,10 @@ import sys
 import tempfile
 from pathlib import Path
 
+from picluster.failover.wire import Keyring
 from picluster.lab.processes import environment
-from picluster.wire import Keyring
-from tests.adapters.isolation import isolated
 from tests.patience import until
+from tests.support.isolation import isolated
 
 INVENTORY = '[cluster]\nname = "alone"\n[nodes.pi1]\n'
 AGENT = 'node = "pi1"\nrun_dir = "."\nmode = "loopback"\n'

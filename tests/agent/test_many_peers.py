@@ -8,7 +8,7 @@ from benchmarks.fleet.world import Fleet
 from picluster.agent.daemon import Agent
 from picluster.agent.heartbeat_schedule import TOLD_AT_ONCE
 from picluster.agent.messenger import MOST_HEARINGS
-from picluster.model.snapshot import NodeState
+from picluster.core.model.snapshot import NodeState
 
 NODES, VOTERS = 32, 7
 MS = 1_000_000

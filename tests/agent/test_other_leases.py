@@ -6,9 +6,9 @@ import itertools
 
 import pytest
 
-from picluster.model.events import EventKind
-from tests.agent.three_agents import NAMES, ThreeAgents
-from tests.agent.workbench import inventory
+from picluster.core.model.events import EventKind
+from tests.agent.support.three_agents import NAMES, ThreeAgents
+from tests.agent.support.workbench import inventory
 
 INVENTORIES = {
     "wired": inventory(),

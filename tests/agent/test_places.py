@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from picluster.model.endpoint import Endpoint
-from picluster.model.events import EventKind
-from picluster.model.inventory import Role
-from picluster.model.sighting import Sighting
-from tests.agent.workbench import HOMES, MS, STRANGER, Bench, Puppet
+from picluster.core.model.endpoint import Endpoint
+from picluster.core.model.events import EventKind
+from picluster.core.model.inventory import Role
+from picluster.core.model.sighting import Sighting
+from tests.agent.support.workbench import HOMES, MS, STRANGER, Bench, Puppet
 
 
 def sighting(node: str, *endpoints: Endpoint, role: Role = Role.MEMBER, incarnation: int = 77) -> Sighting:

@@ -7,10 +7,10 @@ from dataclasses import replace
 from ipaddress import ip_address
 
 from picluster.agent.reachability import Reachability
-from picluster.model.inventory import Candidate, FloatingAddress, Role
-from picluster.model.messages import Cause, Heartbeat, Held
-from picluster.model.snapshot import NodeState
-from tests.agent.workbench import MS, Bench, Keeper
+from picluster.core.model.inventory import Candidate, FloatingAddress, Role
+from picluster.core.model.messages import Cause, Heartbeat, Held
+from picluster.core.model.snapshot import NodeState
+from tests.agent.support.workbench import MS, Bench, Keeper
 
 WEB = FloatingAddress("web", ip_address("10.0.0.5"), "eth0", tuple(map(Candidate, ("pi1", "pi2", "pi3", "pi4", "pi5"))))
 SECOND_NS = 1_000 * MS

@@ -13,11 +13,11 @@ from functools import partial
 
 import pytest
 
-from picluster.adapters.links import Links
+from picluster.core.system.network.links import Links
 from picluster.lab.processes import environment
-from tests.adapters.isolation import isolated
-from tests.agent.real import PICLUSTER, RealBench, run
+from tests.agent.support.real import PICLUSTER, RealBench, run
 from tests.patience import PATIENCE_S, until
+from tests.support.isolation import isolated
 
 pytestmark = pytest.mark.scenario
 

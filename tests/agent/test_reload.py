@@ -10,13 +10,13 @@ from typing import Any
 import pytest
 
 from picluster.agent.configuration import Mode
+from picluster.core.model.events import EventKind
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.local_network import NetworkInterface
+from picluster.core.ports import LinkChanged
 from picluster.errors import TransitionError
-from picluster.model.events import EventKind
-from picluster.model.inventory import Inventory
-from picluster.model.local_network import NetworkInterface
-from picluster.ports import LinkChanged
-from picluster.wire import Codec, Keyring
-from tests.agent.workbench import HOMES, KEYRING, MS, TWO_ADDRESSES, Bench, inventory
+from picluster.failover.wire import Codec, Keyring
+from tests.agent.support.workbench import HOMES, KEYRING, MS, TWO_ADDRESSES, Bench, inventory
 
 
 def test_a_reload_takes_a_node_in_and_keeps_the_address() -> None:

@@ -1,8 +1,8 @@
 """A holder that falls silent is told to whoever can switch it off, and its address is taken once that is done."""
 
-from picluster.model.events import EventKind
-from picluster.model.messages import Claim, Dead, Unheard
-from tests.agent.workbench import SECOND, Bench
+from picluster.core.model.events import EventKind
+from picluster.core.model.messages import Claim, Dead, Unheard
+from tests.agent.support.workbench import SECOND, Bench
 
 HOME = """
 [addresses.home]

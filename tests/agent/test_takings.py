@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from picluster.model.events import Event, EventKind
-from picluster.model.messages import Cause, Held
-from tests.agent.workbench import Bench
+from picluster.core.model.events import Event, EventKind
+from picluster.core.model.messages import Cause, Held
+from tests.agent.support.workbench import Bench
 
 
 def held_for(seconds: float, outage_ms: float = 152.4) -> Held:

@@ -8,11 +8,11 @@ import pytest
 from picluster.backup.checks import look
 from picluster.backup.places import RECORDS
 from picluster.backup.versions import Record
-from picluster.doctor.evidence import Evidence, ExaminedNode
+from picluster.core.model.serialization import plain
+from picluster.core.vitals import Verdict
 from picluster.inventory import load
-from picluster.model.serialization import plain
-from picluster.vitals import Verdict
-from tests.provision.nodes import BOOKWORM, INVENTORY, a_file
+from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
+from tests.provision.example_nodes import BOOKWORM, INVENTORY, a_file
 
 DATA = """
 [volumes.home]

@@ -8,16 +8,16 @@ from contextlib import contextmanager
 
 import pytest
 
-from picluster.adapters.backup.restic import Restic
-from picluster.adapters.backup.service_data import ServiceData
 from picluster.backup.job import Job, Node
 from picluster.backup.repository import Repository
 from picluster.backup.restoring import Restoring
+from picluster.backup.system.restic import Restic
+from picluster.backup.system.service_data import ServiceData
 from picluster.backup.versions import Record, chosen
+from picluster.core.model.backup import Backup
+from picluster.core.model.containers import Volume
+from picluster.core.model.services import Run, Service
 from picluster.errors import BackupError
-from picluster.model.backup import Backup
-from picluster.model.containers import Volume
-from picluster.model.services import Run, Service
 from tests.needs import need
 from tests.patience import until
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from picluster.adapters.backup.node_files import Records, check_disk
+from picluster.backup.system.node_files import Records, check_disk
 from picluster.backup.versions import Record
 from picluster.errors import BackupError
 

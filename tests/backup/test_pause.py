@@ -5,9 +5,9 @@ import subprocess
 
 import pytest
 
-from picluster.adapters.backup.service_data import ServiceData
-from picluster.adapters.service_processes import ROOTS
-from picluster.model.services import Run, Service
+from picluster.agent.system.service_processes import ROOTS
+from picluster.backup.system.service_data import ServiceData
+from picluster.core.model.services import Run, Service
 from tests.patience import until
 
 ROOT = next((root for root in ROOTS if (root / "cgroup.controllers").exists() and os.access(root, os.W_OK)), None)

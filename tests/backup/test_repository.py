@@ -3,9 +3,9 @@
 import pytest
 
 from picluster.backup.repository import error_of, forgetting, repository_of
+from picluster.core.model.backup import Backup
 from picluster.errors import NoRepositoryError, RepositoryBusyError
 from picluster.inventory import load
-from picluster.model.backup import Backup
 
 INVENTORY = load('[cluster]\nname = "home"\n[nodes.pi1]\n[nodes.pi2]\n[nodes.pi3]\nssh_port = 2222\n', "home.toml")
 

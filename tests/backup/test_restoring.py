@@ -9,8 +9,8 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from picluster.adapters.backup.restic import Restic
 from picluster.backup.repository import Repository
+from picluster.backup.system.restic import Restic
 from picluster.backup.versions import chosen
 from picluster.errors import BackupError, DoesNotFitError, NoRepositoryError
 from tests.backup.test_job import COMPLETE, Desk

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from benchmarks import processes
-from tests.adapters.isolation import isolated
 from tests.patience import until
+from tests.support.isolation import isolated
 
 FAMILY = """
 import subprocess, sys

@@ -18,7 +18,7 @@ from benchmarks.provisioning.job import STEPS, write_job
 from benchmarks.provisioning.runner import measure
 from benchmarks.provisioning.values import values_of
 from benchmarks.results import Finding, Results
-from picluster.trust.known_hosts import KnownHosts
+from picluster.provision.trust.known_hosts import KnownHosts
 from tests.needs import need
 
 pytestmark = pytest.mark.scenario

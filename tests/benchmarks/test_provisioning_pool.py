@@ -14,13 +14,13 @@ from benchmarks.provisioning.job import write_job
 from benchmarks.provisioning.pool import JobNodes, Onlooker
 from benchmarks.provisioning.recipe import Recipe
 from benchmarks.provisioning.values import values_of
-from picluster.controller.nodes.pool import NodePool
-from picluster.controller.nodes.prompts import Prompts
-from picluster.controller.nodes.shell import Shell
+from picluster.core.model.inventory import Node
 from picluster.errors import AccessError
-from picluster.model.inventory import Node
+from picluster.provision.nodes.pool import NodePool
+from picluster.provision.nodes.prompts import Prompts
+from picluster.provision.nodes.shell import Shell
 from tests.controller.shells import ChildShell
-from tests.remote.stage import Pretended, everything
+from tests.provision.remote.stage import Pretended, everything
 
 pytestmark = [
     pytest.mark.scenario,

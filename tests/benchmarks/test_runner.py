@@ -16,8 +16,8 @@ from benchmarks.scenarios import SCENARIOS, Scenario, scenario
 from benchmarks.stage import Stage
 from benchmarks.systems import System, system
 from picluster.errors import LabError
-from tests.adapters.isolation import reason_to_skip
 from tests.lab.stand_ins import filters_refused
+from tests.support.isolation import reason_to_skip
 
 SHORT = replace(
     QUICK,

@@ -11,10 +11,10 @@ import pytest
 from benchmarks.systems.keepalived import configuration
 from benchmarks.systems.machines import OneAddress
 from benchmarks.systems.pacemaker import CIB, corosync_conf
-from picluster.adapters.links import Links
+from picluster.core.system.network.links import Links
 from picluster.lab.backend import memory_place
 from picluster.lab.cluster_files import MOST_PIS
-from tests.adapters.isolation import isolated
+from tests.support.isolation import isolated
 
 
 @pytest.mark.needs("keepalived")

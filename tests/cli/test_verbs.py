@@ -16,12 +16,12 @@ from pathlib import Path
 
 import pytest
 
-from picluster.adapters.control import ControlSocket
+from picluster.agent.system.control import ControlSocket
 from picluster.cli.docs import FORMER_NAMES
 from picluster.cli.main import load, main, parser_of, readable
 from picluster.cli.verbs import GROUPS, VERBS
+from picluster.failover.wire import Keyring
 from picluster.lab.processes import environment
-from picluster.wire import Keyring
 
 pytestmark = pytest.mark.slow
 

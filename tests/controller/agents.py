@@ -15,17 +15,17 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from picluster import __version__
-from picluster.controller.nodes.pool import MOST_AT_ONCE, NodePool
-from picluster.controller.nodes.shell import Answer, Shell
+from picluster.agent.install.agent import UNIT
+from picluster.core.model.inventory import Inventory, Node, Role
+from picluster.core.model.serialization import plain
+from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView, QuorumView
 from picluster.errors import AccessError, PiclusterError
 from picluster.failover.member import check_step
+from picluster.failover.wire import Keyring
 from picluster.inventory import load
-from picluster.model.inventory import Inventory, Node, Role
-from picluster.model.serialization import plain
-from picluster.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView, QuorumView
-from picluster.provision.agent import UNIT
+from picluster.provision.nodes.pool import MOST_AT_ONCE, NodePool
+from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.steps import Blob
-from picluster.wire import Keyring
 from tests.controller.shells import Heard
 
 __all__ = ["KEY", "Agents", "Machine", "written"]

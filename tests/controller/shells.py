@@ -11,15 +11,15 @@ import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
-from picluster.controller.nodes.progress import Kind, Progress
-from picluster.controller.nodes.prompts import Prompts
-from picluster.controller.nodes.shell import Answer
+from picluster.core.model.inventory import Candidate, Configuration, FloatingAddress, Inventory, Node, Role
+from picluster.core.model.serialization import plain
+from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView, QuorumView
 from picluster.errors import AccessError
-from picluster.model.inventory import Candidate, Configuration, FloatingAddress, Inventory, Node, Role
-from picluster.model.serialization import plain
-from picluster.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView, QuorumView
+from picluster.provision.nodes.progress import Kind, Progress
+from picluster.provision.nodes.prompts import Prompts
+from picluster.provision.nodes.shell import Answer
 from picluster.provision.steps import Blob
-from tests.remote.stage import Pretended, Session
+from tests.provision.remote.stage import Pretended, Session
 
 __all__ = ["Answering", "ChildShell", "Hanging", "Heard", "Program", "Status", "inventory_of", "nodes_of"]
 

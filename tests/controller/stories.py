@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from picluster.controller.history.events import Told
-from picluster.controller.history.holders import Span, State
-from picluster.model.events import Event, EventKind, Severity
+from picluster.core.model.events import Event, EventKind, Severity
+from picluster.monitoring.history.events import Told
+from picluster.monitoring.history.holders import Span, State
 
 __all__ = ["NODES", "SECOND", "Stack"]
 

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.dashboard.actions import ClusterActions, Words
 from picluster.dashboard.example import HEALTHY, STANDBY
-from picluster.model.snapshot import ClusterSnapshot
 
 
 class Work:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import io
 import json
 
+from picluster.core.console.diff_renderer import DiffRenderer
 from picluster.dashboard.asciicast import Recording
-from picluster.dashboard.diff_renderer import DiffRenderer
 from picluster.dashboard.example import HEALTHY, SILENT
 from picluster.dashboard.screen import View, lines
 from tests.dashboard.test_live import Screen, text

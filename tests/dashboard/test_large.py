@@ -6,15 +6,15 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.dashboard import events
-from picluster.dashboard.banner import letters
-from picluster.dashboard.canvas import Frame, Line
+from picluster.core.console.canvas import Frame, Line
+from picluster.core.console.glyphs import ASCII
+from picluster.core.console.palette import BAD
+from picluster.core.model.events import Severity
+from picluster.core.model.snapshot import ClusterSnapshot, EventView, NodeState
 from picluster.dashboard.example import DEMO_KEYS, HEALTHY, SILENT, past_of
-from picluster.dashboard.glyphs import ASCII
-from picluster.dashboard.palette import BAD
+from picluster.dashboard.panels import events
+from picluster.dashboard.panels.banner import letters
 from picluster.dashboard.screen import View, lines
-from picluster.model.events import Severity
-from picluster.model.snapshot import ClusterSnapshot, EventView, NodeState
 
 
 def text(drawn: list[Line]) -> list[str]:

@@ -11,13 +11,13 @@ from dataclasses import replace
 import pytest
 from rich.color import ColorSystem
 
-from picluster.dashboard.canvas import Line
-from picluster.dashboard.diff_renderer import DiffRenderer
+from picluster.core.console.canvas import Line
+from picluster.core.console.diff_renderer import DiffRenderer
 from picluster.dashboard.example import DEMO_KEYS, HEALTHY, SILENT
-from picluster.dashboard.lamp_glyphs import at_moment
 from picluster.dashboard.live import gist
 from picluster.dashboard.screen import View, lines
-from tests.adapters.pty_jobs import DEADLINE_S, ROOT, job
+from picluster.lights.lamp_glyphs import at_moment
+from tests.support.pty_jobs import DEADLINE_S, ROOT, job
 
 LIVE = [sys.executable, "-m", "picluster.dashboard.live"]
 VIEW = View(keys=DEMO_KEYS)

@@ -8,6 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from picluster.core.model.endpoint import Endpoint
+from picluster.core.model.inventory import Role
+from picluster.core.model.sighting import Sighting
 from picluster.discovery.records import (
     LONGEST_TEXT,
     MOST_ADDRESSES,
@@ -19,9 +22,6 @@ from picluster.discovery.records import (
     read,
     worth_announcing,
 )
-from picluster.model.endpoint import Endpoint
-from picluster.model.inventory import Role
-from picluster.model.sighting import Sighting
 
 names = st.from_regex(r"[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?", fullmatch=True)
 announcements = st.builds(

@@ -5,10 +5,10 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
+from picluster.core.model.endpoint import Endpoint
+from picluster.core.model.inventory import Role
+from picluster.core.model.sighting import Sighting
 from picluster.discovery.sightings import FORGET_NS, MOST_CLUSTERS, MOST_HINTS, MOST_OBSERVERS, MOST_STRANGERS, SightingTable
-from picluster.model.endpoint import Endpoint
-from picluster.model.inventory import Role
-from picluster.model.sighting import Sighting
 
 NODES = ("pi1", "pi2", "pi3")
 LATER = FORGET_NS + 1

@@ -37,15 +37,15 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from random import Random
 
+from picluster.core.model.events import EventKind
+from picluster.core.model.inventory import Candidate, Configuration, FloatingAddress
+from picluster.core.model.membership import PeerView
+from picluster.core.model.messages import Claim, Dead, FencingMessage, Grant, LeaseMessage, Offer, Refusal, Release, Unheard
+from picluster.core.model.timing import NANOSECONDS_PER_MS, Timing
 from picluster.errors import TransitionError
 from picluster.failover.effects import Announce, Answer, AskGateway, Effect, Hold, LetGo, Probe, RememberTerm, Send, Tell
 from picluster.failover.member import Member
 from picluster.failover.voter import Holder
-from picluster.model.events import EventKind
-from picluster.model.inventory import Candidate, Configuration, FloatingAddress
-from picluster.model.membership import PeerView
-from picluster.model.messages import Claim, Dead, FencingMessage, Grant, LeaseMessage, Offer, Refusal, Release, Unheard
-from picluster.model.timing import NANOSECONDS_PER_MS, Timing
 
 MS = NANOSECONDS_PER_MS
 TIMING = Timing(lease_ms=100, renewal_ms=20, retry_ms=5, heartbeat_ms=50, rank_step_ms=5, settle_ms=300, probe_ms=30)

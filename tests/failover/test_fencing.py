@@ -2,12 +2,12 @@
 
 import ipaddress
 
+from picluster.core.model.events import EventKind
+from picluster.core.model.inventory import Candidate, Configuration, FloatingAddress
+from picluster.core.model.messages import Dead, Refusal, RefusalReason, Unheard
 from picluster.failover.effects import Send, Tell
 from picluster.failover.fencing import DEAD_NS, Fencing
 from picluster.failover.voter import Holder
-from picluster.model.events import EventKind
-from picluster.model.inventory import Candidate, Configuration, FloatingAddress
-from picluster.model.messages import Dead, Refusal, RefusalReason, Unheard
 
 VOTERS = ("pi1", "pi2", "pi3", "pi4", "pi5")
 PI1, PI4 = Holder("pi1", 1), Holder("pi4", 1)

@@ -1,7 +1,7 @@
 """What makes a node unfit, and for which addresses."""
 
+from picluster.core.model.messages import unable_note
 from picluster.failover.fitness import Fitness
-from picluster.model.messages import unable_note
 
 
 def test_a_node_is_unfit_with_a_problem_or_with_obstacles_for_all_its_addresses():

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.model.timing import PRESETS
+from picluster.core.model.timing import PRESETS
 from tests.failover.stage import Stage
 
 TIMINGS = {

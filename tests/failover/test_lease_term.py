@@ -3,7 +3,7 @@
 import pytest
 
 from picluster.failover.lease_term import CALM_NS, LONGEST_NS, MOST, Term
-from picluster.simulated.world import World
+from picluster.lab.simulation.world import World
 
 MS = 1_000_000
 LEASE_NS = 160 * MS

@@ -7,15 +7,15 @@ from random import Random
 
 import pytest
 
+from picluster.core.model.events import Severity
+from picluster.core.model.inventory import Candidate, Configuration, FloatingAddress
+from picluster.core.model.membership import PeerView
+from picluster.core.model.messages import Claim, Grant, Release
+from picluster.core.model.timing import Timing
 from picluster.failover.effects import Announce, Effect, EndRequests, Hold, LetGo, RememberTerm, Send, StopServices, Tell
 from picluster.failover.leaving import LONGEST_END_NS
 from picluster.failover.member import Member
 from picluster.failover.retry_limits import UNFIT_NS
-from picluster.model.events import Severity
-from picluster.model.inventory import Candidate, Configuration, FloatingAddress
-from picluster.model.membership import PeerView
-from picluster.model.messages import Claim, Grant, Release
-from picluster.model.timing import Timing
 
 MS = 1_000_000
 VOTERS = ("pi1", "pi2", "pi3")

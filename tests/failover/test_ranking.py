@@ -5,9 +5,9 @@ from __future__ import annotations
 import ipaddress
 from dataclasses import replace
 
+from picluster.core.model.inventory import Candidate, FloatingAddress
+from picluster.core.model.membership import PeerView
 from picluster.failover import ranking
-from picluster.model.inventory import Candidate, FloatingAddress
-from picluster.model.membership import PeerView
 
 WELL = PeerView(fit=True, standby=False, holds=frozenset(), well_since_ns=0)
 UNFIT = PeerView(fit=False, standby=False, holds=frozenset(), well_since_ns=0)

@@ -1,4 +1,5 @@
-"""How long an address is dark after a power cut: what `model/timing.py` promises, at every moment of the renewals' round."""
+"""How long an address is dark after a power cut: what `core/model/timing.py` promises, at every moment of the renewals'
+round."""
 
 from __future__ import annotations
 

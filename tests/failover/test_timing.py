@@ -1,12 +1,12 @@
-"""The formulas of `picluster.model.timing`, held against the simulation."""
+"""The formulas of `picluster.core.model.timing`, held against the simulation."""
 
 from __future__ import annotations
 
 import statistics
 from random import Random
 
-from picluster.model.timing import DRIFT_RATIO, PRESETS, Timing, grant_length_ns
-from picluster.simulated.world import World
+from picluster.core.model.timing import DRIFT_RATIO, PRESETS, Timing, grant_length_ns
+from picluster.lab.simulation.world import World
 
 MS = 1_000_000
 

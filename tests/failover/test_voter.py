@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import dataclasses
 
+from picluster.core.model.messages import Claim, Grant, Refusal, RefusalReason, Release
 from picluster.failover.voter import Holder, Voter, quarantine_ns
-from picluster.model.messages import Claim, Grant, Refusal, RefusalReason, Release
 
 MS = 1_000_000
 TERM_US = 100_000

@@ -8,15 +8,15 @@ from dataclasses import replace
 import pytest
 
 from picluster import features
+from picluster.agent.companion.workers import Worker
 from picluster.agent.configuration import Mode, Place
-from picluster.companion.workers import Worker
 from picluster.dashboard.example import HEALTHY
 from picluster.dashboard.screen import View, lines
-from picluster.doctor.checks import CHECKS, all_checks
 from picluster.inventory import load
 from picluster.inventory.export import exported
+from picluster.monitoring.doctor.checks import CHECKS, all_checks
 from tests.features.greeting.inventory import Greeting
-from tests.provision.nodes import CLUSTER, TRIXIE, plan
+from tests.provision.example_nodes import CLUSTER, TRIXIE, plan
 
 NAME = "tests.features.greeting"
 TEXT = 'cluster.name = "home"\nnetwork.subnet = "192.168.1.0/24"\n[nodes.pi1]\n[greeting]\ntext = "hello"\n'

@@ -21,15 +21,15 @@ import traceback
 from pathlib import Path
 
 from picluster.errors import LabError
-from picluster.lab.fresh_pis import FreshWorld, run_fresh
-from picluster.lab.machines import machines_refused
+from picluster.lab.booted.fresh_pis import FreshWorld, run_fresh
+from picluster.lab.booted.machines import machines_refused
 from tests.household import images, plan
 from tests.household.home import Home
 from tests.household.judge import judge
 from tests.household.soak import Soak
 from tests.household.verdict import summary, timeline
-from tests.machines.fresh import FreshStage
-from tests.machines.image_server import serving
+from tests.machines.support.fresh import FreshStage
+from tests.machines.support.image_server import serving
 from tests.scenarios.stage import Setting
 
 

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from tests.household import clients, images
-from tests.machines.fresh import WEB, FreshStage, put_cards_in
+from tests.machines.support.fresh import WEB, FreshStage, put_cards_in
 
 T = TypeVar("T")
 Task = Generator[None, None, T]

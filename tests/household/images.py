@@ -23,8 +23,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from picluster.errors import LabError
-from picluster.lab import root_system
-from tests.machines.image_server import ARCHITECTURES, INDEX, MANIFEST, PORT, Images
+from picluster.lab.booted import root_system
+from tests.machines.support.image_server import ARCHITECTURES, INDEX, MANIFEST, PORT, Images
 
 RELEASE, PYTHON = "trixie", "3.13"
 BASE_PACKAGES = ("base-files", "busybox", "dash")

@@ -9,8 +9,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.lab.control_groups import processes
-from picluster.lab.fresh_pis import FreshWorld
+from picluster.lab.booted.control_groups import processes
+from picluster.lab.booted.fresh_pis import FreshWorld
 from tests.household.history import History, Overlap, Run, Space
 from tests.household.home import SERVICES
 

@@ -19,7 +19,7 @@ from tests.household.judge import has_leaked
 from tests.household.observer import Observer
 from tests.household.plan import Round, format_round
 from tests.household.verdict import format_note
-from tests.machines.fresh import WEB
+from tests.machines.support.fresh import WEB
 
 WRITE_EVERY_S = 0.5
 REPORT_EVERY_S = 10.0

@@ -7,15 +7,15 @@ import pytest
 
 from picluster.cli.main import main
 
-REAL_PROGRAMS = ("tests.machines.test_recipes", "test_real_programs_are_added_survive_a_drill_and_go")
-HOUSEHOLD = ("tests.machines.test_household", "test_a_household_of_real_programs_survives_a_pulled_plug")
+REAL_PROGRAMS = ("tests.machines.services.test_recipes", "test_real_programs_are_added_survive_a_drill_and_go")
+HOUSEHOLD = ("tests.machines.services.test_household", "test_a_household_of_real_programs_survives_a_pulled_plug")
 TESTED_BY = {
     "dns": REAL_PROGRAMS,
     "file-server": REAL_PROGRAMS,
     "home-assistant": HOUSEHOLD,
     "monitoring": REAL_PROGRAMS,
     "mosquitto": HOUSEHOLD,
-    "slurm": ("tests.machines.test_slurm", "test_jobs_survive_the_pi_with_the_controller"),
+    "slurm": ("tests.machines.services.test_slurm", "test_jobs_survive_the_pi_with_the_controller"),
     "zigbee2mqtt": HOUSEHOLD,
 }
 

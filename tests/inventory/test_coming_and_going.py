@@ -10,10 +10,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from picluster.core.model.inventory import Role
 from picluster.errors import InventoryError
 from picluster.inventory import load
 from picluster.inventory.editing import with_board, with_node, with_voters, without_node
-from picluster.model.inventory import Role
 from tests.inventory.test_load import EVERYTHING
 
 EXAMPLES = sorted((Path(__file__).parents[2] / "inventory").glob("*.toml"))

@@ -7,9 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from picluster.inventory import load
-from picluster.lights.boards import BOARDS, Colour, Strip, Wiring, wiring_of
-from picluster.model.inventory import (
+from picluster.core.model.inventory import (
     DEFAULT_PORT,
     Access,
     Candidate,
@@ -19,9 +17,11 @@ from picluster.model.inventory import (
     System,
     WifiNetwork,
 )
-from picluster.model.power import Commands, FenceAgent, Plug, PlugKind
-from picluster.model.timing import PRESETS
-from picluster.web.settings import Http
+from picluster.core.model.power import Commands, FenceAgent, Plug, PlugKind
+from picluster.core.model.timing import PRESETS
+from picluster.inventory import load
+from picluster.lights.boards import BOARDS, Colour, Strip, Wiring, wiring_of
+from picluster.monitoring.web.settings import Http
 
 EXAMPLES = sorted((Path(__file__).parents[2] / "inventory").glob("*.toml"))
 

@@ -8,9 +8,9 @@ from pathlib import Path
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory import load
-from picluster.model.inventory import Inventory
 from tests.inventory.test_load import EVERYTHING
 
 EXAMPLES = [path.read_text(encoding="utf-8") for path in (Path(__file__).parents[2] / "inventory").glob("*.toml")]

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.power import Commands, FenceAgent, Plug, PlugKind
 from picluster.errors import InventoryError
 from picluster.inventory import load
-from picluster.model.inventory import Inventory
-from picluster.model.power import Commands, FenceAgent, Plug, PlugKind
 
 VOTERS = '[quorum]\nvoters = ["pi1"]\n'
 PAGE = (Path(__file__).parents[2] / "docs/guides/power.md").read_text(encoding="utf-8")

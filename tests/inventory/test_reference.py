@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 
 from picluster.agent.configuration import CONFIGURATION_KEYS
+from picluster.core.model.inventory import AUTO, DEFAULT_PORT
+from picluster.core.model.timing import PRESETS, Timing
 from picluster.inventory import load
 from picluster.inventory.failover import BOUNDS_MS, DEFAULT_PRESET
 from picluster.inventory.keys import TIMERS, all_keys
 from picluster.lights.boards import BOARDS
-from picluster.model.inventory import AUTO, DEFAULT_PORT
-from picluster.model.timing import PRESETS, Timing
 from tests.lights.wires import pins_of
 
 TEXT = (Path(__file__).parents[2] / "docs/reference/inventory.md").read_text(encoding="utf-8")

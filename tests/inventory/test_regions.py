@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from picluster.adapters.local_network import time_zones
 from picluster.cli.main import main
+from picluster.discovery.system.local_network import time_zones
 from picluster.inventory import load
 from picluster.inventory.regions import misplaced
 

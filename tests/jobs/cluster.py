@@ -10,11 +10,11 @@ import sys
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from picluster.adapters.ssh.keys import make_key_pair
-from tests.adapters.ssh.sshd import PI, PYTHON, running
+from picluster.provision.ssh.keys import make_key_pair
+from tests.provision.ssh.sshd import PI, PYTHON, running
 
 PROGRAMS = ("basename", "date", "gzip", "ln", "mkdir", "rm", "sed", "setsid", "sort", "touch", "uniq", "wc")
-"""What a node has besides the tools of `tests.adapters.ssh.sshd`."""
+"""What a node has besides the tools of `tests.provision.ssh.sshd`."""
 
 
 class Cluster:

@@ -4,11 +4,11 @@ import re
 
 import pytest
 
+from picluster.core.vitals.thresholds import TEMPERATURE
 from picluster.jobs.file_names import local_path, may_be_written, name_in_folder, named_files, program
 from picluster.jobs.slots import HOT_C, TOO_HOT_C, slots
 from picluster.jobs.sources import Source, split_words, total
 from picluster.jobs.speed import Share, speed_up
-from picluster.vitals.thresholds import TEMPERATURE
 
 HERE = "/home/me/films"
 

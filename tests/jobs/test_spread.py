@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from picluster.model.vitals import JOB_FILES
+from picluster.core.model.vitals import JOB_FILES
 from tests.jobs.cluster import cluster
 from tests.needs import need
 from tests.patience import until

@@ -11,8 +11,8 @@ import sys
 import time
 from collections.abc import Callable
 
-from picluster.adapters.links import Links
-from picluster.adapters.namespaces import run_isolated
+from picluster.core.system.network.links import Links
+from picluster.core.system.network.namespaces import run_isolated
 from picluster.lab.backend import memory_place
 from picluster.lab.cluster_files import Stack
 from picluster.lab.namespaces import NamespaceWorld
@@ -20,7 +20,7 @@ from picluster.lab.processes import start
 from picluster.lab.switch import Switch
 from picluster.lab.world import World
 from tests import patience
-from tests.adapters.isolation import reason_to_skip
+from tests.support.isolation import reason_to_skip
 
 WEB = "10.77.0.100/32"
 DISCARD = 9

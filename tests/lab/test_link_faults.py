@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import random
 
+from picluster.core.model.inventory import DEFAULT_PORT
 from picluster.lab.link_faults import Flaws, is_agents
-from picluster.model.inventory import DEFAULT_PORT
-from tests.adapters.isolation import isolated
 from tests.lab.stand_ins import arrived, stand_in_world
+from tests.support.isolation import isolated
 
 VNET = bytes(10)
 

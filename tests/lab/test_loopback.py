@@ -7,10 +7,10 @@ from contextlib import suppress
 
 import pytest
 
-from picluster.adapters.control import ask
+from picluster.agent.system.control import ask
 from picluster.errors import ControlError, LabError
 from picluster.lab.cluster_files import Stack
-from picluster.lab.demo_script import Director
+from picluster.lab.demo.script import Director
 from picluster.lab.fake_sensors import SLOWED_DOWN, feeling
 from picluster.lab.loopback import LoopbackWorld
 from tests.lab.stand_ins import until

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from picluster.adapters.links import Links
+from picluster.core.system.network.links import Links
 from picluster.lab.client_log import STALE_NS
 from picluster.lab.neighbours import Belief, NeighbourTable
 from picluster.lab.processes import kill
-from tests.adapters.isolation import isolated
 from tests.lab.stand_ins import StandInWorld, arrived, filters_refused, stand_in_world
 from tests.patience import until
+from tests.support.isolation import isolated
 
 pytestmark = pytest.mark.slow
 

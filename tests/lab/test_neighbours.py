@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from picluster.lab.neighbours import Belief, NeighbourTable
-from tests.adapters.isolation import isolated
 from tests.lab.stand_ins import stand_in_world
+from tests.support.isolation import isolated
 
 WRONG = "02:00:00:00:00:99"
 

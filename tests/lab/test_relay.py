@@ -13,13 +13,13 @@ from pathlib import Path
 
 import pytest
 
-from picluster.adapters.relay_udp import SwitchedDatagrams
+from picluster.core.model.endpoint import Endpoint
 from picluster.errors import KernelError
+from picluster.failover.system.relay_udp import SwitchedDatagrams
+from picluster.failover.wire import LONGEST_DATAGRAM
 from picluster.lab.loopback import HOST, free_ports
 from picluster.lab.processes import kill, started
 from picluster.lab.relay import Rules
-from picluster.model.endpoint import Endpoint
-from picluster.wire import LONGEST_DATAGRAM
 
 LONGEST = b"x" * LONGEST_DATAGRAM
 

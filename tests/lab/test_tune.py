@@ -11,7 +11,7 @@ import pytest
 
 from picluster.agent.configuration import read_inventory
 from picluster.lab.cluster_files import Stack
-from picluster.lab.demo_script import Director
+from picluster.lab.demo.script import Director
 from picluster.lab.loopback import LoopbackWorld
 from picluster.lab.processes import environment
 

@@ -6,12 +6,12 @@ from itertools import combinations
 
 import pytest
 
+from picluster.core.model.inventory import Role
+from picluster.core.model.snapshot import NodeState, NodeView
+from picluster.core.model.timing import NANOSECONDS_PER_MS
 from picluster.lights.boards import Colour
 from picluster.lights.colour_fallback import DARK, Colours, Glow, glow_of, panel
 from picluster.lights.state_colours import IDENTIFYING, LIGHTS, LOST, Light, Pattern, light_of
-from picluster.model.inventory import Role
-from picluster.model.snapshot import NodeState, NodeView
-from picluster.model.timing import NANOSECONDS_PER_MS
 
 RED, AMBER, GREEN, BLUE = Colour
 TRAFFIC = (RED, AMBER, GREEN)

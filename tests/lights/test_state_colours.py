@@ -6,10 +6,10 @@ import itertools
 
 import pytest
 
+from picluster.core.model.inventory import Role
+from picluster.core.model.snapshot import NodeState, NodeView
+from picluster.core.model.timing import NANOSECONDS_PER_MS
 from picluster.lights.state_colours import IDENTIFYING, LIGHTS, LOST, SERVICE_DOWN, Pattern, light_of, lit, until_change_ns
-from picluster.model.inventory import Role
-from picluster.model.snapshot import NodeState, NodeView
-from picluster.model.timing import NANOSECONDS_PER_MS
 
 GONE = {NodeState.LEFT, NodeState.SILENT}
 

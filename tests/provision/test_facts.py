@@ -11,7 +11,7 @@ import pytest
 
 from picluster.errors import ProvisionError
 from picluster.provision.facts import AgentFact, Facts, FileFact, Question, covers, merged, missing, read_facts
-from tests.provision.nodes import BOOKWORM
+from tests.provision.example_nodes import BOOKWORM
 
 
 def as_json(facts: Facts) -> Any:

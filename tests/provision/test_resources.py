@@ -24,7 +24,7 @@ from picluster.provision.settings import (
     User,
 )
 from picluster.provision.steps import Blob, encoded
-from tests.provision.nodes import MATERIAL, NOW_S, a_file
+from tests.provision.example_nodes import MATERIAL, NOW_S, a_file
 
 FILE = TextFile("system", "/etc/x.conf", b"colour = green\n", mode=0o640, owner="root:adm")
 SECRET = TextFile("agent", "/etc/secret", b"hunter2\n", mode=0o600, secret=True)

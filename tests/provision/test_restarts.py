@@ -13,7 +13,7 @@ from picluster.provision.plan import Change
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.restarts import Effect, Service
 from picluster.provision.steps import ChangeUnit, Run, encoded
-from tests.provision.nodes import RUNS, a_file, obey
+from tests.provision.example_nodes import RUNS, a_file, obey
 
 UNIT_FILE = TextFile("agent", "/etc/unit", b"unit 2\n")
 SETTINGS = TextFile("agent", "/etc/settings", b"settings 2\n")

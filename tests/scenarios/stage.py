@@ -26,18 +26,18 @@ from types import FrameType
 
 import pytest
 
-from picluster.adapters.control import ask
-from picluster.adapters.namespaces import run_isolated
-from picluster.lab import demo_report
+from picluster.agent.system.control import ask
+from picluster.core.system.network.namespaces import run_isolated
 from picluster.lab.backend import memory_place
 from picluster.lab.client_log import ClientLog, Outage
 from picluster.lab.cluster_files import Stack, agent_command
-from picluster.lab.demo_script import Director
+from picluster.lab.demo import report as demo_report
+from picluster.lab.demo.script import Director
 from picluster.lab.namespaces import NamespaceWorld
 from picluster.lab.processes import start
-from tests.adapters.isolation import reason_to_skip
 from tests.conftest import ROWS
 from tests.lab.stand_ins import filters_refused
+from tests.support.isolation import reason_to_skip
 
 WHOLE_S = 60.0
 """How long a scenario may take."""

@@ -154,7 +154,7 @@ def test_an_agent_of_another_version_takes_part(stage: Stage) -> None:
 
 @scenario(begins=False, ends_well=False)
 def test_an_agent_of_another_wire_format_is_alone_and_holds_nothing(stage: Stage) -> None:
-    stage.world.changes["pi1"] = "import picluster.wire.seal as seal; seal.VERSION = 2"
+    stage.world.changes["pi1"] = "import picluster.failover.wire.seal as seal; seal.VERSION = 2"
     stage.everywhere(stage.world.plug)
     stage.until(lambda: bool(stage.holder), "the two that understand each other are a majority")
     assert stage.holder != "pi1"

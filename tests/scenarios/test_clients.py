@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from picluster.adapters.namespaces import NetworkNamespace
+from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.lab.cluster_files import SERVICE_PORT
 from picluster.lab.namespaces import CLIENT
 from picluster.lab.neighbours import Belief, NeighbourTable

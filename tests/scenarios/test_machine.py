@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from picluster.adapters.links import Links
-from picluster.adapters.namespaces import limit_memory, read_only
+from picluster.core.system.network.links import Links
+from picluster.core.system.network.namespaces import limit_memory, read_only
 from picluster.errors import LabError
 from tests.scenarios.stage import WEB, Stage, scenario
 

@@ -11,9 +11,9 @@ from urllib.request import urlopen
 import pytest
 
 from picluster.lab.processes import kill, start
+from tests.monitoring.web.browser import PHONE, Browser, browser
+from tests.monitoring.web.queries import queries_of
 from tests.scenarios.stage import WEB, Setting, Stage, scenario
-from tests.web.browser import PHONE, Browser, browser
-from tests.web.queries import queries_of
 
 PAGE = f"http://{WEB}:7654/"
 PATIENT = Setting(3, more='[failover]\npreset = "wifi"')

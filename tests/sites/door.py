@@ -14,12 +14,12 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from ipaddress import ip_address
 from pathlib import Path
 
-from picluster.adapters.front_door import names_socket, serve
-from picluster.adapters.http_server import listen
+from picluster.core.system.network.http_server import listen
 from picluster.inventory import load
 from picluster.sites.haproxy import CERTIFICATES, CONFIGURATION, HANDED_OUT, NAMES_PORT, OVERVIEW, SOCKET, STATE
 from picluster.sites.name_answers import answer
 from picluster.sites.readiness import READY
+from picluster.sites.system.front_door import names_socket, serve
 
 NODES = {"pi1": "127.0.0.11", "pi2": "127.0.0.12", "pi3": "127.0.0.13"}
 FLOATING = "127.0.0.50"

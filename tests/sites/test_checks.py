@@ -2,12 +2,12 @@
 
 import pytest
 
-from picluster.adapters.name_lookup import addresses_of
-from picluster.doctor.evidence import Evidence
+from picluster.core.system.network.name_lookup import addresses_of
+from picluster.core.vitals import Verdict
 from picluster.inventory import load
+from picluster.monitoring.doctor.evidence import Evidence
 from picluster.sites.checks import look
 from picluster.sites.names import names_seen
-from picluster.vitals import Verdict
 
 SITES = """
 [cluster]

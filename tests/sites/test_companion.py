@@ -7,16 +7,16 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.adapters import front_door
+from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.configuration import Mode, Place
-from picluster.companion.agent_client import AgentClient
+from picluster.core.model.inventory import Role
+from picluster.core.model.serialization import plain
+from picluster.core.model.services import Run, ServiceState
+from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, QuorumView, ServiceNodeView, ServiceView
 from picluster.errors import ControlError
 from picluster.inventory import load
-from picluster.model.inventory import Role
-from picluster.model.serialization import plain
-from picluster.model.services import Run, ServiceState
-from picluster.model.snapshot import ClusterSnapshot, NodeState, NodeView, QuorumView, ServiceNodeView, ServiceView
 from picluster.sites.haproxy import NAMES_PORT
+from picluster.sites.system import front_door
 from picluster.sites.worker import PART
 from tests.sites.door import INVENTORY, alone
 

@@ -11,8 +11,8 @@ from ipaddress import ip_address
 
 import pytest
 
-from picluster.adapters.front_door_drain import drain
 from picluster.sites.readiness import BUSY, LEAVING, READY
+from picluster.sites.system.front_door_drain import drain
 from tests.sites.door import FLOATING, Door, known_names, nodes
 
 pytestmark = [

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 from picluster.inventory import load
 from picluster.provision.steps import encoded
-from tests.provision.nodes import BOOKWORM, MATERIAL, obey, plan
-from tests.provision.test_desired_services import settled
+from tests.provision.example_nodes import BOOKWORM, MATERIAL, obey, plan
+from tests.services.install.test_desired_services import settled
 
 CLUSTER = """
 [cluster]

@@ -2,9 +2,9 @@
 
 import pytest
 
+from picluster.core.model.services import Run
 from picluster.errors import InventoryError
 from picluster.inventory import load
-from picluster.model.services import Run
 from picluster.sites.settings import Site, Sites
 
 STACK = """\

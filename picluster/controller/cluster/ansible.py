@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from picluster.model.inventory import Inventory, Role
+from picluster.core.model.inventory import Inventory, Role
 
 __all__ = ["Way", "groups_of", "listing", "variables"]
 

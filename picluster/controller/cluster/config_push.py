@@ -20,19 +20,19 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from picluster import __version__
-from picluster.controller.cluster.agent_client import ask_agent, ask_status
+from picluster.agent.clients.agent_client import ask_agent, ask_status
+from picluster.agent.install.agent import PART, UNIT, configuration
 from picluster.controller.cluster.epoch_order import waves
-from picluster.controller.nodes.node_client import ask_facts, labelled, obey
-from picluster.controller.nodes.pool import NodePool, Outcome
-from picluster.controller.nodes.shell import Shell
+from picluster.core.model.inventory import Configuration, Inventory, Node
 from picluster.errors import ControlError, ProvisionError
 from picluster.failover.ballot import GATEWAY
-from picluster.model.inventory import Configuration, Inventory, Node
 from picluster.provision import steps
-from picluster.provision.agent import PART, UNIT, configuration
 from picluster.provision.compare import compare, question
 from picluster.provision.facts import AgentFact, Facts
 from picluster.provision.node_context import Material, NodeContext
+from picluster.provision.nodes.node_client import ask_facts, labelled, obey
+from picluster.provision.nodes.pool import NodePool, Outcome
+from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.restarts import Service

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from picluster.model.inventory import Configuration, Node
+from picluster.core.model.inventory import Configuration, Node
 from picluster.provision.facts import AgentFact
 
 __all__ = ["waves"]

@@ -6,7 +6,7 @@
     drop           new
 
 Two keys do not show which one is new. So a comment in the file records the stage, and reaches the nodes with it.
-`picluster.wire.keys` has the file's format, and `picluster.controller.cluster.key_rotation` pushes it to all nodes.
+`picluster.failover.wire.keys` has the file's format, and `picluster.controller.cluster.key_rotation` pushes it to all nodes.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from __future__ import annotations
 import enum
 
 from picluster.errors import PiclusterError, ProvisionError
-from picluster.wire.keys import Keyring
+from picluster.failover.wire.keys import Keyring
 
 __all__ = ["REMARKS", "STEPS", "Stage", "stage_of", "text_after"]
 

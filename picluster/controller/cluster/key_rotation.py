@@ -13,9 +13,9 @@ from dataclasses import dataclass
 
 from picluster.controller.cluster.config_push import Arrival, Dispatch, PushedFiles
 from picluster.controller.cluster.key_file import Stage, stage_of
+from picluster.core.model.inventory import Inventory
+from picluster.core.texts.reasons import by_reason
 from picluster.errors import ProvisionError
-from picluster.model.inventory import Inventory
-from picluster.texts.reasons import by_reason
 
 __all__ = ["KeyFile", "Rotation"]
 

@@ -16,14 +16,14 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from picluster.controller.cluster.config_push import Arrival, Dispatch, Electorate, PushedFiles, electorate
-from picluster.controller.nodes.pool import Outcome
+from picluster.core.model.inventory import Configuration, Inventory, Node, Role
+from picluster.core.model.timing import LONGEST_LEASE_MS, NANOSECONDS_PER_MS, grant_length_ns
+from picluster.core.texts.reasons import by_reason
 from picluster.errors import InventoryError, Mistake, ProvisionError
 from picluster.inventory import load
 from picluster.inventory.editing import with_node, with_voters, without_node
-from picluster.inventory.toml_editor import Setting, TomlEditor
-from picluster.model.inventory import Configuration, Inventory, Node, Role
-from picluster.model.timing import LONGEST_LEASE_MS, NANOSECONDS_PER_MS, grant_length_ns
-from picluster.texts.reasons import by_reason
+from picluster.inventory.toml.editor import Setting, TomlEditor
+from picluster.provision.nodes.pool import Outcome
 
 __all__ = ["Edition", "Membership", "is_final", "without_board", "without_tie_breaker"]
 

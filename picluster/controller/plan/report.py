@@ -6,7 +6,7 @@ import enum
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from picluster.controller.cluster.health import Standing
+from picluster.agent.clients.health import Standing
 
 __all__ = ["NodeReport", "Report", "State", "lines"]
 

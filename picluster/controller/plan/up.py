@@ -18,23 +18,23 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from picluster.controller.cluster.agent_client import ask_account, ask_status
+from picluster.agent.clients.agent_client import ask_account, ask_status
+from picluster.agent.clients.health import Standing, judge, sees_all_well
 from picluster.controller.cluster.epoch_order import waves
-from picluster.controller.cluster.health import Standing, judge, sees_all_well
-from picluster.controller.cluster.services import broken, until_back
-from picluster.controller.nodes.node_client import Applied, ask_facts, labelled, obey
-from picluster.controller.nodes.pool import NodePool, Outcome
-from picluster.controller.nodes.progress import Kind, Progress
-from picluster.controller.nodes.shell import Shell
 from picluster.controller.plan.node_planner import Blueprint
 from picluster.controller.plan.report import NodeReport, Report, State
-from picluster.controller.power.rolling import AGENTS_S, Rolling, reboot
+from picluster.core.model.inventory import FloatingAddress, Inventory, Node
+from picluster.core.texts.reasons import by_reason
 from picluster.errors import AccessError, PiclusterError, ProvisionError
-from picluster.model.inventory import FloatingAddress, Inventory, Node
+from picluster.power.rolling import AGENTS_S, Rolling, reboot
 from picluster.provision.facts import Facts
+from picluster.provision.nodes.node_client import Applied, ask_facts, labelled, obey
+from picluster.provision.nodes.pool import NodePool, Outcome
+from picluster.provision.nodes.progress import Kind, Progress
+from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change, NodePlan, Plan
 from picluster.provision.steps import ChangeUnit
-from picluster.texts.reasons import by_reason
+from picluster.services.control import broken, until_back
 
 __all__ = ["Survey", "Up", "doubles", "split"]
 

@@ -4,7 +4,7 @@
 also keeps its old software until its turn: so if the new software is faulty, only one node has it.
 
 Unhealthy nodes go first: they have nothing to lose, and the upgrade may fix them. Then nodes that do not vote, then voters,
-then holders of addresses. No voter restarts while a majority needs it (`picluster.controller.power.rolling`). The nodes
+then holders of addresses. No voter restarts while a majority needs it (`picluster.power.rolling`). The nodes
 report their versions, so an interrupted or stopped run is simply repeated.
 """
 
@@ -14,12 +14,12 @@ import time
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 
-from picluster.controller.cluster.health import Standing, judge
+from picluster.agent.clients.health import Standing, judge
+from picluster.agent.install.agent import UNIT
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.up import Survey, Up
-from picluster.controller.power.rolling import Rolling, holders_of, in_order
-from picluster.model.inventory import Inventory, Node
-from picluster.provision.agent import UNIT
+from picluster.core.model.inventory import Inventory, Node
+from picluster.power.rolling import Rolling, holders_of, in_order
 from picluster.provision.plan import NodePlan, Plan
 
 __all__ = ["Upgrade"]

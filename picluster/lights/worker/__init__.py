@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from picluster.adapters.gpio.board import has_lights, lights
+from picluster.agent.companion.agent_client import AgentClient
+from picluster.agent.companion.workers import Part, Worker
 from picluster.agent.configuration import Place
-from picluster.companion.agent_client import AgentClient
-from picluster.companion.workers import Part, Worker
 from picluster.lights.boards import wiring_of
+from picluster.lights.system.board import has_lights, lights
 
 __all__ = ["PART"]
 

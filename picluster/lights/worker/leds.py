@@ -10,13 +10,13 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Protocol
 
-from picluster.companion.agent_client import AgentClient
+from picluster.agent.companion.agent_client import AgentClient
+from picluster.core.model.snapshot import NodeState
+from picluster.core.vitals import unwell
 from picluster.errors import ControlError
 from picluster.lights.button import Press, stage_of
 from picluster.lights.colour_fallback import Colours, glow_of, panel
 from picluster.lights.state_colours import Light, light_of, until_change_ns
-from picluster.model.snapshot import NodeState
-from picluster.vitals import unwell
 
 __all__ = ["Button", "Lamps", "LedController"]
 
@@ -30,7 +30,7 @@ IDENTIFYING_S = 60
 
 
 class Lamps(Protocol):
-    """The lamps of a board; `picluster.adapters.gpio` implements them."""
+    """The lamps of a board; `picluster.lights.system` implements them."""
 
     @property
     def colours(self) -> Sequence[Colours]:

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from picluster.controller.cluster.ansible import Way, groups_of, listing, variables
-from picluster.model.inventory import Candidate, Inventory, Node, Role
+from picluster.core.model.inventory import Candidate, Inventory, Node, Role
 from tests.controller.shells import inventory_of
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from picluster.controller.cluster.key_file import REMARKS, STEPS, Stage, stage_of, text_after
 from picluster.errors import InventoryError, PiclusterError, ProvisionError
-from picluster.wire import Keyring
+from picluster.failover.wire import Keyring
 
 OLD, NEW = "1" * 64, "2" * 64
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from picluster.controller.cluster.agent_client import stand_by
+from picluster.agent.clients.agent_client import stand_by
 from picluster.controller.cluster.config_push import Dispatch
 from picluster.controller.cluster.membership import Membership, is_final, without_board, without_tie_breaker
-from picluster.controller.nodes.pool import MOST_AT_ONCE, NodePool
 from picluster.errors import InventoryError, ProvisionError
 from picluster.inventory import load
+from picluster.provision.nodes.pool import MOST_AT_ONCE, NodePool
 from tests.controller.agents import KEY, Agents, written
 
 THREE = written("pi1", "pi2", "pi3")

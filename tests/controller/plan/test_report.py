@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from picluster.controller.cluster.health import Standing
-from picluster.controller.nodes.progress import Kind, Progress
-from picluster.controller.nodes.progress_table import ProgressTable
+from picluster.agent.clients.health import Standing
 from picluster.controller.plan.report import NodeReport, Report, State, lines
+from picluster.provision.nodes.progress import Kind, Progress
+from picluster.provision.nodes.progress_table import ProgressTable
 
 WELL = Standing({}, {"web": "pi1"}, needed=2, accounts=3)
 NOTHING = NodeReport("pi1", State.NOTHING, 0.4)

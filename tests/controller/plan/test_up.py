@@ -8,22 +8,22 @@ from pathlib import Path
 
 import pytest
 
-from picluster.controller.nodes.pool import NodePool
-from picluster.controller.nodes.progress import Kind
-from picluster.controller.nodes.shell import Answer, Shell
 from picluster.controller.plan.report import Report, State, lines
 from picluster.controller.plan.up import Up, doubles, split
-from picluster.controller.power.rolling import BOOT_ID
+from picluster.core.model.inventory import FloatingAddress, Node
 from picluster.errors import AccessError, ProvisionError
-from picluster.model.inventory import FloatingAddress, Node
+from picluster.power.rolling import BOOT_ID
 from picluster.provision import steps
 from picluster.provision.compare import compare, question
 from picluster.provision.facts import AgentFact, Facts, Question
+from picluster.provision.nodes.pool import NodePool
+from picluster.provision.nodes.progress import Kind
+from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.plan import Change, NodePlan
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.steps import Blob
 from tests.controller.shells import ChildShell, Heard, Program, Status, inventory_of
-from tests.remote.stage import Pretended, everything
+from tests.provision.remote.stage import Pretended, everything
 
 pytestmark = pytest.mark.slow
 

@@ -6,10 +6,10 @@ from dataclasses import replace
 import pytest
 
 from picluster.controller.plan.report import State
-from picluster.model.inventory import Role
-from picluster.model.serialization import plain
-from picluster.model.services import Check, CheckKind, Run, Service, ServiceState
-from picluster.model.snapshot import (
+from picluster.core.model.inventory import Role
+from picluster.core.model.serialization import plain
+from picluster.core.model.services import Check, CheckKind, Run, Service, ServiceState
+from picluster.core.model.snapshot import (
     ClusterSnapshot,
     FloatingView,
     NodeState,
@@ -19,7 +19,7 @@ from picluster.model.snapshot import (
     ServiceView,
 )
 from picluster.provision.facts import AgentFact
-from picluster.provision.service_resources import Everywhere, ServiceFile
+from picluster.services.install.service_resources import Everywhere, ServiceFile
 from tests.controller.plan.test_up import NAMES, Small, Stage, states
 
 pytestmark = pytest.mark.slow

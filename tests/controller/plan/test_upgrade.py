@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from picluster.controller.nodes.pool import NodePool
-from picluster.controller.nodes.progress import Kind
 from picluster.controller.plan.report import Report, State
 from picluster.controller.plan.up import Up
 from picluster.controller.plan.upgrade import Upgrade
-from picluster.controller.power.rolling import Rolling
 from picluster.errors import ProvisionError
+from picluster.power.rolling import Rolling
 from picluster.provision import steps
 from picluster.provision.facts import AgentFact, Facts, Question
+from picluster.provision.nodes.pool import NodePool
+from picluster.provision.nodes.progress import Kind
 from picluster.provision.plan import Change
 from tests.controller.plan.test_up import NAMES, Small, Stage
 

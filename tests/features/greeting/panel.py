@@ -1,5 +1,5 @@
-from picluster.dashboard.canvas import Panel
-from picluster.dashboard.palette import PLAIN
+from picluster.core.console.canvas import Panel
+from picluster.core.console.palette import PLAIN
 
 
 def draw(_snapshot, frame, height):

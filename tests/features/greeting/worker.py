@@ -1,4 +1,4 @@
-from picluster.companion.workers import Part, Worker
+from picluster.agent.companion.workers import Part, Worker
 from tests.features.greeting.inventory import Greeting
 
 

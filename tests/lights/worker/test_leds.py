@@ -10,17 +10,17 @@ from typing import Any
 import pytest
 from gpiozero.pins.mock import MockFactory
 
-from picluster.adapters.gpio.board import lights
-from picluster.companion.agent_client import AgentClient
-from picluster.companion.workers import Part, keep
+from picluster.agent.companion.agent_client import AgentClient
+from picluster.agent.companion.workers import Part, keep
+from picluster.core.model.inventory import Role
+from picluster.core.model.serialization import plain
+from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, QuorumView
+from picluster.core.model.vitals import Vitals
 from picluster.errors import ControlError
 from picluster.lights.boards import BOARDS, Colour, Wiring
 from picluster.lights.state_colours import IDENTIFYING, LIGHTS, Light, Pattern, lit
+from picluster.lights.system.board import lights
 from picluster.lights.worker.leds import LedController
-from picluster.model.inventory import Role
-from picluster.model.serialization import plain
-from picluster.model.snapshot import ClusterSnapshot, NodeState, NodeView, QuorumView
-from picluster.model.vitals import Vitals
 
 SECOND_NS = 1_000_000_000
 MILLISECOND_NS = 1_000_000

@@ -1,3 +1,3 @@
-from picluster.cli.shared.feature_verbs import Verbs
+from picluster.cli.feature_verbs import Verbs
 
 PART = Verbs(after="logs", lines={"greet": "say hello"})

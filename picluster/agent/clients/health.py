@@ -1,0 +1,122 @@
+"""Judges the cluster's health from the reports of all agents. Pure: `agent_client` collects them.
+
+One report is not enough: an isolated node still reports that it runs. So a node counts as healthy if a majority of the
+voters receive its heartbeats, and an address as held if its holder and a majority of the voters report that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+
+from picluster.core.model.inventory import Configuration, Inventory
+from picluster.core.model.snapshot import ClusterSnapshot, NodeState
+
+__all__ = ["Account", "Standing", "account_of", "judge", "sees_all_well", "spared"]
+
+NOT_HEARD = frozenset({NodeState.STARTING, NodeState.LEFT, NodeState.SILENT})
+
+
+@dataclass(frozen=True, slots=True)
+class Account:
+    """The report of one agent."""
+
+    node: str
+    hears: frozenset[str]
+    """The nodes whose heartbeats it receives, and itself."""
+    holders: Mapping[str, str]
+    """The holder of each address, as it knows it."""
+    maintained: bool = False
+    """Whether its node is in maintenance."""
+
+
+@dataclass(frozen=True, slots=True)
+class Standing:
+    """The cluster's health, from all reports."""
+
+    unheard: Mapping[str, int]
+    """The nodes whose heartbeats do not reach a majority, each with the number of voters that they reach."""
+    holders: Mapping[str, str | None]
+    """By floating address; None if it has no holder, or no majority agrees on one."""
+    needed: int
+    """How many voters have to receive a node's heartbeats."""
+    accounts: int
+    """How many agents have answered."""
+
+    @property
+    def well(self) -> bool:
+        return not self.unheard and None not in self.holders.values()
+
+    def troubles(self) -> tuple[str, ...]:
+        """A sentence for each problem."""
+        nodes = [f"{node} reaches {count} of the {self.needed} voters needed" for node, count in self.unheard.items()]
+        addresses = [f"{address} is held by nobody" for address, holder in self.holders.items() if holder is None]
+        return (*nodes, *addresses)
+
+
+def account_of(node: str, cluster: ClusterSnapshot) -> Account:
+    """From the cluster as this node's agent sees it."""
+    hears = frozenset(one.name for one in cluster.nodes if one.state not in NOT_HEARD) | {node}
+    holders = {one.name: one.holder for one in cluster.addresses if one.holder}
+    maintained = any(one.name == node and one.maintenance_s is not None for one in cluster.nodes)
+    return Account(node, hears, holders, maintained)
+
+
+def judge(inventory: Inventory, accounts: Mapping[str, Account]) -> Standing:
+    """`accounts` by node, of those whose agents have answered."""
+    configuration = inventory.configuration
+    needed = min(configuration.majority, len(configuration.voters))
+    heard = {name: _heard_by(configuration, accounts, name) for name in inventory.node_names}
+    return Standing(
+        unheard={name: count for name, count in heard.items() if count < needed},
+        holders={one.name: _holder(configuration, accounts, one.name, needed) for one in configuration.addresses},
+        needed=needed,
+        accounts=len(accounts),
+    )
+
+
+def sees_all_well(inventory: Inventory, account: Account) -> bool:
+    """Whether one agent receives all nodes and knows a holder of every address."""
+    held = all(one.name in account.holders for one in inventory.configuration.addresses)
+    return held and account.hears.issuperset(inventory.node_names)
+
+
+def spared(inventory: Inventory, accounts: Mapping[str, Account], missing: Collection[str]) -> str:
+    """Why these nodes cannot be missing: no majority of the voters would be left. Empty if one would, and if there is no
+    majority now either."""
+    configuration, standing = inventory.configuration, judge(inventory, accounts)
+    there = [voter for voter in configuration.voters if voter not in standing.unheard]
+    left = [voter for voter in there if voter not in missing]
+    had, has = (len(some) + configuration.tie_breaker >= configuration.majority for some in (there, left))
+    if has or not had:
+        return ""
+    names, others = " and ".join(voter for voter in there if voter in missing), ", ".join(left) or "nobody"
+    needed = configuration.majority
+    return f"without {names} no majority of the voters is left: {needed} are needed, and there would be {others}"
+
+
+def abandoned(inventory: Inventory, accounts: Mapping[str, Account], node: str) -> str:
+    """Why services of an address that this node holds would run nowhere without it: all other candidates are in
+    maintenance. Empty if another node would run them."""
+    for floating in inventory.configuration.addresses:
+        heirs = [name for name in floating.candidate_names if name != node and name in accounts]
+        holds = node in accounts and accounts[node].holders.get(floating.name) == node
+        if floating.once and holds and heirs and all(accounts[name].maintained for name in heirs):
+            return f"{' and '.join(heirs)} would start no service of {floating.name}: maintenance is on"
+    return ""
+
+
+def _heard_by(configuration: Configuration, accounts: Mapping[str, Account], name: str) -> int:
+    """How many voters receive its heartbeats."""
+    return sum(voter in accounts and name in accounts[voter].hears for voter in configuration.voters)
+
+
+def _holder(configuration: Configuration, accounts: Mapping[str, Account], address: str, needed: int) -> str | None:
+    """The holder on which it and a majority of the voters agree."""
+    for name, account in accounts.items():
+        if account.holders.get(address) != name:
+            continue
+        agreeing = sum(voter in accounts and accounts[voter].holders.get(address) == name for voter in configuration.voters)
+        if agreeing >= needed:
+            return name
+    return None

@@ -1,0 +1,1 @@
+"""`picluster agent`, `companion` and `reload`, and how other commands reach an agent."""

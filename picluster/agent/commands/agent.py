@@ -1,0 +1,88 @@
+"""Run the agent in the foreground, the daemon that holds and hands over floating addresses. SIGTERM and SIGINT end it.
+
+Its configuration file says which node of which inventory this machine is (docs/reference/inventory.md has every key):
+
+    node = "pi1"
+    inventory = "cluster.toml"
+    key_file = "cluster.key"
+
+It logs to standard error. SIGHUP, or `reload` on the control socket, reads the inventory again.
+
+With --check it starts nothing and changes nothing. It prints which parts of the protection this machine's kernel supports,
+and how to get the others; exit code 0 if all are supported, 1 if not. docs/concepts/kernel-lease.md explains the parts.
+
+With --clean-up it removes the addresses and kernel rules that a killed agent left on this machine. The systemd unit does so
+whenever the agent has ended (docs/reference/agent.md). While an agent runs it refuses.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from picluster.agent.configuration import AgentConfiguration, Mode, read_configuration
+from picluster.agent.entry import clean_up, run_agent
+from picluster.agent.interface_choice import choose
+from picluster.core.model.inventory import FloatingAddress
+from picluster.errors import InventoryError, KernelError
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--config", type=Path, default=Path("/etc/picluster/agent.toml"), help="default: %(default)s")
+    parser.add_argument("--urgent", action="store_true", help="use real-time priority and lock memory, if allowed")
+    instead = parser.add_mutually_exclusive_group()
+    instead.add_argument("--check", action="store_true", help="print what this machine supports, and start nothing")
+    instead.add_argument("--clean-up", action="store_true", help="remove what a killed agent left, and start nothing")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    if arguments.check:
+        return check(arguments.config)
+    if arguments.clean_up:
+        clean_up(arguments.config)
+        return 0
+    run_agent(arguments.config, urgent=arguments.urgent)
+    return 0
+
+
+def _places(settings: AgentConfiguration) -> Iterator[tuple[FloatingAddress, str]]:
+    """The addresses that this node may hold, each with its interface here and why it cannot be held there."""
+    from picluster.core.system.network.addresses import Addresses  # noqa: PLC0415  only the check needs it
+
+    name, inventory = settings.node.name, settings.inventory
+    floats = [floating.address for floating in inventory.configuration.addresses]
+    try:
+        addresses = Addresses()
+        try:
+            interfaces = addresses.interfaces()
+        finally:
+            addresses.close()
+    except KernelError:
+        return  # `examine` has reported that netlink does not work
+    for floating in inventory.configuration.addresses:
+        if floating.priority_of(name) is not None:
+            place = choose(floating, inventory.interface(name, floating), "", interfaces, floats)
+            yield replace(floating, interface=place.interface), place.problem
+
+
+def check(path: Path) -> int:
+    """Check the kernel, and the configuration if there is one; returns the exit code."""
+    from picluster.failover.system import kernel_support  # noqa: PLC0415  only the check needs it
+
+    findings = list(kernel_support.examine())
+    wrong = ""
+    try:
+        settings = read_configuration(path)
+        findings += [kernel_support.examine_place(floating, problem) for floating, problem in _places(settings)]
+        findings.append(kernel_support.examine_timing(settings.inventory.configuration.timing))
+        if settings.mode is Mode.LOOPBACK:
+            wrong = "✗ mode: floating addresses are ports of the loopback here; none of the above is used for them"
+    except InventoryError as error:
+        wrong = f"✗ configuration: {error}"
+    for finding in findings:
+        print(finding.line)
+    if wrong:
+        print(wrong)
+    return 1 if wrong or any(finding.why_not for finding in findings) else 0

@@ -1,0 +1,71 @@
+"""For verbs that join a running cluster as an observer."""
+
+from __future__ import annotations
+
+import argparse
+import ipaddress
+from collections.abc import Callable
+from pathlib import Path
+
+from picluster.agent.configuration import read_inventory, read_keyring
+from picluster.agent.entry import open_observer
+from picluster.agent.observation.observer import Feed, Observer
+from picluster.core.model.snapshot import ClusterSnapshot, Health
+from picluster.inventory.commands.inventory_option import ONLY_ONE, add_inventory, find_inventory
+
+STEP_S = 0.1
+ARRIVAL_S = 1.5
+"""How long the first snapshot of a running cluster takes at most: agents send to an observer as soon as mDNS finds it."""
+
+
+def add_cluster(parser: argparse.ArgumentParser, default: str = ONLY_ONE) -> None:
+    """`default` describes what happens without an inventory."""
+    add_inventory(parser, "the cluster's inventory", default)
+    add_observing(parser)
+
+
+def add_observing(parser: argparse.ArgumentParser) -> None:
+    """Add the options for joining."""
+    parser.add_argument(
+        "--key-file", type=Path, help="the cluster's key (default: NAME.secrets/cluster.key, or NAME.key, beside NAME.toml)"
+    )
+    parser.add_argument(
+        "--host", type=address, action="append", default=[], help="listen and announce only on this address of this machine"
+    )
+
+
+def address(word: str) -> str:
+    """An IP address in its canonical form. Raises ValueError, which argparse reports."""
+    return str(ipaddress.ip_address(word))
+
+
+def join(arguments: argparse.Namespace) -> Observer:
+    path = find_inventory(arguments.inventory)
+    inventory = read_inventory(path)
+    keyring = read_keyring(arguments.key_file or key_beside(path))
+    return open_observer(inventory, keyring, arguments.host)
+
+
+def joined(arguments: argparse.Namespace) -> Feed:
+    """Join, for continuous observation. Waits until the first snapshot shows the cluster, but at most `ARRIVAL_S`."""
+    observer = join(arguments)
+    try:
+        listen(observer, ARRIVAL_S, lambda seen: seen.health is not Health.DOWN)
+    except BaseException:
+        observer.close()
+        raise
+    return Feed(observer)
+
+
+def listen(observer: Observer, most_s: float, enough: Callable[[ClusterSnapshot], bool]) -> None:
+    """Run the observer until its snapshot is `enough`, and at most so many seconds."""
+    for _ in range(max(1, round(most_s / STEP_S))):
+        observer.run_for(STEP_S)
+        if enough(observer.snapshot()):
+            return
+
+
+def key_beside(inventory: Path) -> Path:
+    """The cluster's key: where `picluster new` puts it, or a key made by hand beside the inventory."""
+    by_hand = inventory.with_suffix(".key")
+    return by_hand if by_hand.exists() else inventory.with_suffix(".secrets") / "cluster.key"

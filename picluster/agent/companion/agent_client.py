@@ -1,0 +1,120 @@
+"""The companion's client of the agent on this machine. All parts of the companion share it and its cached answers.
+
+Each request costs the agent a turn of its loop, and a snapshot of the cluster about a millisecond. So answers are cached for
+a second; an event invalidates the cached view of this node.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from typing import Any, TypeVar
+
+from picluster.core.model.serialization import rebuilt
+from picluster.core.model.snapshot import ClusterSnapshot, NodeView
+from picluster.core.model.status import read_status
+from picluster.errors import ControlError
+
+Value = TypeVar("Value")
+
+KEPT_S = 1.0
+PARTING_S = 2.0
+"""For so long after `end` it still receives events, since an agent that stops at the same time sends its last ones then."""
+RETRY_S = 2.0
+"""Time between attempts to connect to an agent that does not answer."""
+Ask = Callable[[Mapping[str, str]], Mapping[str, Any]]
+"""One request to the agent, and its answer. Raises ControlError."""
+Follow = Callable[[Mapping[str, str]], Iterator[Mapping[str, Any]]]
+"""One request to the agent, and the stream of messages that follows. Raises ControlError where the stream ends."""
+
+
+class AgentClient:
+    """Safe for use by any number of threads. `listen` has to run in a thread of its own."""
+
+    def __init__(self, ask: Ask, follow: Follow) -> None:
+        self.ask = ask
+        self._follow = follow
+        self._asking = threading.Lock()
+        self._view: tuple[NodeView | None, int, float] = (None, -1, 0.0)
+        self._picture: tuple[ClusterSnapshot, float] | None = None
+        self._news = threading.Condition()
+        self._events = 0
+        self._noticed = threading.local()
+        self._ended = threading.Event()
+        self._end_s = 0.0
+        self.hearers: list[Callable[[Mapping[str, Any]], None]] = []
+        """Each is called with every message of the agent's event stream, in the thread of `listen`."""
+
+    def view(self) -> NodeView | None:
+        """This node as its agent reports it, at most a second old; None where no agent answers."""
+        with self._asking:
+            view, events, end_s = self._view
+            if events == self._events and time.monotonic() < end_s:
+                return view
+            events, view = self._events, None
+            with suppress(ControlError):
+                view = understood(NodeView, self.ask({"do": "self"}).get("node"))
+            self._view = (view, events, time.monotonic() + KEPT_S)
+            return view
+
+    def picture(self) -> ClusterSnapshot:
+        """The whole cluster, at most a second old. Raises ControlError where no agent answers."""
+        with self._asking:
+            if self._picture is None or time.monotonic() >= self._picture[1]:
+                seen = read_status(self.ask({"do": "status"}).get("status")).cluster
+                self._picture = (seen, time.monotonic() + KEPT_S)
+            return self._picture[0]
+
+    def wait(self, timeout_s: float) -> bool:
+        """Wait until there is an event that this thread has not seen, the time is over, or the companion stops. True where
+        there was an event."""
+        with self._news:
+            noticed = getattr(self._noticed, "events", 0)
+            self._news.wait_for(lambda: self._events != noticed or self.ended, timeout_s)
+            self._noticed.events = self._events
+            return self._events != noticed
+
+    def rest(self, time_s: float) -> None:
+        """Sleep for so long, or until the companion stops."""
+        self._ended.wait(time_s)
+
+    @property
+    def ended(self) -> bool:
+        """Whether the companion is stopping. A part loops while this is false, and then cleans up."""
+        return self._ended.is_set()
+
+    def end(self) -> None:
+        self._end_s = time.monotonic()
+        self._ended.set()
+        self.notify()
+
+    def listen(self) -> None:
+        """Receive the agent's events, and reconnect whenever the agent restarts."""
+        while not self.ended:
+            with suppress(ControlError):
+                for said in self._follow({"do": "events", "past": "yes"}):
+                    for hear in self.hearers:
+                        hear(said)
+                    self.notify()  # the first message only confirms the request; that the agent answers counts as an event
+                    if self.ended and time.monotonic() > self._end_s + PARTING_S:
+                        return
+            self.notify()
+            self.rest(RETRY_S)
+
+    def notify(self) -> None:
+        """Count an event and wake up all threads in `wait`."""
+        with self._news:
+            self._events += 1
+            self._news.notify_all()
+
+
+def understood(kind: type[Value], words: Any) -> Value:
+    try:
+        return rebuilt(kind, words)
+    except (TypeError, ValueError) as error:
+        raise ControlError(
+            "cannot read the agent's answer: agent and companion differ in version. After an upgrade restart both: "
+            "systemctl restart picluster picluster-companion"
+        ) from error

@@ -1,0 +1,222 @@
+"""Stores the important events on disk: a Pi's journal is in memory, and a power cut deletes it.
+
+Each is a line of JSON with the names that `journalctl --output=json` uses, so one reader does for both:
+
+    {"v": 1, "written": 1766178000, "__REALTIME_TIMESTAMP": "1766177990123456", "__MONOTONIC_TIMESTAMP": "8123456",
+     "_BOOT_ID": "0f1e…", "MESSAGE": "info took address=web node=pi1 reason=silence took_ms=148.2: web taken from pi1 …"}
+
+    v          the version of this format. A later version may add names, and changes none
+    written    when the line was written, in seconds since 1970: the same for all lines of one write
+    missed     how many events before this one were dropped because too many were waiting
+
+To limit wear of the card, events of some seconds share one write, and there are at most `MOST_A_DAY` writes in any 24 hours,
+across restarts and reboots. The first half of them happens at once, each later one an hour after the one before.
+"""
+
+from __future__ import annotations
+
+import json
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Protocol
+
+from picluster.agent.companion.agent_client import AgentClient
+from picluster.agent.journal import line_of
+from picluster.core.model.events import Event, EventKind, Severity
+from picluster.core.model.serialization import rebuilt
+from picluster.core.model.vitals import Vitals
+from picluster.errors import PiclusterError
+
+__all__ = ["KEPT", "MOST_A_DAY", "History", "due_s"]
+
+VERSION = 1
+KEPT = frozenset(
+    {
+        *(EventKind.STARTED, EventKind.STOPPED, EventKind.TOOK, EventKind.HELD, EventKind.VACANT, EventKind.LOST),
+        *(EventKind.RELEASED, EventKind.PEER_DOWN, EventKind.QUORUM_LOST, EventKind.QUORUM_REGAINED, EventKind.CONFLICT),
+        *(EventKind.SERVICE_UP, EventKind.SERVICE_DOWN, EventKind.POWER, EventKind.DATA_KEPT),
+        *(EventKind.STAYED, EventKind.LOW_SPACE),
+    }
+)
+"""They show who held an address when, why it moved, which services ran, and when a node was up."""
+DAY_S = 86_400.0
+MOST_A_DAY = 48
+AT_ONCE = MOST_A_DAY // 2
+GAP_S = 3_600.0
+SETTLING_S = 10.0
+"""A takeover causes several events within some seconds; they are written together after this time."""
+MOST_WAITING = 200
+CLOCK_S = 300.0
+"""For so long after boot, writes wait until the clock is synchronised: a Pi without a battery boots with the time of its
+last shutdown."""
+LAST_WORDS_S = 2.0
+"""How long to wait for the last event of an agent that is stopped at the same time."""
+QUIET_S = 3_600.0
+LOW_NOW, LOW_SINCE_BOOT = 0x1, 0x10000
+"""The firmware's bits for a supply whose voltage is too low (`Vitals.throttled`)."""
+AGAIN_US = 600_000_000
+"""An undervoltage within this time after the last one is not a new event."""
+TOO_LOW = Event(EventKind.POWER, Severity.BAD, "its supply voltage was too low; run: picluster doctor")
+CUT = Event(EventKind.POWER, Severity.WARNING, "it booted without having been shut down: power cut, crash or reset")
+
+
+class Lines(Protocol):
+    """The file of events."""
+
+    def lines(self) -> Sequence[bytes]: ...
+    def append(self, lines: bytes) -> None: ...
+
+
+def due_s(writes: Sequence[float], now_s: float) -> float:
+    """How long the next write has to wait, after writes at these times. A time in the future, from a clock that was wrong,
+    counts as a write of the last 24 hours."""
+    today = sorted(write for write in writes if write > now_s - DAY_S)
+    if len(today) < AT_ONCE:
+        return 0.0
+    last_s = min(today[-1], now_s)
+    free_s = today[-MOST_A_DAY] + DAY_S if len(today) >= MOST_A_DAY else now_s
+    return max(0.0, last_s + GAP_S - now_s, min(free_s - now_s, DAY_S))
+
+
+class History:
+    """The part of the companion that stores events. `hear` and `work` may run in different threads."""
+
+    def __init__(
+        self,
+        file: Lines,
+        boot: str,
+        clock_is_set: Callable[[], bool | None],
+        now_s: Callable[[], float] = time.time,
+        uptime_s: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._file, self._boot, self._clock_is_set = file, boot.replace("-", ""), clock_is_set
+        self._now_s, self._uptime_s = now_s, uptime_s
+        self._lock = threading.Lock()
+        self._waiting: deque[tuple[int, Event]] = deque()
+        self._missed = 0
+        self._agent_ended = threading.Event()
+        self.awaits_goodbye = False
+        """Whether to wait for the agent's last event at the end: the agent may be stopped at the same time."""
+        known = [words for line in file.lines() if (words := _read(line)) is not None]
+        self._writes = sorted({float(words["written"]) for words in known})
+        own = (int(words["__MONOTONIC_TIMESTAMP"]) for words in known if words["_BOOT_ID"] == self._boot)
+        self._heard_us = max(own, default=-1)
+        """When the latest known event happened, since boot: received by this companion, or stored by an earlier run."""
+        self._low_us: int | None = None
+        self._seen_bits = 0
+        if known and known[-1]["_BOOT_ID"] != self._boot and not _says_goodbye(known[-1]):
+            self._waiting.append((round(uptime_s() * 1e6), CUT))
+
+    def hear(self, said: Mapping[str, Any]) -> None:
+        """Takes a message from the agent: one event, or the list of its past events. Those of an agent of 0.1.0 have no
+        time, and are ignored."""
+        past = said.get("past")
+        for one in past if isinstance(past, list) else [said]:
+            if isinstance(one, dict) and isinstance(at_us := one.get("uptime_us"), int) and at_us > self._heard_us:
+                self._heard_us = at_us
+                self._note(at_us, one.get("event"))
+
+    def seeing(self, sensors: Callable[[], Vitals]) -> Callable[[], Vitals]:
+        """Wraps the function that reads the sensors, to record undervoltage."""
+
+        def look() -> Vitals:
+            vitals = sensors()
+            self._see(vitals.throttled or 0)
+            return vitals
+
+        return look
+
+    def work(self, watch: AgentClient) -> None:
+        """Write what is due, until the companion stops."""
+        while not watch.ended:
+            watch.wait(self.write_what_is_due())
+        if self.awaits_goodbye:
+            self._agent_ended.wait(LAST_WORDS_S)
+        if len([write for write in self._writes if write > self._now_s() - DAY_S]) < MOST_A_DAY:
+            self._write()
+
+    def write_what_is_due(self) -> float:
+        """Returns after how many seconds to look again."""
+        with self._lock:
+            first_us = self._waiting[0][0] if self._waiting else None
+        if first_us is None:
+            return QUIET_S
+        uptime_s = self._uptime_s()
+        wait_s = max(due_s(self._writes, self._now_s()), first_us / 1e6 + SETTLING_S - uptime_s)
+        if wait_s <= 0 and uptime_s < CLOCK_S and self._clock_is_set() is False:
+            wait_s = SETTLING_S
+        if wait_s <= 0:
+            self._write()
+        return wait_s if wait_s > 0 else QUIET_S
+
+    def _see(self, bits: int) -> None:
+        """`LOW_SINCE_BOOT` stays set until the next boot. So it shows an undervoltage between two readings, but only the
+        first one."""
+        at_us = round(self._uptime_s() * 1e6)
+        new = bits & LOW_NOW or (bits & LOW_SINCE_BOOT and not self._seen_bits & LOW_SINCE_BOOT)
+        self._seen_bits = bits
+        if new and (self._low_us is None or at_us - self._low_us > AGAIN_US):
+            with self._lock:
+                self._waiting.append((at_us, TOO_LOW))
+        if new:
+            self._low_us = at_us
+
+    def _note(self, at_us: int, words: Any) -> None:
+        try:
+            event = rebuilt(Event, words)
+        except (TypeError, ValueError):
+            return  # a kind of event that only later versions know
+        if event.kind not in KEPT:
+            return
+        with self._lock:
+            self._waiting.append((at_us, event))
+            if len(self._waiting) > MOST_WAITING:
+                self._waiting.popleft()
+                self._missed += 1
+        if event.kind is EventKind.STOPPED:
+            self._agent_ended.set()
+        else:
+            self._agent_ended.clear()
+
+    def _write(self) -> None:
+        """Write all waiting events, with times by the clock as it is now. After an error they stay in the queue."""
+        with self._lock:
+            events, missed = list(self._waiting), self._missed
+        if not events:
+            return
+        now_s = self._now_s()
+        booted_us = round((now_s - self._uptime_s()) * 1e6)
+        lines = [self._line(booted_us, at_us, event, int(now_s)) for at_us, event in events]
+        if missed:
+            lines[0]["missed"] = missed
+        try:
+            self._file.append(b"".join(json.dumps(line, ensure_ascii=False).encode() + b"\n" for line in lines))
+        except OSError as error:
+            raise PiclusterError(f"cannot write events to disk: {error}") from error
+        self._writes = [*(write for write in self._writes if write > now_s - DAY_S), now_s]
+        with self._lock:
+            for written in events:
+                if self._waiting and self._waiting[0] == written:
+                    self._waiting.popleft()
+            self._missed -= missed
+
+    def _line(self, booted_us: int, at_us: int, event: Event, written: int) -> dict[str, object]:
+        stamps = {"__REALTIME_TIMESTAMP": str(booted_us + at_us), "__MONOTONIC_TIMESTAMP": str(at_us)}
+        return {"v": VERSION, "written": written, **stamps, "_BOOT_ID": self._boot, "MESSAGE": line_of(event)}
+
+
+def _says_goodbye(words: Mapping[str, Any]) -> bool:
+    """Whether this is the event that the agent stopped, or released an address because it was stopping."""
+    return EventKind.STOPPED.value in str(words.get("MESSAGE", "")).partition(":")[0]
+
+
+def _read(line: bytes) -> dict[str, Any] | None:
+    """None for an invalid line, such as one that was written only in part."""
+    try:
+        words = json.loads(line)
+        float(words["written"]), int(words["__MONOTONIC_TIMESTAMP"]), str(words["_BOOT_ID"])
+    except (ValueError, TypeError, LookupError):
+        return None
+    return dict(words)

@@ -1,0 +1,44 @@
+"""The orders by which users stop and start services, for the whole cluster.
+
+Each order gets a number above all that the receiving node knows, and nodes send their orders to each other. So all nodes end
+up with the same orders: a node that was off receives those it missed as soon as it reaches the others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from picluster.core.model.services import ServiceOrder
+
+__all__ = ["Orders"]
+
+
+class Orders:
+    """The latest order for each service that this node knows."""
+
+    def __init__(self, known: Iterable[ServiceOrder] = ()) -> None:
+        self._latest: dict[str, ServiceOrder] = {}
+        self.learn(known)
+
+    def __iter__(self) -> Iterator[ServiceOrder]:
+        return iter(self._latest.values())
+
+    def stopped(self, service: str) -> bool:
+        order = self._latest.get(service)
+        return order is not None and order.stopped
+
+    def give(self, service: str, *, stopped: bool) -> None:
+        """Record a new order, which replaces all earlier ones for this service."""
+        before = self._latest.get(service)
+        self._latest[service] = ServiceOrder(service, before.number + 1 if before else 1, stopped)
+
+    def learn(self, told: Iterable[ServiceOrder]) -> list[ServiceOrder]:
+        """Take over the orders that are newer than the known ones, and return them. Of two with the same number, as after a
+        network partition, a stop counts more."""
+        new = []
+        for order in told:
+            before = self._latest.get(order.service)
+            if before is None or (order.number, order.stopped) > (before.number, before.stopped):
+                self._latest[order.service] = order
+                new.append(order)
+        return new

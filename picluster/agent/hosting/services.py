@@ -1,0 +1,427 @@
+"""The agent's part in running services with its addresses: it tells the executor which addresses are held until when, and
+sends the state of the services to all nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from dataclasses import replace
+
+from picluster.agent.hosting.data_handovers import DataHandovers
+from picluster.agent.hosting.executor_requests import Requests
+from picluster.agent.hosting.maintenance import Maintenance
+from picluster.agent.hosting.manual_orders import Orders
+from picluster.core.model import messages
+from picluster.core.model.containers import IMAGES
+from picluster.core.model.events import Event, EventKind, Severity
+from picluster.core.model.executor_messages import DataSent, Drain, Drained, Guard, Leave, Left, Restart, Status, Task
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.services import NOT_ANSWERING_YET, Run, Service, ServiceReport, ServiceState, drain_unit
+from picluster.core.ports import BootRecord, Executor
+from picluster.core.texts.maintenance import told_change
+from picluster.failover.leaving import LONGEST_COPY_NS, LONGEST_END_NS
+
+__all__ = ["LocalServices"]
+
+BY_HAND = "stopped by hand"
+MAINTAINED = "stopped, and in maintenance"
+REMIND_NS = 2_000_000_000
+SILENT_CHECKS, SILENT_S = 3, 15
+"""If no result of a check arrives for so many periods plus so many seconds, the check counts as hung."""
+SLOW_STOP_S = 5
+"""How much longer than its `stop_s` a service that leaves the inventory is waited for."""
+ABSENT_NS = 6_000_000_000
+"""An executor that has sent nothing for so long counts as gone."""
+
+
+class LocalServices:
+    """The services of one node. No method blocks."""
+
+    def __init__(self, executor: Executor, boot: BootRecord, node: str, inventory: Inventory) -> None:
+        self.news = False
+        """Whether something has changed that peers should know; the caller that sends it resets this."""
+        self._executor = executor
+        self._node = node
+        self._inventory = inventory
+        self._accompanied = _accompanied(inventory)
+        """Addresses that have a service, or had one."""
+        self._boot = boot
+        self._orders = Orders(boot.service_orders())
+        self._maintenance = Maintenance(boot.maintenance(), boot.uptime_ns())
+        self.maintained = self._maintenance.of(node)
+        """Whether this node is in maintenance: picluster starts, stops and moves nothing here, but continues to monitor."""
+        self._requests = Requests(self._once_with)
+        self.handovers = DataHandovers(executor.ask)
+        self._unanswered: dict[str, Leave] = {}
+        self._draining: dict[str, int] = {}
+        """By address, the number of the request to let its requests end."""
+        self._drained: list[str] = []
+        self._abandoned: list[str] = []
+        """Addresses whose services have ended, without an executor that reports it."""
+        self._parting: frozenset[str] = frozenset()
+        """Services that stop because a newer inventory has them no more."""
+        self._parting_until_ns = 0
+        self._reports: tuple[ServiceReport, ...] = ()
+        self._checks: dict[str, tuple[str, int]] = {}
+        """The latest result of each service's check, and when it arrived."""
+        self._passed_ns: dict[str, int] = {}
+        """When each service last passed its check."""
+        self._seen: dict[str, bool | None] = {}
+        """Whether each service was healthy here at the last call of `happenings`; None: it did not run, and should not."""
+        self._seen_maintained = False
+        self._holding: set[str] = set()
+        self._heard_ns = 0
+        self._remind_ns = 0
+
+    def part_with(self, now_ns: int, newer: Inventory) -> bool:
+        """Stop the services that may not run twice and that the newer inventory has no more. Returns whether any of them
+        still runs here; repeat the call until none does."""
+        staying = {service.name for service in newer.services}
+        parting = [one for one in self._here() if one.run is Run.ONCE and one.name not in staying]
+        if self.maintained or not any(self._executor.runs(one.name) for one in parting):
+            return False
+        if not self._parting:
+            self._parting_until_ns = now_ns + (max(one.stop_s for one in parting) + SLOW_STOP_S) * 1_000_000_000
+        self._parting = frozenset(one.name for one in parting)  # a still newer inventory may lack others
+        return now_ns < self._parting_until_ns
+
+    def live_by(self, inventory: Inventory) -> None:
+        """Use a new inventory."""
+        self._inventory, self._remind_ns, self._parting = inventory, 0, frozenset()
+        self._accompanied |= _accompanied(inventory)
+
+    # ── the executor ────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def remind(self, now_ns: int) -> None:
+        """Repeat the requests to the executor at intervals: it may have restarted, or have missed a datagram."""
+        if now_ns < self._remind_ns:
+            return
+        self._remind_ns = now_ns + REMIND_NS
+        self.handovers.repeat(now_ns)
+        tasks = self._guarded()
+        if tasks or self._heard_ns:
+            self._executor.ask(Guard(tasks, self.maintained))
+        for leave in self._unanswered.values():
+            self._executor.ask(leave)
+            if self._absent(now_ns) and not any(self._executor.runs(task.name) for task in leave.tasks):
+                # No service runs, and none can start without an executor.
+                self._abandoned.append(leave.address)
+
+    def held(self, address: str, until_ns: int) -> None:
+        """The address is held until `until_ns`."""
+        self._holding.add(address)
+        if address not in self._accompanied:
+            return
+        request = self._requests.held(address, until_ns, maintenance=self.maintained)
+        if request is not None:
+            self._executor.ask(request)
+
+    def let_go(self, address: str) -> None:
+        """The address is no longer held."""
+        self._holding.discard(address)
+        self.handovers.forget(address)
+        self._unanswered.pop(address, None)
+        request = self._requests.let_go(address)
+        if request is not None:
+            self._executor.ask(request)
+
+    def stop(self, address: str) -> bool:
+        """Stop the services of the address; `left` reports when that is done. False: there has never been an executor that
+        could have started one."""
+        self.handovers.forget(address)
+        leave = self._requests.stop(address)
+        self._unanswered[address] = leave
+        return self._executor.ask(leave) or self._heard_ns > 0
+
+    def resume(self, address: str) -> None:
+        """The address stays here, so its services run again."""
+        self.handovers.forget(address)
+        self._unanswered.pop(address, None)
+        self._abandoned = [other for other in self._abandoned if other != address]
+        request = self._requests.resume(address)
+        if request is not None:
+            self._executor.ask(request)
+
+    def moving(self, address: str) -> list[Service]:
+        """The services of the address whose data the next holder needs from this node. For those that a user has stopped or
+        that cannot run here, the voters' record suffices."""
+        missing = {report.service for report in self._reports if report.state is ServiceState.MISSING}
+        here = (service for service in self._here() if service.address == address and service.moving_volumes)
+        able = (service for service in here if service.name not in missing and not service.data_elsewhere(self._node))
+        return [service for service in able if not self._orders.stopped(service.name)]
+
+    def end_requests(self, address: str) -> bool:
+        """Let requests to the address end; `drained` reports when that is done. False: nobody here can."""
+        door = next((one for one in self._here() if one.answers_at and one.address == address), None)
+        if door is None:
+            return False
+        self._draining[address] = number = self._draining.get(address, 0) + 1
+        return self._executor.ask(Drain(address, number, drain_unit(door.name)))
+
+    def drained(self) -> list[str]:
+        """The addresses whose requests have ended since the last call."""
+        addresses, self._drained = self._drained, []
+        return addresses
+
+    def left(self, now_ns: int, readable: Collection[int]) -> list[str]:
+        """The addresses whose services have ended since the last call, after `stop`."""
+        addresses, self._abandoned = self._abandoned, []
+        for address in addresses:
+            self._unanswered.pop(address, None)
+        if not readable or self._executor.fileno() not in readable:
+            return addresses
+        for answer in self._executor.answers():
+            if isinstance(answer, DataSent):
+                self.handovers.receive(now_ns, answer)
+                continue
+            self._heard_ns = now_ns
+            if isinstance(answer, Status):
+                self._take_reports(answer.reports)
+            elif isinstance(answer, Drained):
+                if self._draining.get(answer.address) == answer.number:
+                    self._drained.append(answer.address)
+            elif isinstance(answer, Left) and self._requests.answered(answer.address, answer.number):
+                self._unanswered.pop(answer.address, None)
+                addresses.append(answer.address)
+        return addresses
+
+    @property
+    def longest_stop_ns(self) -> int:
+        """How long it may take to stop all services that may not run twice, and to end the requests to sites."""
+        stop_ns = sum(service.stop_s for service in self._here() if service.run is Run.ONCE) * 1_000_000_000
+        stop_ns += 2 * LONGEST_COPY_NS * any(service.moving_volumes for service in self._here())  # before and after
+        return stop_ns + LONGEST_END_NS * any(service.answers_at for service in self._here())
+
+    # ── orders of users ─────────────────────────────────────────────────────────────────────────────────────────────
+
+    def order(self, service: str, *, stopped: bool) -> None:
+        """Stop the service on all nodes, or let it start again. ValueError where no service has that name, and where the
+        order cannot be recorded."""
+        names = [one.name for one in self._inventory.services]
+        if service not in names:
+            raise ValueError(f"there is no service {service!r}; there are: {', '.join(names) or 'none'}")
+        self._refuse_in_maintenance(service)
+        self._orders.give(service, stopped=stopped)
+        self._follow([service])
+        try:
+            self._boot.remember_service_orders(self._orders)
+        except OSError as error:
+            raise ValueError(
+                f"done, but it may be lost when the agent restarts, since it cannot be recorded: {error}"
+            ) from error
+
+    def maintains(self, node: str) -> bool:
+        """Whether that node is in maintenance, as far as this node knows."""
+        return self._maintenance.of(node)
+
+    def maintain(self, now_ns: int, nodes: Collection[str], *, on: bool) -> None:
+        """Begin or end maintenance of these nodes; where none is named, of all. ValueError for a node that does not exist,
+        and where the order cannot be recorded."""
+        known = self._inventory.node_names
+        if strangers := [node for node in nodes if node not in known]:
+            raise ValueError(f"there is no node {strangers[0]!r}; there are: {', '.join(known)}")
+        if all(self._maintenance.of(node) is on for node in nodes or known):
+            return  # no new order, so that the time since its beginning stays
+        self._maintenance.give(now_ns, nodes, on=on)
+        self._follow_maintenance()
+        try:
+            self._boot.remember_maintenance(self._maintenance.orders(now_ns))
+        except OSError as error:
+            raise ValueError(
+                f"done, but it may be lost when the agent restarts, since it cannot be recorded: {error}"
+            ) from error
+
+    def learn(self, now_ns: int, told: messages.Services) -> None:
+        """Take over newer orders from a peer."""
+        if self._maintenance.learn(now_ns, told.maintenance):
+            self._follow_maintenance()
+            with suppress(OSError):  # the peer has it recorded as well
+                self._boot.remember_maintenance(self._maintenance.orders(now_ns))
+        if new := self._orders.learn(told.orders):
+            self._follow([order.service for order in new])
+            with suppress(OSError):  # the same
+                self._boot.remember_service_orders(self._orders)
+
+    def restart(self, service: str) -> None:
+        """Restart the service on this node. ValueError where it cannot run here."""
+        if service not in {one.name for one in self._here()}:
+            raise ValueError(f"no service {service!r} may run here")
+        self._refuse_in_maintenance(service)
+        if self._orders.stopped(service):
+            raise ValueError(f"{service} was stopped by hand; start it: picluster services start {service}")
+        if not self._executor.ask(Restart(service)):
+            raise ValueError(f"{service} cannot be restarted: no executor answers on this node")
+
+    def _refuse_in_maintenance(self, service: str) -> None:
+        [it] = [one for one in self._inventory.services if one.name == service]
+        floating = self._inventory.configuration.floating(it.address or "")
+        candidates = floating.candidate_names if floating else self._inventory.node_names
+        maintained = [node for node in candidates if self._maintenance.of(node)]
+        if maintained:
+            what = f"{maintained[0]} is in maintenance, so picluster does not start or stop {service}"
+            raise ValueError(f"{what}. Use systemctl with {it.unit} there, or end it: picluster maintenance off")
+
+    def _follow_maintenance(self) -> None:
+        self.news, before, self.maintained = True, self.maintained, self._maintenance.of(self._node)
+        if before == self.maintained:
+            return
+        self._executor.ask(Guard(self._guarded(), self.maintained))
+        if not self.maintained:
+            self._checks.clear()
+            self._follow([order.service for order in self._orders])
+
+    def _follow(self, services: Collection[str]) -> None:
+        """Apply changed orders. The executor receives them with the next renewal or reminder. It does not start services
+        that run everywhere by itself, so these need a request."""
+        self.news, self._remind_ns = True, 0
+        if self.maintained:
+            return  # this runs again when maintenance ends
+        ended = {one.service for one in self._reports if one.state in (ServiceState.STOPPED, ServiceState.FAILED)}
+        for service in self._here():
+            wanted = service.name in services and not self._orders.stopped(service.name)
+            if wanted and service.run is Run.EVERYWHERE and service.name in ended:
+                self._executor.ask(Guard((self._task(service),)))
+                self._executor.ask(Restart(service.name))
+
+    # ── state ───────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def checked(self, now_ns: int, service: str, problem: str, *, passed: bool = True) -> None:
+        """Record the result of a check. `problem` is empty while the service counts as healthy, even if the last check has
+        not `passed`. ValueError where no such service may run here."""
+        if service not in {one.name for one in self._here()}:
+            raise ValueError(f"no service {service!r} may run here")
+        if problem != self._checks.get(service, ("", 0))[0]:
+            self.news = True
+        self._checks[service] = (problem, now_ns)
+        if passed and not problem:
+            self.news = self.news or service not in self._passed_ns
+            self._passed_ns[service] = now_ns
+
+    def reports(self, now_ns: int) -> tuple[ServiceReport, ...]:
+        """The state of each service that may run here."""
+        said = {report.service: report for report in self._reports}
+        absent = self._absent(now_ns)
+        return tuple(self._judged(now_ns, service, said.get(service.name), absent=absent) for service in self._here())
+
+    @property
+    def concern_others(self) -> bool:
+        """Whether the summary has to be sent to peers at intervals."""
+        return bool(self._inventory.services) or self._maintenance.known
+
+    def summary(self, now_ns: int) -> messages.Services:
+        """The report for peers."""
+        maintenance = self._maintenance.orders(now_ns)
+        return messages.Services(self.reports(now_ns), tuple(self.unable(now_ns)), tuple(self._orders), maintenance)
+
+    def unable(self, now_ns: int) -> dict[str, str]:
+        """The addresses that other nodes should take instead, and why. In maintenance, held addresses stay, and no others
+        should come."""
+        if self.maintained:
+            return dict.fromkeys(self._mine() - self._holding, f"{self._node} is in maintenance")
+        found: dict[str, str] = {}
+        for report, service in zip(self.reports(now_ns), self._here(), strict=True):
+            if self._orders.stopped(service.name):
+                continue
+            absent = service.run is Run.EVERYWHERE and report.state is ServiceState.STOPPED
+            if service.address and (absent or not report.able):
+                found.setdefault(
+                    service.address, f"{service.name} is {report.state.value}: {report.note}".removesuffix(": ")
+                )
+        return found
+
+    def happenings(self, now_ns: int) -> Iterator[Event]:
+        """The events since the last call: services that have started, stopped or failed, and maintenance that began or
+        ended."""
+        if self.maintained is not self._seen_maintained:
+            self._seen_maintained = self.maintained
+            yield Event(EventKind.MAINTENANCE, Severity.INFO, told_change(self._node, on=self.maintained), node=self._node)
+        addresses = {service.name: service.address or "" for service in self._here()}
+        for name in [name for name in self._seen if name not in addresses]:
+            if self._seen.pop(name):
+                text = f"{name} is no service of {self._node} any more"
+                yield Event(EventKind.SERVICE_DOWN, Severity.INFO, text, reason=ServiceState.STOPPED.value, service=name)
+        for report in self.reports(now_ns):
+            well = True if report.state is ServiceState.RUNNING else False if report.state.is_trouble else None
+            before, self._seen[report.service] = self._seen.get(report.service), well
+            if well is not before and (well is not None or before):
+                yield self._event(report, addresses[report.service])
+
+    def _event(self, report: ServiceReport, address: str) -> Event:
+        name, state, node = report.service, report.state, self._node
+        if state is ServiceState.RUNNING:
+            return Event(EventKind.SERVICE_UP, Severity.INFO, f"{name} runs on {node}", address, service=name)
+        told = {
+            ServiceState.UNWELL: f"{name} is unwell on {node}",
+            ServiceState.FAILED: f"{name} has failed on {node}",
+        }.get(state, f"{name} does not run on {node} any more")
+        severity = Severity.INFO if state in (ServiceState.STOPPING, ServiceState.STOPPED) else Severity.BAD
+        text = f"{told}: {report.note}" if report.note else told
+        return Event(EventKind.SERVICE_DOWN, severity, text, address, reason=state.value, service=name)
+
+    # ── inside ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _absent(self, now_ns: int) -> bool:
+        return now_ns >= self._heard_ns + ABSENT_NS
+
+    def _take_reports(self, reports: tuple[ServiceReport, ...]) -> None:
+        def facts(these: tuple[ServiceReport, ...]) -> list[tuple[str, ServiceState, str]]:
+            return [(one.service, one.state, one.note) for one in these]
+
+        self.news = self.news or facts(reports) != facts(self._reports)
+        self._reports = reports
+
+    def _judged(self, now_ns: int, service: Service, said: ServiceReport | None, *, absent: bool) -> ServiceReport:
+        if away := service.data_elsewhere(self._node):
+            return ServiceReport(service.name, ServiceState.MISSING, note=away)
+        if said is None or absent:
+            return ServiceReport(service.name, ServiceState.MISSING, note="no executor answers on this node")
+        if said.state is not ServiceState.RUNNING:
+            self._checks.pop(service.name, None)
+            self._passed_ns.pop(service.name, None)
+            if said.state is not ServiceState.STOPPED:
+                return said
+            if self.maintained and service.address in self._holding:
+                return replace(said, note=MAINTAINED)
+            return replace(said, note=BY_HAND) if self._orders.stopped(service.name) else said
+        problem, asked_ns = self._checks.get(service.name, ("", now_ns))
+        if (
+            service.check is not None
+            and now_ns >= asked_ns + (SILENT_CHECKS * service.check.every_s + SILENT_S) * 1_000_000_000
+        ):
+            problem = "its checks have stopped on this node: does the board hang?"
+        if problem:
+            return replace(said, state=ServiceState.UNWELL, note=problem)
+        passed_ns = self._passed_ns.get(service.name)
+        is_new = passed_ns is None and service.check is not None and service.run is Run.ONCE
+        notes = (NOT_ANSWERING_YET if is_new else "", self.handovers.progress(service.address or ""), said.note)
+        passed_s = None if passed_ns is None else (now_ns - passed_ns) / 1e9
+        return replace(said, note="; ".join(filter(None, notes)), passed_s=passed_s)
+
+    def _here(self) -> list[Service]:
+        """The services that may run on this node."""
+        mine = self._mine()
+        return [service for service in self._inventory.services if service.address is None or service.address in mine]
+
+    def _mine(self) -> set[str]:
+        """The addresses that this node may hold."""
+        configuration = self._inventory.configuration
+        return {one.name for one in configuration.addresses if one.priority_of(self._node) is not None}
+
+    def _guarded(self) -> tuple[Task, ...]:
+        return tuple(self._task(service) for service in self._here() if not service.data_elsewhere(self._node))
+
+    def _once_with(self, address: str) -> list[Task]:
+        here = [one for one in self._here() if one.address == address and not one.data_elsewhere(self._node)]
+        return [self._task(one) for one in here if one.run is Run.ONCE and one.name not in self._parting]
+
+    def _task(self, service: Service) -> Task:
+        once, stopped = service.run is Run.ONCE, self._orders.stopped(service.name)
+        return Task(
+            *(service.name, service.unit, service.after, service.devices, once, service.memory_mb, stopped, service.stop_s),
+            volumes=tuple(volume.name for volume in service.volumes if volume.is_copied),
+            image=f"{IMAGES}/{service.name}/manifest" if service.container else "",
+        )
+
+
+def _accompanied(inventory: Inventory) -> frozenset[str]:
+    return frozenset(service.address for service in inventory.services if service.address is not None)

@@ -1,0 +1,1 @@
+"""What `picluster up` installs for the agent and the companion."""

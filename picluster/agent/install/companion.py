@@ -1,0 +1,60 @@
+"""The companion and the files that it and features need, in the part `agent` of the wanted state.
+
+A changed inventory does not restart it: it detects that its files have changed (`picluster.agent.companion.entry`).
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+
+from picluster.core.model.power import Plug
+from picluster.features import parts
+from picluster.provision.needs import Needs
+from picluster.provision.node_context import NodeContext
+from picluster.provision.resources import Absent, Dependency, Directory, Resource, TextFile, ours
+from picluster.provision.restarts import Service
+from picluster.provision.udev import ruled
+
+__all__ = ["resources"]
+
+PART = "agent"
+USER = "picluster"
+UNITS = "/etc/systemd/system"
+UNIT = "picluster-companion.service"
+HISTORY = "/var/lib/picluster-history"
+PLUGS = "/etc/picluster/plugs.json"
+FIRMWARE_RULE = "/etc/udev/rules.d/90-picluster-firmware.rules"
+FIRMWARE_TEXT = """\
+KERNEL=="vcio_gencmd", GROUP="video", MODE="0660"
+KERNEL=="vcio", TEST!="/sys/class/misc/vcio_gencmd", GROUP="video", MODE="0660"
+"""
+"""The rules of Raspberry Pi OS; its newer ones lack the second line, which kernels without the other device need
+(raspberrypi/linux PR 7351). On other systems only root may use both devices."""
+
+
+def resources(context: NodeContext, needed: tuple[Dependency, ...]) -> Iterator[Resource]:
+    """`needed` are dependencies shared with the agent, such as the software. They restart the companion, too."""
+    unit = TextFile(PART, f"{UNITS}/{UNIT}", context.material.units[UNIT].encode())
+    yield unit
+    yield Directory(PART, HISTORY, 0o755, f"{USER}:{USER}")
+    yield _plugs(context)
+    files = [file for needs in parts("node", Needs) for file in needs.companion_files(context)]
+    yield from files
+    for needs in parts("node", Needs):
+        yield from needs.resources(context)
+    if context.board:
+        rule = ours(PART, FIRMWARE_RULE, FIRMWARE_TEXT)
+        yield from ruled(context, PART, "firmware", rule, "--sysname-match=vcio*")
+    yield Service(PART, UNIT, (*needed, unit, *files))
+
+
+def _plugs(context: NodeContext) -> Resource:
+    """The passwords of plugs, only on nodes that may have to switch them."""
+    fenced = context.inventory.fenced_by(context.node.name)
+    names = {node.power.secret for node in fenced if isinstance(node.power, Plug) and node.power.secret}
+    if not names:
+        return Absent(PART, PLUGS, secret=True)
+    content = json.dumps({name: context.material.plug_secrets[name] for name in sorted(names)}).encode()
+    meaning = f"may switch off {' and '.join(node.name for node in fenced)}, and gets the passwords of their plugs"
+    return TextFile(PART, PLUGS, content, 0o600, f"{USER}:{USER}", secret=True, meaning=meaning)

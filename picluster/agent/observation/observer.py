@@ -1,0 +1,151 @@
+"""An observer: joins the cluster and receives all heartbeats, but holds no address and does not vote.
+
+The dashboard is one. It announces itself by mDNS, so that the agents send their heartbeats to it as well, and sends
+heartbeats of its own, so that they know that it still runs.
+"""
+
+from __future__ import annotations
+
+import select
+import threading
+import time
+from bisect import insort
+from collections import deque
+from dataclasses import dataclass, replace
+from random import Random
+
+from picluster import __version__
+from picluster.agent.log_handler import EventLogHandler
+from picluster.agent.messenger import Identity, Messenger
+from picluster.agent.observation.last_takeovers import LastTakeovers
+from picluster.agent.observation.snapshot_builder import take_snapshot, testimonies_of
+from picluster.agent.observation.snapshot_diff import News, SnapshotDiff
+from picluster.core.model.events import Severity
+from picluster.core.model.inventory import Inventory, Role
+from picluster.core.model.messages import Heartbeat
+from picluster.core.model.snapshot import ClusterSnapshot, EventView
+from picluster.core.ports import Beacon, Clock, Datagrams
+from picluster.failover.wire import Keyring
+
+EVENTS_KEPT = 100
+PICTURE_S = 0.1
+"""Interval of a feed's snapshots."""
+ARRIVAL_NS = 3_000_000_000
+"""For so long after it has joined, an observer does not report what it finds as new events."""
+
+
+@dataclass(frozen=True, slots=True)
+class ObserverPorts:
+    """An observer's ports: those of an agent, without the ones for holding addresses."""
+
+    clock: Clock
+    datagrams: Datagrams
+    beacon: Beacon
+
+
+class Observer:
+    """Follows the cluster. Call `turn` whenever a descriptor of `filenos` is readable or `wait_s` has passed."""
+
+    def __init__(
+        self, identity: Identity, inventory: Inventory, keyring: Keyring, ports: ObserverPorts, chance: Random
+    ) -> None:
+        self._inventory = inventory
+        self._clock, self._datagrams, self._beacon = ports.clock, ports.datagrams, ports.beacon
+        self.messenger = Messenger(identity, inventory, keyring, ports.datagrams, chance)
+        self._started_ns = self._clock.now_ns()
+        self._due_ns = self._started_ns
+        self._succession = LastTakeovers()
+        self._narrator = SnapshotDiff()
+        self._events: list[tuple[float, EventView]] = []
+        """The events with their wall-clock time, in the order in which they happened, not in which they were noticed."""
+        self._said: deque[str] = deque(maxlen=EVENTS_KEPT)
+        self._remarks = EventLogHandler(self._said.append)
+
+    def filenos(self) -> tuple[int, ...]:
+        return (*self._datagrams.filenos(), self._beacon.fileno())
+
+    @property
+    def wait_s(self) -> float:
+        """The time until the next turn is due, in seconds."""
+        return max(self._due_ns - self._clock.now_ns(), 0) / 1e9
+
+    def turn(self) -> None:
+        """Receive datagrams, and send heartbeats when they are due."""
+        now_ns = self._clock.now_ns()
+        for _ in self.messenger.receive(now_ns):
+            pass  # the links store heartbeats; an observer receives no other messages
+        self.messenger.sighted(now_ns, self._beacon.sightings())
+        if now_ns >= self._due_ns:
+            self._due_ns = now_ns + self._inventory.heartbeat_ns
+            self._beat(now_ns)
+
+    def run_for(self, duration_s: float) -> None:
+        """Call `turn` as needed for so many seconds."""
+        until = time.monotonic() + duration_s
+        while (left_s := until - time.monotonic()) > 0:
+            select.select(self.filenos(), [], [], min(self.wait_s, left_s))
+            self.turn()
+
+    def snapshot(self) -> ClusterSnapshot:
+        """The cluster's present state, with the events since this observer joined."""
+        now_ns = self._clock.now_ns()
+        wall_s = time.time()  # read once: the tenths belong to these seconds
+        clock = time.strftime("%H:%M:%S", time.localtime(wall_s))
+        testimonies = self._succession.valid(testimonies_of(self.messenger, now_ns), now_ns)
+        seen = take_snapshot(self._inventory, testimonies, self.messenger.silent_ns, clock)
+        arriving = now_ns - self._started_ns < ARRIVAL_NS
+        remarks = [News(Severity.WARNING, self._said.popleft()) for _ in range(len(self._said))]
+        for news in (*remarks, *self._narrator.compare(seen, arriving=arriving)):
+            self._note(wall_s - news.ago_s, news)
+        events = tuple(event for _, event in self._events)
+        return replace(seen, events=events, notices=(*seen.notices, *self.messenger.notices(now_ns)))
+
+    def _note(self, wall_s: float, news: News) -> None:
+        clock = time.strftime("%H:%M:%S", time.localtime(wall_s))
+        event = EventView(f"{clock}.{int(wall_s * 10) % 10}", news.severity, news.text)
+        insort(self._events, (wall_s, event), key=lambda noted: noted[0])
+        del self._events[:-EVENTS_KEPT]
+
+    def close(self) -> None:
+        self._beat(self._clock.now_ns(), leaving=True)
+        self._beacon.close()
+        self._datagrams.close()
+        self._remarks.close()
+
+    def _beat(self, now_ns: int, *, leaving: bool = False) -> None:
+        uptime_us = (now_ns - self._started_ns) // 1_000
+        epoch = self._inventory.configuration.epoch
+        heartbeat = Heartbeat(Role.OBSERVER, epoch, False, False, leaving, uptime_us, __version__, challenge=0)
+        self.messenger.beat(now_ns, heartbeat, self.messenger.links)
+
+
+class Feed:
+    """Runs an observer in a thread of its own, for programs that only need its latest snapshot."""
+
+    def __init__(self, observer: Observer) -> None:
+        self._observer = observer
+        self._latest = observer.snapshot()
+        self._failure: Exception | None = None
+        self._stop = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="observer", daemon=True)
+        self._thread.start()
+
+    def latest(self) -> ClusterSnapshot:
+        """The latest snapshot, at most `PICTURE_S` old. Raises the exception that ended the observer, since an old snapshot
+        would look like a cluster without events."""
+        if self._failure is not None:
+            raise self._failure
+        return self._latest
+
+    def close(self) -> None:
+        self._stop.set()
+        self._thread.join()
+        self._observer.close()
+
+    def _run(self) -> None:
+        try:
+            while not self._stop.is_set():
+                self._observer.run_for(PICTURE_S)
+                self._latest = self._observer.snapshot()
+        except Exception as error:  # `latest` raises it in the caller's thread
+            self._failure = error

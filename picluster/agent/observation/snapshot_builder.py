@@ -1,0 +1,302 @@
+"""Builds a `ClusterSnapshot`, the cluster as one node sees it, from the latest heartbeats of all nodes. Pure.
+
+Every node and every observer receives the heartbeats of all nodes, so each can build it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from types import MappingProxyType
+
+from picluster.agent.hosting.maintenance import Maintenance
+from picluster.agent.hosting.manual_orders import Orders
+from picluster.agent.messenger import Messenger
+from picluster.core.model.inventory import FloatingAddress, Inventory, Node
+from picluster.core.model.membership import PeerView
+from picluster.core.model.messages import Cause, Heartbeat, Held, Services
+from picluster.core.model.services import Service
+from picluster.core.model.snapshot import (
+    ClusterSnapshot,
+    EventView,
+    FloatingView,
+    MoveView,
+    NodeState,
+    NodeView,
+    QuorumView,
+    ServiceNodeView,
+    ServiceView,
+)
+from picluster.core.texts.maintenance import told_maintenance
+from picluster.failover.ranking import order
+
+ARRIVAL_US = 3_000_000
+"""An agent that runs for less than this may not have received any heartbeats yet."""
+
+
+@dataclass(frozen=True, slots=True)
+class PeerReport:
+    """What is known of one node at the time of the snapshot."""
+
+    heartbeat: Heartbeat | None
+    """Its latest heartbeat; None where none was received."""
+    age_ns: int = 0
+    """The age of that heartbeat."""
+    silent: bool = False
+    heard_age_ns: int | None = None
+    """The age of its last datagram of any kind."""
+    endpoint: str = ""
+    round_trip_ns: int = 0
+    jitter_ns: int = 0
+    services: Services = Services()
+
+
+def take_snapshot(
+    inventory: Inventory,
+    testimonies: Mapping[str, PeerReport],
+    silent_ns: int,
+    clock: str,
+    events: Sequence[EventView] = (),
+    notices: Sequence[str] = (),
+    elsewhere: Mapping[str, str] | None = None,
+) -> ClusterSnapshot:
+    """`silent_ns` is the age up to which a node's report on others counts; `clock` is the local time of day as text.
+    `elsewhere` has the holders of addresses that the voters know of."""
+    looker = _Looker(inventory, testimonies, silent_ns, elsewhere or {})
+    nodes = tuple(looker.node(node) for node in inventory.nodes)
+    return ClusterSnapshot(
+        cluster=inventory.cluster,
+        clock=clock,
+        nodes=nodes,
+        addresses=tuple(looker.floating(floating) for floating in inventory.configuration.addresses),
+        quorum=looker.quorum(),
+        events=tuple(events),
+        notices=tuple(filter(None, (told_maintenance(nodes), *notices))),
+        slack_ms=inventory.configuration.timing.slack_ms,
+        services=tuple(looker.service(service) for service in inventory.services),
+    )
+
+
+def take_view(node: Node, inventory: Inventory, testimony: PeerReport, silent_ns: int) -> NodeView:
+    """One node, from its own report only, without those of other nodes."""
+    return _Looker(inventory, {node.name: testimony}, silent_ns).node(node)
+
+
+def testimonies_of(messenger: Messenger, now_ns: int) -> dict[str, PeerReport]:
+    """The reports of all peers from the messenger's links, for a snapshot."""
+    testimonies = {}
+    for name, link in messenger.links.items():
+        heard_age_ns = None if link.heard_ns is None else now_ns - link.heard_ns
+        testimonies[name] = PeerReport(
+            link.heartbeat,
+            now_ns - link.heartbeat_ns,
+            not link.is_heard(now_ns),
+            heard_age_ns,
+            str(link.endpoint) if link.endpoint else "",
+            link.round_trip_ns,
+            link.jitter_ns,
+            link.services,
+        )
+    return testimonies
+
+
+def _with_the_dead(testimonies: Mapping[str, PeerReport]) -> Mapping[str, PeerReport]:
+    """Marks holders as silent whose address was taken over because of their silence, and that have sent nothing since. This
+    is known long before enough of their heartbeats are missing."""
+    dead = {
+        held.previous
+        for testimony in testimonies.values()
+        if testimony.heartbeat is not None and not testimony.silent
+        for held in testimony.heartbeat.holds
+        if held.cause is Cause.SILENCE
+        and (before := testimonies.get(held.previous)) is not None
+        and (before.heard_age_ns or 0) > testimony.age_ns + held.held_for_us * 1_000
+    }
+    return {name: replace(one, silent=True) if name in dead else one for name, one in testimonies.items()}
+
+
+class _Looker:
+    def __init__(
+        self,
+        inventory: Inventory,
+        testimonies: Mapping[str, PeerReport],
+        silent_ns: int,
+        elsewhere: Mapping[str, str] = MappingProxyType({}),
+    ) -> None:
+        self.inventory = inventory
+        self.testimonies = _with_the_dead(testimonies)
+        self.elsewhere = elsewhere
+        self.silent_us = silent_ns // 1_000
+        self.voters = inventory.configuration.voters
+        self.names = inventory.node_names
+        self.hearings = {
+            name: self._fresh(testimony.heartbeat)
+            for name, testimony in testimonies.items()
+            if testimony.heartbeat is not None
+        }
+        """By node, the losses on its links from other nodes, from its latest heartbeat."""
+        self.peers = {
+            name: _peer_view(testimony.heartbeat, testimony.services)
+            for name, testimony in testimonies.items()
+            if testimony.heartbeat is not None and self._is_there(testimony)
+        }
+        """The live nodes."""
+
+    def node(self, node: Node) -> NodeView:
+        testimony = self.testimonies.get(node.name, PeerReport(None))
+        heartbeat = testimony.heartbeat
+        heard_s = None if testimony.heard_age_ns is None else testimony.heard_age_ns / 1e9
+        state = self._state(node, testimony)
+        if heartbeat is None:
+            heard_s = self._others_heard_s(node.name) if heard_s is None and state is NodeState.SILENT else heard_s
+            return NodeView(node.name, node.role, node.name in self.voters, state, heard_s=heard_s)
+        there = self._is_there(testimony)
+        heard = self.hearings[node.name]
+        return NodeView(
+            name=node.name,
+            role=node.role,
+            voter=node.name in self.voters,
+            state=state,
+            endpoint=testimony.endpoint,
+            heard_s=heard_s,
+            round_trip_ms=(testimony.round_trip_ns / 1e6 or None) if there else None,
+            jitter_ms=round(testimony.jitter_ns / 1e6, 2) if there and testimony.round_trip_ns else None,
+            loss_to_percent=max(heard.values(), default=None),
+            loss_from_percent=max(self._heard_from(node.name), default=None),
+            hears=tuple(map(heard.get, self.names)) if there else (),
+            holds=tuple(held.address for held in heartbeat.holds) if there else (),
+            epoch=heartbeat.epoch,
+            version=heartbeat.version,
+            note=heartbeat.note,
+            uptime_s=heartbeat.uptime_us / 1e6 if there else None,
+            vitals=heartbeat.vitals if there else None,
+            identifying=heartbeat.identifying and there,
+            maintenance_s=Maintenance(testimony.services.maintenance).for_s(0, node.name) if there else None,
+            unwell_services=tuple(one.service for one in testimony.services.reports if there and one.state.is_trouble),
+        )
+
+    def floating(self, floating: FloatingAddress) -> FloatingView:
+        view = FloatingView(floating.name, str(floating.address), floating.candidate_names, None)
+        found = self._holder(floating.name)
+        if found is None:
+            holder = self.elsewhere.get(floating.name)
+            return replace(view, holder=holder, successors=self._successors(floating, holder or ""))
+        name, held, age_us = found
+        held_s = (held.held_for_us + age_us) / 1e6
+        move = MoveView(held.previous, name, held.cause.value, held.outage_us / 1e3, held_s)
+        lease_ms = float((floating.timing or self.inventory.configuration.timing).lease_ms)
+        return FloatingView(
+            floating.name,
+            str(floating.address),
+            floating.candidate_names,
+            holder=name,
+            held_for_s=held_s,
+            lease_ms=lease_ms,
+            # From the holder's last heartbeat; it renews several times between two of them.
+            lease_left_ms=min(lease_ms, held.lease_left_us / 1e3),
+            last_move=move,
+            successors=self._successors(floating, name),
+        )
+
+    def _successors(self, floating: FloatingAddress, holder: str) -> tuple[str, ...]:
+        """The nodes that could take over, computed as the candidates do it."""
+        load = {name: len(peer.holds) for name, peer in self.peers.items()}
+        return tuple(order([floating], self.peers, load, {floating.name: holder})[floating.name])
+
+    def service(self, service: Service) -> ServiceView:
+        reports = [
+            ServiceNodeView(name, report.state, report.for_s, report.note, report.passed_s)
+            for name, testimony in self.testimonies.items()
+            if self._is_there(testimony)
+            for report in testimony.services.reports
+            if report.service == service.name
+        ]
+        in_order = sorted(reports, key=lambda report: self.names.index(report.node))
+        orders = Orders(order for testimony in self.testimonies.values() for order in testimony.services.orders)
+        stopped = orders.stopped(service.name)
+        place = service.name, service.unit, service.run, service.address
+        return ServiceView(*place, tuple(in_order), stopped, service.sites)
+
+    def quorum(self) -> QuorumView:
+        alive = tuple(voter for voter in self.voters if self._is_there(self.testimonies.get(voter, PeerReport(None))))
+        configuration = self.inventory.configuration
+        return QuorumView(self.voters, alive, configuration.majority, configuration.tie_breaker)
+
+    def _state(self, node: Node, testimony: PeerReport) -> NodeState:
+        heartbeat = testimony.heartbeat
+        if heartbeat is None:
+            heard_s = self._others_heard_s(node.name)
+            return NodeState.STARTING if heard_s is None or heard_s * 1e6 <= self.silent_us else NodeState.SILENT
+        if heartbeat.leaving:
+            return NodeState.LEFT
+        if testimony.silent:
+            return NodeState.SILENT
+        if heartbeat.holds:
+            return NodeState.HOLDER
+        if not self._hears_majority(node.name):
+            return NodeState.NO_QUORUM if heartbeat.uptime_us > ARRIVAL_US else NodeState.STARTING
+        if heartbeat.standby:
+            return NodeState.STANDBY
+        if not heartbeat.fit or heartbeat.unable:
+            return NodeState.DEGRADED
+        candidate = any(floating.priority_of(node.name) is not None for floating in self.inventory.configuration.addresses)
+        return NodeState.READY if candidate else NodeState.WITNESS
+
+    def _hears_majority(self, name: str) -> bool:
+        heard = {*self.hearings[name], name}
+        configuration = self.inventory.configuration
+        return len(heard.intersection(self.voters)) + configuration.tie_breaker >= configuration.majority
+
+    def _holder(self, address: str) -> tuple[str, Held, int] | None:
+        """The node that took the address last according to the heartbeats, with the age of its heartbeat in microseconds."""
+        # Two heartbeats may be lost. After that time plus a lease the holder is not known any more.
+        too_old_ns = 3 * self.inventory.heartbeat_ns + self.inventory.configuration.timing.lease_ns
+        words = [
+            (testimony.age_ns + held.held_for_us * 1_000, name, held, testimony.age_ns // 1_000)
+            for name, testimony in self.testimonies.items()
+            if testimony.heartbeat is not None and (testimony.age_ns <= too_old_ns or self._unheard_here_alone(name))
+            for held in testimony.heartbeat.holds
+            if held.address == address
+        ]
+        # The node that took it last holds it: the latest heartbeat of the previous holder is older than the takeover.
+        return min(words, key=lambda word: word[0])[1:] if words else None
+
+    def _unheard_here_alone(self, name: str) -> bool:
+        """Whether the node is silent here, while another node receives its heartbeats."""
+        others = (self.testimonies[other] for other, heard in self.hearings.items() if name in heard)
+        return self.testimonies[name].silent and any(map(self._is_there, others))
+
+    def _others_heard_s(self, name: str) -> float | None:
+        """How long ago other nodes last received something from a node that has sent nothing here; None where none did."""
+        ages_us = [
+            hearing.age_us + testimony.age_ns // 1_000
+            for testimony in self.testimonies.values()
+            if testimony.heartbeat is not None and self._is_there(testimony)
+            for hearing in testimony.heartbeat.hearings
+            if hearing.node == name
+        ]
+        return min(ages_us) / 1e6 if ages_us else None
+
+    def _is_there(self, testimony: PeerReport) -> bool:
+        return testimony.heartbeat is not None and not testimony.silent and not testimony.heartbeat.leaving
+
+    def _fresh(self, heartbeat: Heartbeat) -> dict[str, int]:
+        """The loss in percent on the sender's links from other nodes, by node."""
+        return {
+            hearing.node: hearing.loss_percent
+            for hearing in heartbeat.hearings
+            if hearing.age_us <= self.silent_us and hearing.node in self.names
+        }
+
+    def _heard_from(self, name: str) -> list[int]:
+        """The losses on the links from this node to others."""
+        return [
+            heard[name]
+            for other, heard in self.hearings.items()
+            if other != name and name in heard and not self.testimonies[other].silent
+        ]
+
+
+def _peer_view(heartbeat: Heartbeat, services: Services) -> PeerView:
+    holds = frozenset(held.address for held in heartbeat.holds)
+    return PeerView(heartbeat.fit, heartbeat.standby, holds, well_since_ns=0, unable=frozenset(services.unable))

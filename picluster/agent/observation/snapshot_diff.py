@@ -1,0 +1,124 @@
+"""Describes the changes between two snapshots of the cluster as text. Pure.
+
+An observer receives no events, only states; the events follow from the differences.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from picluster.core.model.events import Severity
+from picluster.core.model.services import ServiceState
+from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView, ServiceView
+from picluster.core.texts.amounts import duration
+from picluster.core.texts.moves import told_move
+from picluster.core.texts.services import told_state
+
+_STATES = {
+    NodeState.STANDBY: (Severity.INFO, "is on standby"),
+    NodeState.DEGRADED: (Severity.WARNING, "is unfit: {note}"),
+    NodeState.NO_QUORUM: (Severity.BAD, "reaches no majority of the voters"),
+    NodeState.LEFT: (Severity.INFO, "was stopped"),
+    NodeState.SILENT: (Severity.BAD, "fell silent: no power, no network, or hung"),
+}
+JUST_NOW_S = 1.0
+"""A move within this time is reported even by an observer that has just joined."""
+_WELL = (NodeState.HOLDER, NodeState.READY, NodeState.WITNESS)
+_AWAY = (NodeState.SILENT, NodeState.LEFT, NodeState.STARTING)
+
+
+class News(NamedTuple):
+    severity: Severity
+    text: str
+    ago_s: float = 0.0
+    """How long ago it happened."""
+
+
+class SnapshotDiff:
+    """Compares each snapshot with the previous one."""
+
+    def __init__(self) -> None:
+        self._nodes: dict[str, NodeView] = {}
+        self._floats: dict[str, FloatingView] = {}
+        self._quorum = True
+        self._services: dict[str, ServiceView] = {}
+
+    def compare(self, snapshot: ClusterSnapshot, *, arriving: bool = False) -> list[News]:
+        """The changes since the last call. While an observer is `arriving`, nodes that appear and addresses that are held
+        are not reported, since they were there before."""
+        news = [
+            *self._nodes_news(snapshot, arriving),
+            *self._floating_news(snapshot, arriving),
+            *self._quorum_news(snapshot, arriving),
+            *self._service_news(snapshot, arriving),
+        ]
+        self._services = {service.name: service for service in snapshot.services}
+        self._nodes = {node.name: self._remembered(node) for node in snapshot.nodes}
+        self._floats = {
+            floating.name: floating if floating.holder else self._floats.get(floating.name, floating)
+            for floating in snapshot.addresses
+        }
+        self._quorum = snapshot.quorum.held
+        return news
+
+    def _remembered(self, node: NodeView) -> NodeView:
+        """The state to compare with next time. A node that returns is in the state `STARTING` for a moment, and is reported
+        only when it is up."""
+        before = self._nodes.get(node.name, node)
+        return before if node.state is NodeState.STARTING and before.state in _AWAY else node
+
+    def _nodes_news(self, snapshot: ClusterSnapshot, arriving: bool) -> Iterator[News]:
+        for node in snapshot.nodes:
+            before = self._nodes.get(node.name)
+            if before is None or before.state is node.state:
+                continue
+            if node.state in _STATES:
+                severity, words = _STATES[node.state]
+                # A node counts as silent only after some missing heartbeats; its address has moved long before.
+                ago_s = (node.heard_s or 0.0) if node.state is NodeState.SILENT else 0.0
+                yield News(severity, f"{node.name} {words.format(note=node.note or 'no reason given')}", ago_s)
+            elif before.state in _AWAY and node.state not in _AWAY and not arriving:
+                yield News(Severity.INFO, f"{node.name} {_returned(before, node)}")
+            elif before.state not in _WELL and before.state not in _AWAY:
+                yield News(Severity.INFO, f"{node.name} is well again")
+
+    def _floating_news(self, snapshot: ClusterSnapshot, arriving: bool) -> Iterator[News]:
+        for floating in snapshot.addresses:
+            before = self._floats.get(floating.name)
+            if before is None or floating.holder == before.holder or floating.last_move is None:
+                continue
+            if not arriving or floating.last_move.ago_s < JUST_NOW_S:
+                yield News(Severity.INFO, told_move(floating), floating.last_move.ago_s)
+
+    def _quorum_news(self, snapshot: ClusterSnapshot, arriving: bool) -> Iterator[News]:
+        quorum = snapshot.quorum
+        if quorum.held == self._quorum or arriving:
+            return
+        count = f"{len(quorum.alive)} of {len(quorum.voters)} voters are here, {quorum.needed} are needed"
+        yield News(Severity.INFO, f"quorum again: {count}") if quorum.held else News(Severity.BAD, f"no quorum: {count}")
+
+    def _service_news(self, snapshot: ClusterSnapshot, arriving: bool) -> Iterator[News]:
+        """The changes of services. If a service ended because its node did, only the node is reported."""
+        for service in snapshot.services:
+            before = self._services.get(service.name, service)
+            if service.stopped and not before.stopped:
+                yield News(Severity.INFO, f"{service.name} was stopped by hand")
+            states = {one.node: one.state for one in before.nodes}
+            for one in service.nodes:
+                if arriving or one.state is states.get(one.node):
+                    continue
+                if one.state is ServiceState.RUNNING:
+                    yield News(Severity.INFO, f"{service.name} runs on {one.node}", one.for_s)
+                elif one.state.is_trouble:
+                    yield News(Severity.BAD, f"{service.name} {told_state(one)}")
+
+
+def _returned(before: NodeView, node: NodeView) -> str:
+    """The text for a node that has returned. The uptime of its agent shows whether it had ended or was only unreachable."""
+    if before.state is NodeState.STARTING:
+        return "is here"
+    if before.state is not NodeState.SILENT or before.heard_s is None or node.uptime_s is None:
+        return "is back"
+    how = "its agent kept running, cut off or hung" if node.uptime_s > before.heard_s else "its agent has restarted"
+    return f"is back after {duration(before.heard_s)}: {how}"

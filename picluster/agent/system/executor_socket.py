@@ -1,0 +1,138 @@
+"""The socket between agent and executor: Unix datagrams, one for each message (man 7 unix). Neither waits for the other.
+
+The executor listens in its own directory; the agent receives answers at a socket in its run directory. Both can restart at
+any time, so each datagram is sent to a path and not over a connection.
+"""
+
+from __future__ import annotations
+
+import grp
+import os
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from picluster.agent.system.service_processes import ServiceProcesses
+from picluster.core.model.executor_messages import Answer, Hold, Request, SendData, read, written
+from picluster.errors import KernelError
+
+if TYPE_CHECKING:  # the executor does not need netlink
+    from picluster.agent.system.service_gate import ServiceGate
+
+__all__ = ["AGENT_SOCKET", "EXECUTOR_SOCKET", "REPLICATOR_SOCKET", "AgentEnd", "ExecutorEnd"]
+
+EXECUTOR_SOCKET = Path("/run/picluster-executor/socket")
+REPLICATOR_SOCKET = Path("/run/picluster-volumes/agent.sock")
+"""The replicator listens to the agent in the same way."""
+AGENT_SOCKET, LAB_SOCKET = "answers.sock", "executor.sock"
+"""In the agent's run directory; the second only exists if an executor listens there, as on the virtual Pis of a lab."""
+LONGEST = 1 << 16
+MakeGate = Callable[[], "ServiceGate"]
+GROUP = "picluster"
+"""The group of the agents' user, the only one that may send requests to the executor."""
+
+
+class AgentEnd:
+    """A `picluster.core.ports.Executor`. It also passes the ends of leases to the kernel."""
+
+    def __init__(self, run_dir: Path, executor: Path | None = None, make_gate: MakeGate | None = None) -> None:
+        """`make_gate` is called when the first service must be silenced. Raises OSError if the run directory is not
+        writable."""
+        self._make_gate = make_gate
+        self._gate: ServiceGate | None = None
+        self._path = run_dir / AGENT_SOCKET
+        self._near, self._executor = str(run_dir / LAB_SOCKET), str(executor or EXECUTOR_SOCKET)
+        self._socket = _bound(self._path)
+        self._processes = ServiceProcesses()
+
+    def fileno(self) -> int:
+        return self._socket.fileno()
+
+    def runs(self, service: str) -> bool:
+        return bool(self._processes.pids(service))
+
+    def ask(self, request: Request) -> bool:
+        if isinstance(request, Hold) and request.tasks and self._make_gate is not None:
+            self._open_gate(self._make_gate, request)
+        datagram = written(request)
+        for place in (str(REPLICATOR_SOCKET),) if isinstance(request, SendData) else (self._near, self._executor):
+            with suppress(OSError):
+                self._socket.sendto(datagram, place)
+                return True
+        return False
+
+    def _open_gate(self, make_gate: MakeGate, hold: Hold) -> None:
+        groups = {task.name: group for task in hold.tasks if (group := self._processes.second(task.name))}
+        try:
+            self._gate = self._gate or make_gate()
+            self._gate.open(groups, hold.until_ns)
+        except (KernelError, OSError):
+            self._make_gate = None  # docs/guides/services.md describes what is not covered then
+
+    def answers(self) -> list[Answer]:
+        found = []
+        for datagram, _ in _waiting(self._socket):
+            with suppress(ValueError):
+                message = read(datagram)
+                if isinstance(message, Answer):
+                    found.append(message)
+        return found
+
+    def close(self) -> None:
+        if self._gate is not None:
+            self._gate.close()
+        self._socket.close()
+        self._path.unlink(missing_ok=True)
+
+
+class ExecutorEnd:
+    """The executor's side: receives requests and sends answers."""
+
+    def __init__(self, path: Path = EXECUTOR_SOCKET) -> None:
+        """Raises OSError if it cannot listen there."""
+        self._socket = _bound(path)
+        self._agent = ""
+        with suppress(KeyError, PermissionError):  # without that group, only root may send
+            os.chown(path, -1, grp.getgrnam(GROUP).gr_gid)
+        path.chmod(0o660)
+
+    def fileno(self) -> int:
+        return self._socket.fileno()
+
+    def requests(self) -> list[Request]:
+        found = []
+        for datagram, sender in _waiting(self._socket):
+            with suppress(ValueError):
+                message = read(datagram)
+                if not isinstance(message, Answer):
+                    self._agent = sender
+                    found.append(message)
+        return found
+
+    def say(self, answer: Answer) -> None:
+        """Send to the last sender; it repeats its request if the answer is lost."""
+        if self._agent:
+            with suppress(OSError):
+                self._socket.sendto(written(answer), self._agent)
+
+    def close(self) -> None:
+        self._socket.close()
+
+
+def _bound(path: Path) -> socket.socket:
+    path.unlink(missing_ok=True)
+    bound = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)
+    bound.setblocking(False)
+    bound.bind(str(path))
+    return bound
+
+
+def _waiting(receiver: socket.socket) -> list[tuple[bytes, str]]:
+    found = []
+    with suppress(BlockingIOError):
+        while True:
+            datagram, sender = receiver.recvfrom(LONGEST)
+            found.append((datagram, sender if isinstance(sender, str) else ""))
+    return found

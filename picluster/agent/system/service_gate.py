@@ -1,0 +1,111 @@
+"""Drops a service's packets after its lease, even if the service cannot be stopped.
+
+A board may hang and continue much later, for example after low voltage or a disk that did not answer. Then the service may
+run before the executor has killed it, while another node runs it already. So after the lease the kernel drops everything
+that the service sends, from any address:
+
+    table inet picluster-services {
+        set home { type time; flags interval, timeout; elements = { 0 - <the lease's end> timeout 3980ms } }
+        chain outgoing { type filter hook output priority -500;
+            socket cgroupv2 level 2 "picluster.slice/picluster-home.slice" meta time != @home drop }
+    }
+
+The set has the interval and the timeout that `picluster.failover.system.gate` describes. Packets from a container's own
+network do not pass here; the address's gate drops those.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from picluster.core.model.timing import NANOSECONDS_PER_MS
+from picluster.core.system.network.netlink import Netlink
+from picluster.core.system.network.nftables import (
+    DROP,
+    NETLINK_NETFILTER,
+    NFPROTO_INET,
+    NFT_META_TIME_NS,
+    batch,
+    chain,
+    delete_table,
+    equal,
+    fill_set,
+    flush_set,
+    meta,
+    network_order,
+    new_set,
+    new_table,
+    not_in,
+    rule,
+    socket_group,
+)
+from picluster.errors import KernelError
+from picluster.failover.system.gate import PRIORITY, TIME, Moment, tick_ns
+
+__all__ = ["ServiceGate"]
+
+TABLE = "picluster-services"
+NF_INET_LOCAL_OUT = 3
+
+
+class ServiceGate:
+    """For the services of one node that must not run twice."""
+
+    def __init__(self) -> None:
+        """Raises KernelError if nftables is not available."""
+        self._standing: dict[str, tuple[int, int]] = {}
+        """The control group of each service in the rules: id and level."""
+        self._until_ns: dict[str, int] = {}
+        try:
+            self._netlink = Netlink(NETLINK_NETFILTER)
+        except OSError as error:
+            raise KernelError(f"the kernel cannot silence services ({error.strerror})") from error
+
+    def open(self, groups: Mapping[str, tuple[Path, int]], until_ns: int) -> None:
+        """Let these services send until then (CLOCK_BOOTTIME); each has its control group and the group's level. Raises
+        KernelError if the kernel does not support such rules."""
+        now = Moment.now()
+        found = {name: (place.stat().st_ino, level) for name, (place, level) in groups.items() if place.is_dir()}
+        self._until_ns.update(dict.fromkeys(found, until_ns))
+        try:
+            if any(self._standing.get(name) != group for name, group in found.items()):
+                self._standing |= found
+                self._netlink.commit(batch(*self._table(now)))
+            elif found:
+                self._netlink.commit(batch(*self._renewal(found, now)))
+        except OSError as error:
+            self._standing.clear()
+            raise KernelError(f"the kernel cannot silence services ({error.strerror})") from error
+
+    def remove(self) -> None:
+        """Delete the rules, when none of the services runs any more."""
+        with suppress(OSError):
+            self._netlink.commit(batch(new_table(NFPROTO_INET, TABLE), delete_table(NFPROTO_INET, TABLE)))
+
+    def close(self) -> None:
+        """The rules stay, so that a service that still runs is blocked after its lease."""
+        self._netlink.close()
+
+    def _table(self, now: Moment) -> Iterable[bytes]:
+        yield from (new_table(NFPROTO_INET, TABLE), delete_table(NFPROTO_INET, TABLE), new_table(NFPROTO_INET, TABLE))
+        yield chain(NFPROTO_INET, TABLE, "outgoing", NF_INET_LOCAL_OUT, PRIORITY)
+        for set_id, (name, (number, level)) in enumerate(self._standing.items(), start=1):
+            yield new_set(NFPROTO_INET, TABLE, name, set_id, TIME.size)
+            theirs = socket_group(level) + equal(number.to_bytes(8, "little"))
+            late = meta(NFT_META_TIME_NS) + network_order(TIME.size) + not_in(name, set_id)
+            yield rule(NFPROTO_INET, TABLE, "outgoing", theirs, late, DROP)
+        yield from self._openings(self._standing, now)
+
+    def _renewal(self, names: Iterable[str], now: Moment) -> Iterable[bytes]:
+        yield from (flush_set(NFPROTO_INET, TABLE, name) for name in names)
+        yield from self._openings(names, now)
+
+    def _openings(self, names: Iterable[str], now: Moment) -> Iterable[bytes]:
+        for name in names:
+            left_ns = self._until_ns[name] - now.boot_ns
+            timeout_ms = (left_ns - 2 * tick_ns()) // NANOSECONDS_PER_MS
+            # Some kernels treat a timeout of less than a tick as none.
+            if timeout_ms * NANOSECONDS_PER_MS >= tick_ns():
+                yield fill_set(NFPROTO_INET, TABLE, name, TIME.pack(now.wall_ns + left_ns), TIME.pack(timeout_ms))

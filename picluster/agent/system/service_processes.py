@@ -1,0 +1,91 @@
+"""Lists and kills the processes of a service, by its control group.
+
+A unit runs in its own slice (`picluster.core.model.services.slice_of`), so all of its processes are below one directory of
+the kernel (Documentation/admin-guide/cgroup-v2.rst). This works even if systemd or a disk hangs.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from picluster.core.model.services import slice_of
+
+__all__ = ["ServiceProcesses"]
+
+ROOTS = (Path("/sys/fs/cgroup"), Path("/sys/fs/cgroup/unified"), Path("/sys/fs/cgroup/systemd"))
+"""Where systemd has its groups: with version 2 alone, or with both versions."""
+PARENT = "picluster.slice"
+
+
+class ServiceProcesses:
+    """For this machine, or for the system whose first process has this directory below /proc."""
+
+    def __init__(self, first: Path = Path("/proc/1"), roots: tuple[Path, ...] = ROOTS) -> None:
+        self._roots = tuple(_system_roots(first, roots))
+
+    def pids(self, service: str) -> frozenset[int]:
+        return frozenset(self._pids(service))
+
+    def any(self) -> bool:
+        """Whether any service that must not run twice runs here."""
+        parents = (root / PARENT for root in self._roots)
+        return any(next(_pids_below(parent), None) is not None for parent in parents)
+
+    def kill(self, service: str) -> None:
+        """Kill all processes, in one step if the kernel supports it (Linux 5.14)."""
+        for group in self._groups(service):
+            with suppress(OSError):
+                (group / "cgroup.kill").write_text("1", encoding="ascii")
+                return
+        for pid in self.pids(service):
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+
+    def second(self, service: str) -> tuple[Path, int] | None:
+        """Its control group of version 2, and the group's level in the hierarchy; None without one."""
+        for root in self._roots:
+            for mount in ROOTS:
+                if mount in (root, *root.parents) and (mount / "cgroup.controllers").exists():
+                    group = root / PARENT / slice_of(service)
+                    return group, len(group.relative_to(mount).parts)
+        return None
+
+    def _groups(self, service: str) -> Iterator[Path]:
+        for root in self._roots:
+            group = root / PARENT / slice_of(service)
+            if group.is_dir():
+                yield group
+
+    def _pids(self, service: str) -> Iterator[int]:
+        for group in self._groups(service):
+            yield from _pids_below(group)
+
+
+def _pids_below(group: Path) -> Iterator[int]:
+    for directory, _, _ in os.walk(group):
+        # The group may be removed meanwhile.
+        with suppress(OSError):
+            yield from map(int, Path(directory, "cgroup.procs").read_text(encoding="ascii").split())
+
+
+def _system_roots(first: Path, roots: tuple[Path, ...]) -> Iterator[Path]:
+    """The top directories of this system's groups: in a container that sees the machine's hierarchy, they are below the
+    top."""
+    try:
+        lines = (first / "cgroup").read_text(encoding="ascii").splitlines()
+    except OSError:
+        lines = []
+    above = {""}
+    for line in lines:
+        _, controllers, place = line.split(":", 2)
+        if controllers in ("", "name=systemd"):
+            above.add(place.removesuffix("/init.scope").strip("/"))
+    for root in roots:
+        for prefix in sorted(above, reverse=True):
+            if (root / prefix / "cgroup.procs").exists():
+                yield root / prefix
+                break

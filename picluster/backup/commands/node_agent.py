@@ -1,0 +1,76 @@
+"""What a restore needs of this node's other daemons: the agent, and the replicator with its volumes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from picluster.agent.commands.agent_commands import RUN_DIR
+from picluster.agent.system.control import ask
+from picluster.backup.system.presence import answers
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.services import Service
+from picluster.core.model.snapshot import ClusterSnapshot, NodeState
+from picluster.core.model.status import read_status
+from picluster.errors import BackupError, ControlError
+from picluster.volumes.system.replicator_socket import ask_replicator
+
+__all__ = ["Agent", "check_copies", "closed", "is_off", "opened", "told_address"]
+
+
+class Agent:
+    """The cluster as the agent of this node knows it: a `picluster.services.control.Cluster`."""
+
+    def snapshot(self) -> ClusterSnapshot:
+        return read_status(ask(RUN_DIR, {"do": "status"}).get("status")).cluster
+
+    def ask(self, _node: str | None, request: Mapping[str, str]) -> None:
+        ask(RUN_DIR, request)
+
+
+def told_address(name: str) -> str:
+    """The address of a node without a fixed one, as the agent knows it. Raises BackupError."""
+    try:
+        nodes = Agent().snapshot().nodes
+    except ControlError as error:
+        raise BackupError(f"the agent does not tell where {name} is: {error}") from error
+    endpoint = next((one.endpoint for one in nodes if one.name == name and one.endpoint), "")
+    if not endpoint:
+        raise BackupError(f"{name}, which keeps the backups, is silent. Check that it is on, then run picluster backup")
+    return endpoint.rpartition(":")[0].strip("[]")
+
+
+def is_off(inventory: Inventory, name: str) -> bool:
+    """Whether that is a node of the cluster which a majority no longer hears, and whose kernel does not answer either."""
+    node = inventory.node(name)
+    try:
+        cluster = Agent().snapshot()
+    except ControlError:
+        return False
+    view = next((one for one in cluster.nodes if one.name == name), None)
+    if node is None or view is None or not cluster.quorum.held or view.state not in (NodeState.SILENT, NodeState.LEFT):
+        return False
+    address = view.endpoint.rpartition(":")[0].strip("[]") or str(node.address or "")
+    return bool(address) and not answers(address, node.access.port)
+
+
+def check_copies(service: Service) -> None:
+    """Raises BackupError where emptying a volume would free nothing: a snapshot is kept for a node whose copy is behind."""
+    for volume in service.volumes:
+        if volume.copy_s:
+            current = ask_replicator({"do": "state"})["volumes"][volume.name].get("current", ())
+            if behind := " and ".join(node for node in volume.nodes if node not in current):
+                wrong = f"{volume.path} has no room for this version while a snapshot is kept for the copy on {behind}"
+                raise BackupError(f"{wrong}. Bring that node back, or make the volume larger (size_mb)")
+
+
+def opened(service: Service) -> None:
+    """Its copied volumes are at their paths, though it does not run. Raises VolumeError."""
+    for volume in service.volumes:
+        if volume.is_copied:
+            ask_replicator({"do": "open", "volume": volume.name, "service": service.name})
+
+
+def closed(service: Service) -> None:
+    for volume in service.volumes:
+        if volume.is_copied:
+            ask_replicator({"do": "close", "volume": volume.name, "service": service.name})

@@ -1,0 +1,96 @@
+"""Starts a verb of this package on nodes, as root, and collects the results.
+
+systemd runs it there, so it completes its work if the connection is lost.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Any
+
+from picluster.backup.commands.on_node import known_services
+from picluster.backup.places import backed_up
+from picluster.core.model.inventory import Inventory, Node
+from picluster.errors import BackupError
+from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.console import Quiet, tell
+from picluster.provision.commands.ssh_session import Session, session
+from picluster.provision.nodes.progress import Kind, Progress
+from picluster.provision.nodes.run_command import run_everywhere
+
+__all__ = ["Answers", "Listening", "cluster"]
+
+RUN = ("systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--property=Nice=10", "--property=IOSchedulingClass=idle")
+PROGRAM = "/opt/picluster/bin/picluster"
+Answers = Mapping[str, Mapping[str, Any]]
+"""By node."""
+
+
+class Listening(Quiet):
+    """Shows what nodes say meanwhile, and keeps their results."""
+
+    def __init__(self, nodes: Sequence[Node]) -> None:
+        super().__init__(nodes)
+        self.found: dict[str, Mapping[str, Any]] = {}
+        self.last: dict[str, str] = {}
+
+    def hear(self, progress: Progress) -> None:
+        super().hear(progress)
+        if progress.kind is not Kind.OUTPUT:
+            return
+        if progress.text.startswith("{"):
+            self.found[progress.node] = json.loads(progress.text)
+        else:
+            self.last[progress.node] = progress.text
+            tell(f"{progress.node}: {progress.text}")
+
+
+class Cluster:
+    """The nodes that have data of services."""
+
+    def __init__(self, opened_session: Session, listening: Listening, nodes: Sequence[Node]) -> None:
+        self._session, self._listening, self.nodes = opened_session, listening, tuple(nodes)
+        self.inventory = opened_session.inventory
+
+    def run(self, words: Sequence[str], nodes: Sequence[Node] = ()) -> tuple[Answers, dict[str, str]]:
+        """The results by node, and why others gave none."""
+        self._listening.found = {}
+        line = shlex.join([*RUN, PROGRAM, *words, "--here", "--json"])
+        outcomes = run_everywhere(self._session.pool, nodes or self.nodes, line, root=True)
+        failures = {
+            name: str(outcome.failure or self._listening.last.get(name, f"exit code {outcome.value}"))
+            for name, outcome in outcomes.items()
+            if name not in self._listening.found
+        }
+        return self._listening.found, failures
+
+
+@contextmanager
+def cluster(arguments: argparse.Namespace, services: Sequence[str]) -> Iterator[Cluster]:
+    """Raises BackupError where these services have no backups."""
+    arguments.inventory = find_inventory(arguments.inventory)
+    path, inventory = opened(arguments)
+    nodes = concerned(inventory, services)
+    listening = Listening(nodes)
+    with session(path, inventory, listening) as there:
+        yield Cluster(there, listening, nodes)
+
+
+def concerned(inventory: Inventory, services: Sequence[str]) -> list[Node]:
+    """The nodes that may have the data of these services."""
+    if inventory.backup is None:
+        raise BackupError(
+            'the inventory has no section [backup]. Add the lines [backup] and to = "pi3", then run picluster up'
+        )
+    wanted = {service.name for service in known_services(inventory, services)}
+    found = [node for node in inventory.nodes if any(one.name in wanted for one in backed_up(inventory, node.name))]
+    if not found:
+        raise BackupError(
+            "no service has volumes, so there is nothing to back up. docs/guides/volumes.md shows how to add one"
+        )
+    return found

@@ -1,0 +1,149 @@
+"""Test a restore without touching the running service.
+
+    picluster rehearse home
+
+The newest backup is restored into a spare directory on the service's node. A second copy of the service
+starts there, without network or devices, and must pass the service's health check. Then the copy is removed.
+See docs/guides/backup.md.
+
+Exit code 0: the restore works; 1: it does not; 2: the test could not run.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import time
+from contextlib import nullcontext
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from picluster.backup.commands.chosen_version import add_choice, found_version, version_there
+from picluster.core.model.serialization import Plain
+from picluster.core.texts.amounts import duration
+from picluster.errors import BackupError, DoesNotFitError
+
+if TYPE_CHECKING:  # loaded where they are wanted
+    from picluster.backup.commands.on_node import Here
+    from picluster.backup.system.second_copy import SecondCopy
+    from picluster.backup.versions import Version
+    from picluster.core.model.services import Service
+
+STEADY_S = 5.0
+"""A copy without a check has to run for so long."""
+LOOK_S = 0.5
+MEMORY_SHARE = 0.8
+"""Of the free memory, what the copy may use."""
+MEGABYTE = 1_000_000
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_choice(parser)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    return rehearse_here(arguments) if arguments.here else rehearse_there(arguments)
+
+
+def rehearse_there(arguments: argparse.Namespace) -> int:
+    """On the node that has the data now."""
+    from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  SSH is loaded where it is wanted
+    from picluster.backup.commands.restore import exact  # noqa: PLC0415  as above
+    from picluster.provision.commands.console import show_lines  # noqa: PLC0415  as above
+
+    with cluster(arguments, [arguments.service]) as there:
+        name, version = version_there(there, arguments)
+        chosen = [node for node in there.nodes if node.name == name]
+        answers, failures = there.run(["rehearse", arguments.service, "--at", exact(version)], chosen)
+    if name not in answers:
+        raise BackupError(f"{name}: {failures[name]}")
+    result = answers[name]
+    show_lines(json.dumps(result) if arguments.json else f"{'✓' if result['well'] else '✗'} {result['told']}")
+    return 0 if result["well"] else 1
+
+
+# ── on a node ───────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def rehearse_here(arguments: argparse.Namespace) -> int:
+    from picluster.backup.commands.on_node import answer, here  # noqa: PLC0415  the controller needs none of it
+
+    node = here()
+    services = node.services([arguments.service])
+    if not services:
+        raise BackupError(f"{arguments.service} does not run here, so its data is in use elsewhere. See picluster services")
+    [service] = services
+    version = found_version(node.job.versions(services), arguments)
+    began_s = time.time()
+    problem, ready_s = rehearsed(node, service, version)
+    age_s, took_s = max(0.0, began_s - version.time_s), time.time() - began_s
+    check = "passed its check" if service.check else "ran; it has no check that could say more"
+    came = f"did not run with its restored data: {problem}" if problem else f"{check} {ready_s:.0f} s after its start"
+    told = f"{service.name}: a second copy {came}. The data was {duration(age_s)} old, and all took {took_s:.0f} s"
+    record = replace(node.records.read(service.name), rehearsed_s=began_s, rehearsal=told, rehearsed_well=not problem)
+    node.records.write(service.name, record)
+    times: dict[str, Plain] = {"took_s": took_s, "ready_s": ready_s, "age_s": age_s}
+    answer({"service": service.name, "well": not problem, "told": told, **times}, [told], as_json=arguments.json)
+    return 1 if problem else 0
+
+
+def rehearsed(node: Here, service: Service, version: Version) -> tuple[str, float]:
+    """Why a copy with that version does not run, or an empty text; and how long it took to be ready."""
+    from picluster.backup.commands.on_node import say  # noqa: PLC0415  as above
+    from picluster.backup.places import SPARE  # noqa: PLC0415  as above
+    from picluster.backup.second_copy import limits  # noqa: PLC0415  as above
+    from picluster.backup.system.second_copy import SecondCopy, free_memory  # noqa: PLC0415  as above
+
+    memory = int(free_memory() * MEMORY_SHARE)
+    if memory < service.memory_mb * MEGABYTE:
+        wrong = f"{service.name} needs {service.memory_mb} MB of memory, and a second copy would get {memory // MEGABYTE}"
+        raise BackupError(f"{wrong}. Stop something else on {node.name} first")
+    try:
+        node.restoring.plan(service, version)
+    except DoesNotFitError as error:
+        return f"a restore would be refused: {error}", 0.0
+    copy = SecondCopy()
+    try:
+        say(f"restoring {service.name}")
+        place = node.data.empty(SPARE)
+        node.restoring.extract(service, version, place)
+        with nullcontext() if service.container else copy.root_system():
+            say("starting a second copy")
+            with copy.running(text_of(service, copy, place) + limits(memory)):
+                return outcome(service, copy)
+    finally:
+        node.data.remove(SPARE)
+
+
+def text_of(service: Service, copy: SecondCopy, place: str) -> str:
+    """The unit of the second copy."""
+    from picluster.backup.second_copy import container_copy, unit_copy  # noqa: PLC0415  as above
+    from picluster.backup.system.second_copy import image_number  # noqa: PLC0415  as above
+    from picluster.services.containers.install import unit_text  # noqa: PLC0415  as above
+
+    if service.container:
+        return unit_text(*container_copy(service, service.container, place), image_number(service.name))
+    texts, shown = copy.texts(service.unit)
+    return unit_copy(texts, service, shown, copy.root, place)
+
+
+def outcome(service: Service, copy: SecondCopy) -> tuple[str, float]:
+    from picluster.backup.second_copy import inner_check  # noqa: PLC0415  as above
+
+    began_s = time.monotonic()
+    check = inner_check(service.check, service.ports) if service.check else None
+    patience_s = service.start_s + (check.every_s * check.failures if check else STEADY_S)
+    problem, active_s = "it did not start", 0.0
+    while (passed_s := time.monotonic() - began_s) < patience_s:
+        state = copy.state()
+        if state in ("failed", "inactive"):
+            return f"it ended: {copy.last_words() or state}", passed_s
+        if state == "active":
+            active_s = active_s or passed_s
+            problem = copy.problem(check) if check else "it did not keep running"
+            if check and not problem:
+                return "", time.monotonic() - began_s
+            if not check and passed_s >= active_s + STEADY_S:
+                return "", active_s
+        time.sleep(LOOK_S)
+    return problem, patience_s

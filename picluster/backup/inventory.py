@@ -1,0 +1,59 @@
+"""The section `[backup]`: where the data of services is backed up to, and how many versions are kept."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from urllib.parse import urlsplit
+
+from picluster.core.model.backup import Backup
+from picluster.core.model.services import Service
+from picluster.inventory.value_reader import Table, quoted, suggestion
+from picluster.volumes.inventory import is_path
+
+__all__ = ["KINDS", "read_backup"]
+
+KINDS = ("rest", "sftp", "s3", "b2", "azure", "gs", "swift", "rclone")
+"""The repositories of restic that are no directories (man 1 restic, --repo)."""
+CLOCK = re.compile(r"([01]\d|2[0-3]):[0-5]\d")
+MOST_VERSIONS = 1_000
+USUAL = Backup("")
+
+
+def read_backup(section: Table | None, nodes: Sequence[str], services: Sequence[Service]) -> Backup | None:
+    """None where nothing is backed up."""
+    if section is None:
+        return None
+    to = section.text("to", quoted(nodes[-1] if nodes else "pi3"), required=True) or ""
+    if to:
+        _check_target(section, to, nodes)
+    at = section.text("at", quoted(USUAL.at)) or USUAL.at
+    if not CLOCK.fullmatch(at):
+        section.add("at", f"{quoted(at)} is no time of day", f"Write one such as {quoted(USUAL.at)}")
+    days, weeks, months = (
+        section.whole(key, low, MOST_VERSIONS, default)
+        for key, low, default in (("days", 1, USUAL.days), ("weeks", 0, USUAL.weeks), ("months", 0, USUAL.months))
+    )
+    without = section.names("without", '["dns"]') or ()
+    names = [service.name for service in services]
+    for name in without:
+        if name not in names:
+            mend = suggestion(name, names) if names else "Delete the line"
+            section.add("without", f"{quoted(name)} names no service", mend)
+    return Backup(to, at, days, weeks, months, without)
+
+
+def _check_target(section: Table, to: str, nodes: Sequence[str]) -> None:
+    kind, colon, rest = to.partition(":")
+    if not colon and "/" not in to:
+        if to not in nodes:
+            section.add("to", f"{quoted(to)} is no node", suggestion(to, nodes))
+    elif to.startswith("/"):
+        if not is_path(to) or not to.strip("/"):
+            section.add("to", f"{quoted(to)} is no path of a directory", 'Write one such as "/mnt/usb"')
+    elif kind not in KINDS or not rest or not to.isprintable() or " " in to:
+        mend = 'Name a node, a directory such as "/mnt/usb", or a repository of restic such as "rest:https://nas.lan/home"'
+        section.add("to", f"{quoted(to)} is no place for backups", mend)
+    elif "@" in rest and ":" in urlsplit(rest).netloc.rpartition("@")[0]:
+        mend = "Leave it out here, and write RESTIC_REPOSITORY=… with it into backup/environment in the directory of secrets"
+        section.add("to", "it contains a password, and every node has a copy of this file", mend)

@@ -1,0 +1,119 @@
+"""What nodes need to make backups, from the directory `backup` of the cluster's secrets. Missing files are made:
+
+password       two passwords in a line. The first encrypts the backups, and nodes have it; both together encrypt the
+               cluster's secrets, which are backed up too and which no node can read
+key, key.pub   the key pair by which nodes log in where the backups are
+environment    optional: credentials for a repository elsewhere, a line NAME=value each
+"""
+
+from __future__ import annotations
+
+import gzip
+import io
+import tarfile
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from picluster.core.model.encoding import decode
+from picluster.core.model.inventory import Inventory
+from picluster.errors import PiclusterError
+from picluster.provision.node_context import BackupMaterial
+from picluster.provision.secrets import OPEN_TO_OTHERS, KeyMaker, Secrets
+from picluster.provision.trust.known_hosts import KnownHosts
+
+__all__ = ["Makers", "backup_material"]
+
+PRIVATE, PRIVATE_DIRECTORY = 0o600, 0o700
+NOT_COPIED = frozenset({"backed-up", ".gitignore", "known_hosts", "lock", "history.jsonl"})
+"""Files that change all the time, and that nobody misses (docs/guides/nodes.md)."""
+
+
+@dataclass(frozen=True, slots=True)
+class Makers:
+    """What this package may not do itself."""
+
+    password: Callable[[], str]
+    key_pair: KeyMaker
+    create_file: Callable[[Path, str, int], object]
+    encrypt: Callable[[bytes, str], bytes]
+
+
+def backup_material(inventory: Inventory, path: Path, secrets: Secrets, makers: Makers) -> BackupMaterial:
+    """`path` is the inventory's. Empty where nothing is backed up. Raises PiclusterError."""
+    if inventory.backup is None:
+        return BackupMaterial()
+    place = secrets.directory / "backup"
+    try:
+        _make_missing(place, inventory.cluster, makers)
+        words = _read(place / "password").split()
+        if len(words) != 2:
+            raise PiclusterError(f"{place / 'password'} has {len(words)} words, expected the two that picluster wrote there")
+        environment = _read(place / "environment") if (place / "environment").exists() else ""
+        _check_environment(place / "environment", environment)
+        return BackupMaterial(
+            password=f"{words[0]}\n".encode(),
+            key=_read(place / "key").encode(),
+            public_key=_read(Path(f"{place / 'key'}.pub")).strip(),
+            environment=environment.encode(),
+            cluster=makers.encrypt(_archive(inventory, path, secrets), " ".join(words)),
+            host_keys=lambda node: _host_keys(secrets, node),
+        )
+    except OSError as error:
+        raise PiclusterError(f"{error.filename or place} cannot be read or written: {error.strerror}") from error
+
+
+def _make_missing(place: Path, cluster: str, makers: Makers) -> None:
+    place.mkdir(mode=PRIVATE_DIRECTORY, exist_ok=True)
+    if not (place / "password").exists():
+        makers.create_file(place / "password", f"{makers.password()} {makers.password()}\n", PRIVATE)
+    if not (place / "key").exists():
+        public = Path(f"{place / 'key'}.pub")
+        public.unlink(missing_ok=True)
+        private_text, public_line = makers.key_pair(f"backups of {cluster}")
+        makers.create_file(public, public_line, PRIVATE)
+        makers.create_file(place / "key", private_text, PRIVATE)
+
+
+def _read(path: Path) -> str:
+    if path.stat().st_mode & OPEN_TO_OTHERS:
+        raise PiclusterError(f"others may read {path}; run: chmod 600 {path}")
+    return decode(path.read_bytes(), str(path), lenient=True).text
+
+
+def _check_environment(path: Path, text: str) -> None:
+    for number, line in enumerate(text.splitlines(), 1):
+        name, equals, _ = line.partition("=")
+        if line.strip() and not line.startswith("#") and not (equals and name.isidentifier()):
+            raise PiclusterError(f"{path}, line {number}: expected NAME=value, such as AWS_ACCESS_KEY_ID=…")
+
+
+def _host_keys(secrets: Secrets, node: str) -> str:
+    """The lines of known_hosts with the keys of that node; empty before the first login."""
+    known = KnownHosts()
+    if secrets.known_hosts_path.exists():
+        known = KnownHosts.parse(decode(secrets.known_hosts_path.read_bytes(), "known_hosts", lenient=True).text)
+    pre_made = secrets.host_key(node)
+    keys = known.keys_of(node) or ((pre_made,) if pre_made else ())
+    return "".join(f"{node} {key.text}\n" for key in keys)
+
+
+def _archive(inventory: Inventory, path: Path, secrets: Secrets) -> bytes:
+    """The inventory, its secrets, and the files that it names, as a tar file that only depends on their content."""
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w") as archive:
+        for file in _files(inventory, path, secrets):
+            entry = tarfile.TarInfo(file.relative_to(path.parent).as_posix())
+            entry.size, entry.mode = file.stat().st_size, file.stat().st_mode & 0o777
+            with file.open("rb") as content:
+                archive.addfile(entry, content)
+    return gzip.compress(packed.getvalue(), mtime=0)
+
+
+def _files(inventory: Inventory, path: Path, secrets: Secrets) -> Iterator[Path]:
+    named = {path.parent / source for service in inventory.services for _, source in service.files}
+    own = {path, path.with_suffix(".images.json")}
+    private = {
+        file for file in secrets.directory.rglob("*") if file.relative_to(secrets.directory).parts[0] not in NOT_COPIED
+    }
+    yield from sorted(file for file in own | named | private if file.is_file())

@@ -1,0 +1,26 @@
+"""Turns a card into the files of its boot partition, by the image's mechanism.
+
+`config.txt` is not changed: the firmware's settings are the image's own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from picluster.cards.card import BootFile, Card
+from picluster.cards.cloud_init import cloud_init_files
+from picluster.cards.first_boot_kind import LOOKED_AT, Mechanism
+from picluster.cards.first_run import first_run_files
+
+__all__ = ["NEEDED", "boot_files"]
+
+NEEDED = LOOKED_AT
+"""Files of the boot partition to read beforehand, if they exist: to detect the mechanism, and to edit them."""
+
+
+def boot_files(mechanism: Mechanism, card: Card, existing: Mapping[str, bytes]) -> tuple[BootFile, ...]:
+    """All files to write, in this order. `existing` are the files of `NEEDED` that exist, by path; files that were edited
+    before give the same result. Raises ImageError where the card's settings cannot be written."""
+    if mechanism is Mechanism.SYSTEMD:
+        return first_run_files(card, existing)
+    return cloud_init_files(mechanism, card, existing)

@@ -1,0 +1,28 @@
+"""The recipes and templates of `images/`, which are installed inside the package.
+
+In a checkout, `picluster/images` is a link to `images/`.
+"""
+
+from __future__ import annotations
+
+from functools import cache
+from importlib import resources
+
+from picluster.cards.recipe import Recipe, parse_recipe
+
+__all__ = ["recipes", "template"]
+
+SHELF = resources.files("picluster") / "images"
+
+
+@cache
+def recipes() -> tuple[Recipe, ...]:
+    """All recipes, sorted by key. Raises ImageError where a recipe is not valid."""
+    files = sorted((file.name, file) for file in SHELF.iterdir() if file.name.endswith(".toml"))
+    return tuple(parse_recipe(file.read_text(encoding="utf-8"), name) for name, file in files)
+
+
+@cache
+def template(name: str) -> str:
+    """The text of a file in `images/`, such as `announce.sh`."""
+    return (SHELF / name).read_text(encoding="utf-8")

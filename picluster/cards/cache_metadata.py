@@ -1,0 +1,66 @@
+"""What is known of an image in the cache: its source, and the result of its check.
+
+Checking an image means decompressing all of it, which takes a minute. So the result is stored beside the file, together with
+the file's size and modification time: while these are the same, the file is not checked again.
+"""
+
+from __future__ import annotations
+
+import datetime
+import json
+from dataclasses import asdict, dataclass
+from typing import Any
+
+from picluster.cards.catalogue import DIGEST, Release
+
+__all__ = ["Kept"]
+
+
+@dataclass(frozen=True, slots=True)
+class Kept:
+    """An image whose file and content match the list."""
+
+    name: str
+    """The file's name."""
+    recipe: str
+    """The key of the recipe for which it was downloaded."""
+    date: datetime.date
+    """The release's date."""
+    size: int
+    """The file's size in bytes."""
+    sha256: str
+    """The file's digest."""
+    content_size: int
+    content_sha256: str
+
+    def is_of(self, release: Release) -> bool:
+        """Whether it is this release, and not another file of the same name."""
+        same = (self.size, self.content_size, self.content_sha256) == (
+            release.size,
+            release.content_size,
+            release.content_sha256,
+        )
+        return same and release.sha256 in {None, self.sha256}
+
+    def json(self, **more: int) -> str:
+        return json.dumps({**asdict(self), "date": self.date.isoformat(), **more}, indent=2)
+
+    @classmethod
+    def read(cls, text: str) -> tuple[Kept, dict[str, Any]]:
+        """Returns the record, and the other keys of the text. Raises ValueError where the text is no record."""
+        try:
+            words = json.loads(text)
+            words["date"] = datetime.date.fromisoformat(words["date"])
+            kept = cls(**{name: words.pop(name) for name in cls.__slots__})
+        except (KeyError, TypeError, RecursionError) as error:
+            raise ValueError(f"no record of an image: {error!r}") from None
+        texts = (kept.name, kept.recipe)
+        numbers = (kept.size, kept.content_size)
+        digests = (kept.sha256, kept.content_sha256)
+        if not (
+            all(type(text) is str for text in texts)
+            and all(type(number) is int for number in numbers)
+            and all(type(digest) is str and DIGEST.fullmatch(digest) for digest in digests)
+        ):
+            raise ValueError("no record of an image")
+        return kept, words

@@ -1,0 +1,160 @@
+"""Writes a card for cloud-init: `user-data`, `network-config` and `meta-data` for its data source NoCloud.
+
+The structure follows Raspberry Pi Imager (rpi-imager, customization_generator.cpp) and cloud-init's reference of its
+modules. cloud-init reads these files with PyYAML, and silently skips what PyYAML rejects: so PyYAML writes them here as
+well, and they are read back and compared.
+
+A script (`images/settle.sh`) does three things at the end of the first boot that cloud-init cannot do: it restores the host
+key, switches Wi-Fi on, and removes secrets from the boot partition.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import yaml
+
+from picluster.cards.builtin_recipes import template
+from picluster.cards.card import WIRED, BootFile, Card, StaticAddress
+from picluster.cards.first_boot_kind import COMMAND_LINE, META_DATA, USER_DATA, Mechanism
+from picluster.cards.kernel_command_line import MEMORY_WORDS, country_word, with_words
+from picluster.cards.network_manager import WIFI_PROFILE, wifi_profile
+from picluster.errors import ImageError
+
+__all__ = ["cloud_init_files"]
+
+NETWORK_CONFIG = "network-config"
+HEADER = "#cloud-config\n"
+KEEP_KEYS = ["systemctl", "mask", "--runtime", "regenerate_ssh_host_keys.service"]
+"""The first boot of Raspberry Pi OS deletes all host keys. The service that makes new ones would run before sshd, which
+cloud-init starts long before its last step (`Wants=sshd.service`). It is masked, so that the Pi has only the card's key from
+the start."""
+SUDO_RULE = "ALL=(ALL) NOPASSWD:ALL"
+SUDOERS = "/etc/sudoers.d/010_picluster"
+"""`firstrun.sh` writes the same rule."""
+WITHOUT_CLOCK = "/etc/apt/apt.conf.d/90picluster-first-boot"
+"""A Pi has no battery for its clock. Until it has set the time, package lists seem to be from the future, which apt refuses
+(apt.conf(5), Acquire::Check-Date). `settle.sh` removes this file."""
+SEED_WORD = "ds=nocloud"
+EVERYWHERE = {4: "0.0.0.0/0", 6: "::/0"}
+WIDE = 10_000
+"""Characters before a line is folded: SSH keys must stay on one line."""
+
+
+def cloud_init_files(mechanism: Mechanism, card: Card, existing: Mapping[str, bytes]) -> tuple[BootFile, ...]:
+    """`user-data` is written last: without it cloud-init ignores a half-written card. Raises ImageError."""
+    heading = f"# Written by picluster for {card.node} of {card.cluster}; docs/guides/cards.md says what for.\n"
+    # `instance-id` needs the hyphen: cloud-init ignores the underscore that the replaced file has.
+    meta = {"instance-id": card.instance_id, "local-hostname": card.node, "dsmode": "local"}
+    network = {
+        "network": {"version": 2, "ethernets": {WIRED: _wired(card.address, optional=mechanism is not Mechanism.UBUNTU)}}
+    }
+    files = [
+        BootFile(META_DATA, (heading + _text(meta)).encode()),
+        BootFile(NETWORK_CONFIG, (heading + _text(network)).encode()),
+    ]
+    if mechanism is Mechanism.CLOUD_INIT:
+        files.append(BootFile(COMMAND_LINE, _command_line(card, existing)))
+    user = _user_data(mechanism, card)
+    return (*files, BootFile(USER_DATA, (HEADER + heading + _text(user)).encode(), secret=True))
+
+
+def _user_data(mechanism: Mechanism, card: Card) -> dict[str, Any]:
+    document: dict[str, Any] = {
+        "hostname": card.node,
+        "manage_etc_hosts": True,
+        # The singular `user` renames the distribution's first user, who is in the groups for pins and peripherals.
+        "user": {
+            "name": card.user,
+            "lock_passwd": True,
+            "shell": "/bin/bash",
+            "sudo": SUDO_RULE,
+            "ssh_authorized_keys": [card.authorized_key.strip()],
+        },
+        "ssh_pwauth": False,
+        "disable_root": True,
+        # Needed where sshd starts before cloud-init's last step; `settle.sh` sets the key in any case.
+        "ssh_deletekeys": True,
+        "ssh_keys": {"ed25519_private": card.host_key.private, "ed25519_public": card.host_key.public.strip()},
+        "apt": {"preserve_sources_list": True},
+        # No locale is generated here: `picluster up` does that. The value is a string, which every schema accepts.
+        "locale": "false",
+    }
+    if card.time_zone is not None:
+        document["timezone"] = card.time_zone
+    if mechanism is Mechanism.UBUNTU:
+        document["packages"] = ["avahi-daemon"]
+    if mechanism is Mechanism.CLOUD_INIT:
+        document["bootcmd"] = [KEEP_KEYS]
+    document["write_files"] = _written(mechanism, card)
+    document["runcmd"] = [
+        ["sh", "-c", template("settle.sh"), "settle", card.node, card.wifi_country or ""],
+        ["sh", "-c", template("announce.sh"), "announce", card.cluster, card.node],
+    ]
+    return document
+
+
+def _written(mechanism: Mechanism, card: Card) -> list[dict[str, str]]:
+    files = [
+        {"path": "/run/picluster/host_key", "permissions": "0600", "content": card.host_key.private},
+        {"path": "/run/picluster/host_key.pub", "permissions": "0600", "content": card.host_key.public.strip() + "\n"},
+        # Root access depends on this rule alone, and distributions differ in what they do with `sudo` in `user`.
+        {"path": SUDOERS, "permissions": "0440", "content": f"{card.user} {SUDO_RULE}\n"},
+    ]
+    if mechanism is Mechanism.UBUNTU:
+        files.append({"path": WITHOUT_CLOCK, "permissions": "0644", "content": 'Acquire::Check-Date "false";\n'})
+    if card.wifi is not None:
+        if mechanism is Mechanism.UBUNTU:
+            raise ImageError(f"picluster cannot set up Wi-Fi on Ubuntu. Use a cable for {card.node}, or Raspberry Pi OS")
+        files.append({"path": WIFI_PROFILE, "permissions": "0600", "content": wifi_profile(card, card.wifi)})
+    return files
+
+
+def _wired(address: StaticAddress | None, *, optional: bool) -> dict[str, Any]:
+    """The Ethernet interface is always configured, since this file replaces the system's own, which covers every interface.
+    `optional`: the boot does not wait for a cable. Ubuntu has to download avahi, so it must wait for the cable: where all
+    interfaces are optional, the network counts as online before it is."""
+    if address is None:
+        return {"dhcp4": True, "dhcp6": True, "optional": optional}
+    version = address.interface.version
+    return {
+        "dhcp4": version == 6,
+        "dhcp6": True,
+        "addresses": [str(address.interface)],
+        "routes": [{"to": EVERYWHERE[version], "via": str(address.gateway)}],
+        "nameservers": {"addresses": [str(server) for server in address.name_servers]},
+        "optional": optional,
+    }
+
+
+def _command_line(card: Card, existing: Mapping[str, bytes]) -> bytes:
+    """With the instance's id in it, a later boot recognises the same instance at once (DataSourceNoCloud.py)."""
+    words = [*MEMORY_WORDS, f"{SEED_WORD};i={card.instance_id}"]
+    instead_of = [SEED_WORD]
+    if card.wifi_country is not None:
+        words.append(country_word(card.wifi_country))
+        instead_of.append(country_word(""))
+    return with_words(existing.get(COMMAND_LINE, b""), words, instead_of=instead_of)
+
+
+class _Dumper(yaml.SafeDumper):
+    """Writes texts of several lines as literal blocks."""
+
+    def ignore_aliases(self, data: Any) -> bool:  # noqa: ARG002  the name is PyYAML's
+        return True
+
+
+def _several_lines(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
+    return dumper.represent_scalar("tag:yaml.org,2002:str", text, style="|" if "\n" in text else None)
+
+
+_Dumper.add_representer(str, _several_lines)
+
+
+def _text(document: Mapping[str, Any]) -> str:
+    """The document as YAML, read back and compared."""
+    text = yaml.dump(document, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=WIDE)
+    if yaml.safe_load(text) != document:
+        raise ImageError("this card's settings cannot be written as YAML for cloud-init")
+    return str(text)

@@ -1,0 +1,78 @@
+"""Writes a card for Raspberry Pi OS bookworm: `firstrun.sh`, which systemd runs once because `cmdline.txt` names it.
+
+The script is `images/firstrun.sh`; only a card's values are inserted, each quoted for the shell. The result is parsed again
+and compared.
+
+Raspberry Pi Imager names the script /boot/firstrun.sh, its path until bullseye; bookworm then corrects both files and
+reboots once more (raspberrypi-sys-mods, imager_fixup). Here the corrected path is written at once.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping
+
+from picluster.cards.builtin_recipes import template
+from picluster.cards.card import BootFile, Card
+from picluster.cards.first_boot_kind import COMMAND_LINE
+from picluster.cards.kernel_command_line import MEMORY_WORDS, country_word, with_words
+from picluster.cards.network_manager import wifi_profile, wired_profile
+from picluster.errors import ImageError
+
+__all__ = ["first_run_files"]
+
+SCRIPT = "firstrun.sh"
+SSH_FLAG = "ssh"
+"""An empty file of that name enables sshd, even if the script fails (raspberrypi-sys-mods, sshswitch)."""
+RUN_WORDS = (
+    "systemd.run=/boot/firmware/firstrun.sh",
+    "systemd.run_success_action=reboot",
+    "systemd.unit=kernel-command-line.target",
+)
+"""Man 8 systemd-run-generator. The script removes these words."""
+HEADING, VALUES = "# @HEADING@", "# @VALUES@"
+
+
+def first_run_files(card: Card, existing: Mapping[str, bytes]) -> tuple[BootFile, ...]:
+    """`cmdline.txt` is written last: without it a half-written card does not run the script. Raises ImageError."""
+    words, instead_of = list(MEMORY_WORDS), ["systemd."]
+    if card.wifi_country is not None:
+        words.append(country_word(card.wifi_country))
+        instead_of.append(country_word(""))
+    line = with_words(existing.get(COMMAND_LINE, b""), [*words, *RUN_WORDS], instead_of=instead_of)
+    return (
+        BootFile(SCRIPT, _script(card).encode(), secret=True),
+        BootFile(SSH_FLAG, b""),
+        BootFile(COMMAND_LINE, line),
+    )
+
+
+def _script(card: Card) -> str:
+    values = {
+        "cluster": card.cluster,
+        "node": card.node,
+        "user": card.user,
+        "authorized_key": card.authorized_key.strip(),
+        "host_key": card.host_key.private,
+        "host_key_public": card.host_key.public.strip(),
+        "time_zone": card.time_zone or "",
+        "wifi_country": card.wifi_country or "",
+        "wifi": wifi_profile(card, card.wifi) if card.wifi else "",
+        "wired": wired_profile(card, card.address) if card.address else "",
+        "announce": template("announce.sh"),
+    }
+    heading = f"# Written by picluster for {card.node} of {card.cluster}; docs/guides/cards.md says what for."
+    text = template(SCRIPT)
+    for mark in (HEADING, VALUES):
+        if text.count(mark) != 1:
+            raise ImageError(f"images/{SCRIPT} must contain {mark} exactly once")
+    before, after = text.split(VALUES)
+    return f"{before.replace(HEADING, heading)}{_assigned(values)}{after}"
+
+
+def _assigned(values: Mapping[str, str]) -> str:
+    """One assignment for each value, parsed again and compared."""
+    text = "\n".join(f"{name}={shlex.quote(value)}" for name, value in values.items())
+    if shlex.split(text) != [f"{name}={value}" for name, value in values.items()]:
+        raise ImageError("this card's settings cannot be quoted for the shell")
+    return text

@@ -1,0 +1,233 @@
+"""Writes one card in its own thread. The partition table comes last, so that an unfinished card does not boot.
+
+    1  the first megabyte is overwritten with zeros, so the card's old content no longer boots
+    2  the image is written as its blocks arrive, except for its first megabyte
+    3  the card is read back and compared block by block
+    4  the node's files are written to the boot partition and read back
+    5  the first megabyte, with the partition table, is written and read back
+
+A card that is removed, fails or is interrupted before the last step has no partition table, so no Pi boots from it. A Pi
+with half a system would be worse: it might still answer under the node's name.
+"""
+
+from __future__ import annotations
+
+import queue
+import threading
+from collections.abc import Callable
+from contextlib import closing
+from dataclasses import dataclass
+
+from picluster.cards.card import Card
+from picluster.cards.flashing.boot_partition import Confirm, check, customise
+from picluster.cards.flashing.card_progress import Stage
+from picluster.cards.flashing.ports import OpenPartition, Target
+from picluster.cards.flashing.stream import BLOCK, Block, Digests, block_digest, padded, page_memory
+from picluster.cards.partition_table import BootPartition
+from picluster.core.model.readable_sizes import size as words_of
+from picluster.errors import ImageError
+
+__all__ = ["CardWriter", "Content", "Job", "StoppedError"]
+
+HEAD = 1 << 20
+"""Bytes at the beginning that are written last; fewer where the boot partition begins earlier."""
+WAIT_S = 0.2
+
+
+class StoppedError(ImageError):
+    """The user interrupted the command."""
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """One card to write."""
+
+    card: Card
+    open: Callable[[], Target]
+    check: bool = True
+    """Whether the card is read back. Broken or counterfeit cards lose data; the file system under an image file does not."""
+
+
+class Content:
+    """What all card writers know of the image after its first block."""
+
+    def __init__(
+        self, name: str, size: int | None, digests: Digests, open_partition: OpenPartition, confirm: Confirm
+    ) -> None:
+        self.name = name
+        self.size = size
+        self.digests = digests
+        self.open_partition = open_partition
+        self.confirm = confirm
+        self.stopped = False
+        self._head = b""
+        self._partition: BootPartition | None = None
+
+    def begin(self, first: memoryview, partition: BootPartition) -> None:
+        self._partition = partition
+        self._head = bytes(first[: min(HEAD, partition.offset)])
+
+    @property
+    def head(self) -> bytes:
+        """The beginning of the image, which is written last."""
+        return self._head
+
+    @property
+    def partition(self) -> BootPartition:
+        assert self._partition is not None, "no block was read yet"
+        return self._partition
+
+
+class CardWriter:
+    """Other threads may read `stage` and `done` at any time, and `failure` after the end."""
+
+    def __init__(self, job: Job, content: Content) -> None:
+        self.job = job
+        self.stage = Stage.OPENING
+        self.done = 0
+        self.failure: Exception | None = None
+        self.touched = False
+        """Whether anything was written: then the card's old content is lost."""
+        self._content = content
+        self._coming: queue.SimpleQueue[Block | Exception | None] = queue.SimpleQueue()
+        self._lock = threading.Lock()
+        self._ended = False
+
+    @property
+    def node(self) -> str:
+        return self.job.card.node
+
+    @property
+    def running(self) -> bool:
+        return not self._ended
+
+    @property
+    def total(self) -> int | None:
+        size = self._content.size
+        return None if size is None else size * (1 + self.job.check)
+
+    # ── called by other threads ─────────────────────────────────────────────────────────────────────────────────────
+
+    def give(self, block: Block) -> None:
+        """Pass the next block. It is released after it was written, or at once if this card has ended."""
+        with self._lock:
+            if not self._ended:
+                self._coming.put(block)
+                return
+        block.release()
+
+    def end(self, failure: Exception | None = None) -> None:
+        """No more blocks follow; `failure` tells why if the image is incomplete."""
+        self._coming.put(failure)
+
+    def play(self) -> None:
+        """Make the card. An error is in `failure` afterwards."""
+        try:
+            with closing(self.job.open()) as target:
+                self._make(target)
+            self.stage = Stage.DONE
+        except Exception as error:  # reported by the thread that waits
+            self.failure = error
+            self.stage = Stage.FAILED
+        finally:
+            self._let_go()
+
+    # ── in the card's thread ────────────────────────────────────────────────────────────────────────────────────────
+
+    def _make(self, target: Target) -> None:
+        size = self._content.size
+        if size is not None and target.size is not None and target.size < size:
+            raise ImageError(
+                f"{target.path} is too small: {self._content.name} needs {words_of(size)}, "
+                f"the card has {words_of(target.size)}. Nothing was written"
+            )
+        self._write(target)
+        target.sync()
+        if self.job.check:
+            self._compare(target)
+        self._introduce(target)
+        self._put_head(target)
+        target.finish()
+
+    def _write(self, target: Target) -> None:
+        self.stage = Stage.WRITING
+        while (block := self._next()) is not None:
+            try:
+                head = 0 if block.offset else len(self._content.head)
+                if head:
+                    self._wipe_head(target)
+                target.write(block.offset + head, block.content(target.sector)[head:])
+                self.done += block.length
+            finally:
+                block.release()
+
+    def _next(self) -> Block | None:
+        while True:
+            self._refuse_if_stopped()
+            try:
+                coming = self._coming.get(timeout=WAIT_S)
+            except queue.Empty:
+                continue
+            if isinstance(coming, Exception):
+                raise coming
+            return coming
+
+    def _wipe_head(self, target: Target) -> None:
+        self.touched = True
+        target.write(0, page_memory()[: len(self._content.head)])
+        target.sync()
+
+    def _compare(self, target: Target) -> None:
+        self.stage = Stage.CHECKING
+        size = self._content.digests.size
+        head = self._content.head
+        memory = page_memory()
+        for number, digest in enumerate(self._content.digests.blocks):
+            self._refuse_if_stopped()
+            offset = number * BLOCK
+            length = min(BLOCK, size - offset)
+            skipped = 0 if number else len(head)
+            target.read(offset + skipped, memory[skipped : padded(length, target.sector)])
+            if not number:
+                memory[:skipped] = head
+            if block_digest(memory[:length]) != digest:
+                raise ImageError(
+                    f"{target.path} returned other data than was written, at {offset / 1_000_000:,.0f} MB: the card "
+                    "or its reader is broken, or its capacity is false. Try another card"
+                )
+            self.done += length
+
+    def _introduce(self, target: Target) -> None:
+        self.stage = Stage.CUSTOMISING
+        self._refuse_if_stopped()
+        target.confirm()
+        files = self._content.open_partition(target.path, self._content.partition.offset)
+        wanted = customise(files, self.job.card, self._content.confirm)
+        target.sync()
+        check(files, wanted, str(target.path))
+
+    def _put_head(self, target: Target) -> None:
+        self._refuse_if_stopped()
+        target.confirm()
+        head = self._content.head
+        memory = page_memory()[: len(head)]
+        memory[:] = head
+        target.write(0, memory)
+        target.sync()
+        memory[:] = bytes(len(head))
+        target.read(0, memory)
+        if bytes(memory) != head:
+            raise ImageError(f"{target.path} returned another partition table than was written; try another card")
+
+    def _refuse_if_stopped(self) -> None:
+        if self._content.stopped:
+            raise StoppedError("interrupted")
+
+    def _let_go(self) -> None:
+        """Release the blocks that this card will not write."""
+        with self._lock:
+            self._ended = True
+        while not self._coming.empty():
+            coming = self._coming.get()
+            if isinstance(coming, Block):
+                coming.release()

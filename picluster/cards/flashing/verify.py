@@ -1,0 +1,27 @@
+"""Verifies that a card or an image was made for a node, by comparing its boot files with the expected ones.
+
+Each flash makes a new instance id, so the id is read from the card. The first boot removes secrets from the card and changes
+the command line, so verify a card before it boots.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+from picluster.cards.card import INSTANCE_ID, Card
+from picluster.cards.first_boot_kind import META_DATA
+from picluster.cards.flashing.boot_partition import Confirm, differences, wanted_files
+from picluster.cards.flashing.ports import BootPartitionFiles
+
+__all__ = ["verify"]
+
+INSTANCE = re.compile(rf"^instance-id: *[\"']?({INSTANCE_ID.pattern})[\"']?\s*$", re.MULTILINE)
+
+
+def verify(files: BootPartitionFiles, card: Card, confirm: Confirm) -> list[str]:
+    """A line for each difference. Raises ImageError where it is no card for a Pi."""
+    meta = (files.read(META_DATA) or b"").decode(errors="replace")
+    if found := INSTANCE.search(meta):
+        card = replace(card, instance_id=found[1])
+    return differences(files, wanted_files(files, card, confirm))

@@ -1,0 +1,104 @@
+"""A recipe for an image: `images/KEY.toml`, with the image's address in the list, its mechanism, and the models that it
+fits.
+
+    title = "Raspberry Pi OS Lite, trixie, 64 bit"
+    mechanism = "cloudinit-rpi"       # `init_format` in the official list
+    architecture = "arm64"            # Debian's name: arm64 or armhf
+    boards = ["pi3", "pi4", "pi5"]    # which models boot it: names from `BOARDS`
+    listed_as = "https://…/images/*/*-raspios-trixie-arm64-lite.img.xz"    # its address in the list; * stands for what
+    changes since = "2025-12-01"              # older releases are ignored; optional
+
+The list is at `LIST`. Its titles change with each release of Debian, while the addresses name family, suite and
+architecture: so recipes match addresses.
+"""
+
+from __future__ import annotations
+
+import datetime
+import fnmatch
+import tomllib
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from picluster.cards.first_boot_kind import Mechanism, detect, seen
+from picluster.errors import ImageError
+
+__all__ = ["BOARDS", "LIST", "Recipe", "parse_recipe"]
+
+LIST = "https://downloads.raspberrypi.com/os_list_imagingutility_v4.json"
+"""The official list of images, which Raspberry Pi Imager uses."""
+BOARDS: Mapping[str, str] = {
+    "pi0": "Raspberry Pi Zero and Zero W",
+    "pi1": "Raspberry Pi 1 (A, A+, B, B+)",
+    "pi2": "Raspberry Pi 2 B",
+    "pi02w": "Raspberry Pi Zero 2 W",
+    "pi3": "Raspberry Pi 3 (A+, B, B+)",
+    "pi4": "Raspberry Pi 4 B and 400",
+    "pi5": "Raspberry Pi 5 and 500",
+}
+"""Models as recipes name them, and their product names."""
+ARCHITECTURES = ("arm64", "armhf")
+REQUIRED = {"title": str, "mechanism": str, "architecture": str, "boards": list, "listed_as": str}
+OPTIONAL = {"since": str}
+
+
+@dataclass(frozen=True, slots=True)
+class Recipe:
+    key: str
+    """Its file's name without `.toml`: `trixie-arm64`."""
+    title: str
+    mechanism: Mechanism
+    architecture: str
+    """Debian's name: `arm64` or `armhf`."""
+    boards: tuple[str, ...]
+    """Models that boot it: keys of `BOARDS`."""
+    listed_as: str
+    """Pattern of its address in the official list, with `*` for the parts that change with each release."""
+    since: datetime.date | None = None
+    """Older releases are ignored."""
+
+    def lists(self, url: str) -> bool:
+        """Whether that address is one of this recipe's releases."""
+        return fnmatch.fnmatchcase(url, self.listed_as)
+
+    def confirm(self, files: Mapping[str, bytes]) -> Mechanism:
+        """The recipe's mechanism, if the files of the boot partition show the same one. Raises ImageError otherwise."""
+        found = detect(files)
+        if found is not self.mechanism:
+            raise ImageError(
+                f"{self.key} expects an image that is customised by {self.mechanism.value}, this one is by {found.value} "
+                f"({seen(files)}). Name the right recipe, or the image as a local file"
+            )
+        return found
+
+
+def parse_recipe(text: str, source: str) -> Recipe:
+    """Read the text of `images/KEY.toml`; `source` is the file's name. Raises ImageError where it is not valid."""
+    try:
+        table = tomllib.loads(text)
+    except ValueError as error:
+        raise ImageError(f"{source} is not valid TOML: {error}") from None
+    _check_keys(table, source)
+    since = table.get("since")
+    try:
+        mechanism = Mechanism(table["mechanism"])
+        oldest = None if since is None else datetime.date.fromisoformat(since)
+    except ValueError as error:
+        raise ImageError(f"{source}: {error}") from None
+    key = source.rpartition("/")[2].removesuffix(".toml")
+    boards = tuple(table["boards"])
+    return Recipe(key, table["title"], mechanism, table["architecture"], boards, table["listed_as"], oldest)
+
+
+def _check_keys(table: Mapping[str, Any], source: str) -> None:
+    kinds = REQUIRED | OPTIONAL
+    wrong = [key for key in table if key not in kinds or type(table[key]) is not kinds[key]]
+    wrong += [key for key in REQUIRED if key not in table]
+    if wrong:
+        raise ImageError(f"{source}: {', '.join(wrong)}: unknown, missing, or of the wrong kind")
+    unknown = [str(board) for board in table["boards"] if board not in BOARDS]
+    if unknown or not table["boards"]:
+        raise ImageError(f"{source}: boards: {', '.join(unknown) or 'none'}; known are {', '.join(BOARDS)}")
+    if table["architecture"] not in ARCHITECTURES:
+        raise ImageError(f"{source}: architecture: known are {', '.join(ARCHITECTURES)}")

@@ -1,0 +1,1 @@
+"""Downloads, the cache of images, image formats, block devices and boot partitions."""

@@ -1,0 +1,89 @@
+"""List the nodes of an inventory: as text, as JSON, or as a dynamic inventory for Ansible.
+
+    picluster inventory
+    picluster inventory --json
+    picluster inventory --ansible                     as Ansible requests it with --list
+    picluster inventory --ansible --host pi1          the variables of one host
+
+Ansible needs a program: an executable file `pis.sh` with two lines, then `ansible -i pis.sh voters -m ping`.
+
+    #!/bin/sh
+    exec picluster inventory /path/to/home.toml --ansible "$@"
+
+The groups are voters, witnesses and candidates. docs/reference/inventory.md has all keys of the file.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+from pathlib import Path
+
+from picluster.agent.configuration import read_inventory
+from picluster.controller.cluster.ansible import Way, groups_of, listing, variables
+from picluster.core.model.inventory import Inventory, Node
+from picluster.errors import PiclusterError
+from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
+from picluster.inventory.export import exported
+from picluster.provision.commands.chosen_nodes import chosen, target
+from picluster.provision.commands.console import Quiet
+from picluster.provision.commands.ssh_session import WayIn
+from picluster.provision.nodes.prompts import Prompts
+from picluster.provision.secrets import open_secrets
+from picluster.provision.ssh.user_config import Configuration
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_inventory(parser)
+    parser.add_argument("--json", action="store_true", help="print everything, defaults filled in, as JSON")
+    parser.add_argument("--ansible", action="store_true", help="print the format of Ansible's inventory scripts")
+    parser.add_argument("--list", action="store_true", help="with --ansible: all groups and hosts (the default)")
+    parser.add_argument("--host", metavar="NODE", help="with --ansible: the variables of one host")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    if (arguments.list or arguments.host) and not arguments.ansible:
+        raise PiclusterError("--list and --host need --ansible")
+    path = find_inventory(arguments.inventory)
+    inventory = read_inventory(path)
+    if arguments.ansible:
+        nodes = chosen(inventory, (arguments.host,) if arguments.host else ())
+        ways = ways_into(path, inventory, nodes)
+        told = variables(arguments.host, ways[arguments.host]) if arguments.host else listing(inventory, ways)
+        print(json.dumps(told, indent=2))
+    elif arguments.json:
+        print(exported(inventory))
+    else:
+        print("\n".join(table(inventory)))
+    return 0
+
+
+def ways_into(path: Path, inventory: Inventory, nodes: list[Node]) -> dict[str, Way]:
+    """The SSH settings of the nodes, as for `picluster ssh`: with the users, ports and jump hosts of ~/.ssh/config."""
+    secrets = open_secrets(path)
+    trust = WayIn(inventory, secrets, Prompts(Quiet(nodes))).trust
+    configuration = Configuration.load()
+    ways = {}
+    for node in nodes:
+        trust.introduce(node.name)
+        route = configuration.routes(target(node))[0]
+        key_file, known_hosts = secrets.controller_key_path.absolute(), secrets.known_hosts_path.absolute()
+        ways[node.name] = Way(route.host, route.port, route.user, str(key_file), str(known_hosts), route.jumps)
+    return ways
+
+
+def table(inventory: Inventory) -> list[str]:
+    """A line for each node: its login and its roles."""
+    groups = groups_of(inventory)
+    nouns = {"voters": "votes", "witnesses": "witness", "candidates": "may hold"}
+    rows = [
+        (node.name, where(node), ", ".join(nouns[group] for group, names in groups.items() if node.name in names))
+        for node in inventory.nodes
+    ]
+    widths = [max(len(row[column]) for row in rows) for column in (0, 1)] if rows else [0, 0]
+    return [f"{name:<{widths[0]}}  {place:<{widths[1]}}  {duties}".rstrip() for name, place, duties in rows]
+
+
+def where(node: Node) -> str:
+    host = f"{node.name}.local" if node.address is None else str(node.address)
+    return f"{node.access.user}@{host}" + (f" port {node.access.port}" if node.access.port != 22 else "")

@@ -1,0 +1,105 @@
+"""Create or replace the cluster key, which authenticates messages between nodes.
+
+    picluster key home.key                  create a key file with mode 0600; never overwrites
+    picluster key rotate                    replace the key of a running cluster, without an outage
+    picluster key rotate home               the same, if you have several clusters
+
+`rotate` needs all nodes. If one is unreachable it stops, and you can run it again later. See
+docs/guides/nodes.md.
+
+To rotate by hand, take these three steps. After each one, copy the file to every node and run `picluster
+reload` there.
+
+    --rotate add     add a new key, which nodes accept but do not use yet
+    --rotate swap    use the new key, and still accept the old one
+    --rotate drop    remove the old key
+"""
+
+from __future__ import annotations
+
+import argparse
+from functools import partial
+from pathlib import Path
+
+from picluster.agent.configuration import read_keyring
+from picluster.controller.cluster.key_file import STEPS, text_after
+from picluster.core.system.files import create_file, renew_file
+from picluster.errors import PiclusterError
+from picluster.failover.wire import Keyring
+from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
+
+PRIVATE = 0o600
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "file", type=Path, help="where to write it, such as inventory/home.key; or the word rotate (./rotate is a file)"
+    )
+    add_inventory(parser, "with rotate: the cluster's inventory")
+    parser.add_argument("--rotate", choices=STEPS, metavar="STEP", help="change an existing key by hand: add, swap, or drop")
+    parser.add_argument("-y", "--yes", action="store_true", help="with rotate: do not ask for confirmation")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    path: Path = arguments.file
+    if str(path) == "rotate" and not arguments.rotate:
+        return rotate_everywhere(arguments)
+    if arguments.inventory is not None:
+        raise PiclusterError(f"{arguments.inventory}: only `picluster key rotate` takes an inventory")
+    if arguments.rotate:
+        rotate(path, arguments.rotate)
+    else:
+        write_new(path)
+    first, *second = (known.hex() for known in read_keyring(path).ids)
+    print(f"{path}: key {first} seals" + "".join(f", and {known} is accepted too" for known in second))
+    return 0
+
+
+def write_new(path: Path) -> None:
+    try:
+        create_file(path, Keyring.fresh(), PRIVATE)
+    except FileExistsError as error:
+        raise PiclusterError(
+            f"{path} is there already and is kept; choose another name, or change it with --rotate"
+        ) from error
+    except OSError as error:
+        raise PiclusterError(f"{path} cannot be written: {error.strerror}") from error
+
+
+def rotate(path: Path, step: str) -> None:
+    """Take one step; the file is replaced atomically. Raises PiclusterError if another step is next."""
+    text = text_after(step, read_keyring(path), str(path))
+    try:
+        renew_file(path, text.encode())
+    except OSError as error:
+        raise PiclusterError(f"{path} cannot be written, and is unchanged: {error.strerror}") from error
+
+
+def rotate_everywhere(arguments: argparse.Namespace) -> int:
+    """All three steps, on all nodes of a cluster."""
+    # SSH is loaded only here: making a key does not need it.
+    from picluster.controller.cluster.config_push import Dispatch  # noqa: PLC0415
+    from picluster.controller.cluster.key_rotation import KeyFile, Rotation  # noqa: PLC0415
+    from picluster.controller.commands.up import read  # noqa: PLC0415
+    from picluster.provision.commands.console import confirmed, tell, watcher_for  # noqa: PLC0415
+    from picluster.provision.commands.ssh_session import alone, session, who  # noqa: PLC0415
+    from picluster.provision.secrets import open_secrets  # noqa: PLC0415
+
+    path = find_inventory(arguments.inventory)
+    inventory, text = read(path)
+    secrets = open_secrets(path)
+    file = secrets.cluster_key_path
+    with alone(path, "key rotate"), session(path, inventory, watcher_for(inventory.nodes)) as opened:
+        if not confirmed(f"Change the key of {inventory.cluster} on {len(inventory.nodes)} nodes?", arguments):
+            tell("nothing was done")
+            return 0
+
+        def say(sentence: str) -> None:
+            opened.watcher.leave()
+            tell(sentence)
+
+        take = partial(rotate, file)
+        Rotation(inventory, text, KeyFile(secrets.cluster_key, take), Dispatch(opened.pool, who())).run(say)
+    [known] = read_keyring(file).ids
+    print(f"{file}: key {known.hex()} seals, and no other is accepted")
+    return 0

@@ -1,0 +1,61 @@
+"""Move a floating address and its services to another node.
+
+    picluster move web --to pi3            on the holder, or on any machine with the inventory
+    picluster move web --to pi3 -i home    the same, for one of several inventories
+
+An address alone does not answer for a few milliseconds. Services keep running while their data is copied, then stop, and
+start on the other node. If that node could not run them, or does not get all data, they stay where they are.
+
+Exit code 0: the services answer on that node.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from picluster.agent.commands.agent_commands import add_far, add_run_dir, asks_here, tell_agent
+from picluster.controller.commands.handover_progress import progress_line
+from picluster.core.model.status import AgentStatus, read_status
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("address", help="the floating address's name, such as web")
+    parser.add_argument("--to", required=True, metavar="NODE", help="the new holder")
+    parser.add_argument("--force", action="store_true", help="also to a node where a service has failed; no data is lost")
+    parser.add_argument("--no-wait", action="store_true", help="return as soon as the move has begun")
+    add_far(parser)
+    add_run_dir(parser)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    if asks_here(arguments):
+        move(arguments, partial(tell_agent, arguments))
+        return 0
+    from picluster.controller.commands.node import holder_of  # noqa: PLC0415  SSH is loaded only if needed
+
+    with holder_of(arguments) as ask:
+        move(arguments, ask)
+    return 0
+
+
+def move(arguments: argparse.Namespace, ask: Callable[..., dict[str, Any]]) -> None:
+    """`ask` sends a request to the holder's agent. Raises PiclusterError."""
+    from picluster.agent.clients import handover  # noqa: PLC0415  the help does not need it
+
+    address, to = arguments.address, arguments.to
+
+    def status() -> AgentStatus:
+        return read_status(ask(do="status").get("status"))
+
+    ask(do="move", address=address, to=to, **({"force": "yes"} if arguments.force else {}))
+    if arguments.no_wait:
+        print(f"{address} is moving to {to}")
+        return
+    with progress_line() as show:
+        handover.until_released(status, [address], show)
+    print(f"{address} released for {to}", flush=True)
+    for service in handover.until_answering(lambda: status().cluster, address, to):
+        print(f"{service} runs on {to}")

@@ -1,0 +1,278 @@
+"""Create a cluster. It asks a few questions, then writes a commented inventory and a folder of secrets.
+
+    picluster new home                 ask; Enter accepts the default
+    picluster new home --yes           accept all defaults
+    picluster new home --dry-run       print the inventory and write nothing
+    picluster new home --node pi1 --node pi2 --witness nas --address web=192.168.1.200 --yes
+
+The defaults come from a scan of your network for Pis, the router and a free address. Nothing is ever
+overwritten. If the inventory exists, only missing secrets are created. See docs/start/first-cluster.md.
+
+Exit code 0: done; 2: the answers are invalid, or there is no terminal to ask in.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from picluster.agent.configuration import read_inventory
+from picluster.controller.setup.draft import Draft, NewNode, written
+from picluster.controller.setup.proposal import free_addresses, fresh_pis, proposed, with_address
+from picluster.controller.setup.questions import (
+    Question,
+    address_of,
+    complaints,
+    enough,
+    named_by_number,
+    node_of,
+    open_questions,
+    with_members,
+    with_witnesses,
+)
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.local_network import Uplink
+from picluster.core.system.files import create_file
+from picluster.discovery.scan.hosts import DEFAULT_NAMES, KINDS, Host, gathered
+from picluster.discovery.system.local_network import neighbours, occupied, time_zone, time_zones, uplink
+from picluster.errors import InventoryError, KernelError, PiclusterError
+from picluster.failover.wire import Keyring
+from picluster.inventory import load
+from picluster.inventory.regions import misplaced
+from picluster.provision.commands.console import tell, typed
+from picluster.provision.secrets import make_secrets, place_of
+
+LISTEN_S = 2.0
+ASK_S = 0.6
+OPEN = 0o666
+"""Less what the umask takes: an inventory is no secret."""
+MOST_TRIES = 5
+"""A terminal that has gone away answers nothing, and at once."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("name", help="the cluster's name, such as home; its inventory is inventory/NAME.toml")
+    parser.add_argument("--directory", type=Path, metavar="DIR", help="where to write it (default: ./inventory, or here)")
+    parser.add_argument("--nodes", type=int, metavar="N", help="number of Pis, named pi1, pi2, …")
+    parser.add_argument("--node", action="append", default=[], metavar="NAME[=ADDRESS]", help="a Pi; may be repeated")
+    parser.add_argument(
+        "--witness", action="append", default=[], metavar="NAME[=ADDRESS]", help="a node that only votes; may be repeated"
+    )
+    parser.add_argument("--address", action="append", default=[], metavar="NAME=ADDRESS", help="a floating address")
+    parser.add_argument("--subnet", metavar="NETWORK", help="such as 192.168.1.0/24")
+    parser.add_argument("--gateway", metavar="ADDRESS", help="your router")
+    parser.add_argument(
+        "--interface", metavar="NAME", help="network interface for the floating address (default: automatic)"
+    )
+    parser.add_argument("--user", metavar="NAME", help="the login on the cards (default: pi)")
+    parser.add_argument("--time-zone", metavar="ZONE", help="time zone of all nodes, such as Europe/Berlin")
+    parser.add_argument("--voters", metavar="NODES", help="the voters, such as pi1,pi2,pi3 (default: a suitable odd number)")
+    parser.add_argument("--no-look", action="store_true", help="do not scan the network")
+    parser.add_argument("--dry-run", action="store_true", help="print what would be written")
+    parser.add_argument("--json", action="store_true", help="print what was written as JSON; asks nothing")
+    parser.add_argument("-y", "--yes", action="store_true", help="accept all defaults")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    path = place(arguments)
+    if path.exists():
+        return complete(path, arguments)
+    # A name that cannot be is told before anybody is asked anything.
+    load(written(Draft(path.stem, nodes=(NewNode("pi1"),))), str(path))
+    around = Around((), None) if arguments.no_look else look()
+    draft = answered(proposed(path.stem, around.way, around.hosts, time_zone() or ""), arguments)
+    draft = completed(draft, around, tuple(given(arguments)), arguments)
+    text = written(draft)
+    inventory = load(text, str(path))
+    if mistakes := misplaced(text, str(path), time_zones()):
+        raise InventoryError(mistakes)  # or `check` would refuse what was written here
+    if arguments.dry_run:
+        shown = {"inventory": str(path), "secrets": str(place_of(path)), "text": text}
+        print(json.dumps(shown, indent=2) if arguments.json else text, end="\n" if arguments.json else "")
+        return 0
+    path.parent.mkdir(parents=True, exist_ok=True)
+    # The secrets first: whoever finds the inventory finds them too.
+    made = make_missing(path, inventory.node_names)
+    write(path, text)
+    report(arguments, path, made, inventory)
+    return 0
+
+
+def place(arguments: argparse.Namespace) -> Path:
+    name: str = arguments.name
+    if Path(name).name != name or name.startswith("."):
+        raise PiclusterError(f"{name!r} cannot be a cluster's name; write one such as home, and --directory for the place")
+    usual = Path("inventory")
+    directory = arguments.directory or (usual if usual.is_dir() else Path())
+    return Path(directory) / f"{name.removesuffix('.toml')}.toml"
+
+
+def complete(path: Path, arguments: argparse.Namespace) -> int:
+    """The inventory is there: only secrets may be missing."""
+    inventory = read_inventory(path)
+    if arguments.dry_run:
+        tell(f"{path} exists, and would not be changed; missing keys would be made")
+        return 0
+    made = make_missing(path, inventory.node_names)
+    tell(f"{path} exists, and was not changed")
+    report(arguments, path, made, inventory)
+    return 0
+
+
+def make_missing(path: Path, nodes: Sequence[str]) -> list[Path]:
+    """Of the secrets; the files that were made."""
+    from picluster.provision.ssh.keys import make_key_pair  # noqa: PLC0415  it is slow to load, and a dry run makes none
+
+    return make_secrets(path, nodes, Keyring.fresh, make_key_pair, create_file)
+
+
+def write(path: Path, text: str) -> None:
+    try:
+        create_file(path, text, OPEN)
+    except OSError as error:
+        raise PiclusterError(f"{path} cannot be written: {error.strerror}") from error
+
+
+def report(arguments: argparse.Namespace, path: Path, made: Sequence[Path], inventory: Inventory) -> None:
+    if arguments.json:
+        print(json.dumps({"inventory": str(path), "secrets": [str(file) for file in made]}, indent=2))
+        return
+    print(f"{path}  the inventory: read it, and correct what is wrong for your network")
+    print(f"{place_of(path)}/  {len(made)} new files with keys: keep them private" if made else "no key is missing")
+    steps = {
+        f"picluster check {path}": "checks the inventory, and explains it",
+        f"picluster image flash {inventory.node_names[0]}": "writes a card, for each Pi that has no system yet",
+        f"picluster up {path}": "installs the cluster on the Pis",
+    }
+    print("Next:")
+    width = max(map(len, steps))
+    for command, purpose in steps.items():
+        print(f"  {command:<{width}}  {purpose}")
+
+
+# ── looking around ──────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+@dataclass(frozen=True, slots=True)
+class Around:
+    """What was found around this machine."""
+
+    hosts: Sequence[Host]
+    way: Uplink | None
+
+
+def look() -> Around:
+    from picluster.discovery.system.browser import browse  # noqa: PLC0415  with --no-look nobody listens
+
+    tell(f"looking for Pis in this network for {LISTEN_S:g} s …")
+    try:
+        services = browse(KINDS, LISTEN_S, DEFAULT_NAMES)
+    except KernelError as error:
+        tell(f"no Pi can be found by mDNS: {error}")
+        services = []
+    found = Around(gathered(services, neighbours()), uplink())
+    number = len(fresh_pis(found.hosts))
+    tell(
+        f"found {number} new Pi{'' if number == 1 else 's'}"
+        if number
+        else "found no new Pi: name those whose cards you will write later"
+    )
+    for host in found.hosts:
+        if host.agent is not None:
+            tell(f"left out: {host.address}, node {host.agent.node} of cluster {host.agent.cluster}")
+        elif host.card is not None:
+            tell(f"left out: {host.address}, a new card for {host.card.node} of cluster {host.card.cluster}")
+    return found
+
+
+def addressed(draft: Draft, around: Around) -> Draft:
+    """With a floating address that nobody has, as far as can be told; as it is where it has one or none is found."""
+    candidates = free_addresses(draft, around.way, around.hosts)
+    if draft.addresses:
+        return draft
+    if not candidates:
+        tell("no floating address is proposed, since the network is not known")
+        return draft
+    if around.way is None or str(around.way.address.network) != draft.subnet:
+        return with_address(draft, candidates[0], "whether anybody has it was not asked")
+    found, by_arp = occupied(around.way.interface, candidates, ASK_S)
+    free = next((one for one in candidates if one not in found), None)
+    how = "asked by ARP" if by_arp else "by this machine's neighbour table; root can ask by ARP"
+    tell(f"{free} is free ({how})" if free else "found no free address at the end of the subnet")
+    return with_address(draft, free, "nobody had it when this was written") if free else draft
+
+
+# ── answers ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def answered(draft: Draft, arguments: argparse.Namespace) -> Draft:
+    """What was said on the command line replaces what was proposed."""
+    members = [node_of(word) for word in arguments.node]
+    if arguments.nodes is not None:
+        members += enough(draft.members, arguments.nodes) if not members else named_by_number(arguments.nodes)
+    if members:
+        draft = with_members(draft, members)
+    draft = with_witnesses(draft, [node_of(word) for word in arguments.witness])
+    said = {"subnet": arguments.subnet, "gateway": arguments.gateway, "interface": arguments.interface}
+    said |= {"user": arguments.user, "time_zone": arguments.time_zone}
+    if arguments.subnet and arguments.subnet != draft.subnet:
+        said["gateway"] = arguments.gateway or ""  # the one that was found is another network's
+    voters = tuple(filter(None, (arguments.voters or "").split(",")))
+    addresses = tuple(address_of(word) for word in arguments.address)
+    kept = {key: value for key, value in said.items() if value is not None}
+    return replace(draft, addresses=addresses, voters=voters, **kept)
+
+
+def given(arguments: argparse.Namespace) -> Iterator[str]:
+    """The options that answer a question."""
+    if arguments.nodes is not None:
+        yield "--node"
+    for name in ("subnet", "gateway", "node", "witness", "address", "user", "time_zone"):
+        if getattr(arguments, name):
+            yield f"--{name.replace('_', '-')}"
+
+
+def completed(draft: Draft, around: Around, flags: Sequence[str], arguments: argparse.Namespace) -> Draft:
+    """With what is proposed, or what a person says to it. Raises PiclusterError where that is needed and nobody is there."""
+    missing = [question for question in open_questions(flags, draft) if question.needed]
+    if arguments.yes or arguments.json or arguments.dry_run or (not missing and not at_terminal()):
+        return addressed(draft, around)
+    if not at_terminal():
+        draft = addressed(draft, around)
+        options = " ".join(proposed_option(question, draft) for question in missing)
+        raise PiclusterError(f"there is no terminal to ask at. Say {options}; or --yes: then what is found is taken")
+    tell(f"A new cluster, {draft.cluster}. Press Enter to accept the value in brackets.")
+    asked: list[str] = []
+    while due := [one for one in open_questions(flags, draft) if one.flag not in asked]:
+        asked.append(due[0].flag)
+        draft = ask(due[0], addressed(draft, around) if due[0].flag == "--address" else draft)
+    return draft
+
+
+def at_terminal() -> bool:
+    return sys.stdin is not None and sys.stdin.isatty()
+
+
+def proposed_option(question: Question, draft: Draft) -> str:
+    """`--node pi1 --node pi2`."""
+    return " ".join(f"{question.flag} {word}" for word in question.proposal(draft).split()) or f"{question.flag} …"
+
+
+def ask(question: Question, draft: Draft) -> Draft:
+    """Until the answer is good."""
+    proposal = question.proposal(draft)
+    shown = f" [{proposal}]" if proposal else ""
+    wrong: tuple[str, ...] = ()
+    for _ in range(MOST_TRIES):
+        answer = typed(f"{question.words}{shown}: ", secret=False) or proposal
+        following = question.answered(draft, answer)
+        wrong = complaints(question, following, time_zones())
+        if not wrong:
+            return following
+        for sentence in wrong:
+            tell(f"  {sentence}")
+    raise PiclusterError(wrong[0])

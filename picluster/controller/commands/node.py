@@ -1,0 +1,341 @@
+"""Add, remove or replace nodes of a running cluster.
+
+    picluster node add pi4 --address 192.168.1.24      add it to the inventory and set it up
+    picluster node add pi4 --voter                     make it a voter, even if it is already in the inventory
+    picluster node remove pi3 --reset                  take it out of the cluster and uninstall picluster there
+    picluster node replace pi2                         use a new board or card under the same name
+
+It edits the inventory and keeps its comments. After an interruption, run it again. See docs/guides/nodes.md.
+
+Exit code 0: done; 1: done, but some nodes were unreachable or the new one is unhealthy; 2: not done.
+"""
+
+from __future__ import annotations
+
+import argparse
+import math
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from picluster.agent.clients.agent_client import ask_agent, stand_by
+from picluster.agent.clients.health import judge, spared
+from picluster.agent.commands.own_machine import add_own_machine, own_agreed
+from picluster.agent.configuration import read_document
+from picluster.controller.cluster.config_push import Dispatch
+from picluster.controller.cluster.membership import Membership
+from picluster.controller.commands.up import Work, read
+from picluster.controller.plan.up import STEPS_S
+from picluster.core.model.inventory import Node, Role
+from picluster.core.model.timing import LONGEST_LEASE_MS
+from picluster.core.system.files import create_file, replace_file
+from picluster.core.texts.reasons import by_reason
+from picluster.errors import AccessError, PiclusterError, ProvisionError
+from picluster.failover.wire import Keyring
+from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
+from picluster.inventory.toml.editor import Setting
+from picluster.power.rolling import Rolling
+from picluster.provision.commands.chosen_nodes import chosen, opened
+from picluster.provision.commands.console import confirmed, tell, watcher_for
+from picluster.provision.commands.forget_host import forget
+from picluster.provision.commands.ssh_session import Session, add_yes, alone, session, who
+from picluster.provision.nodes.node_client import Applied, undo
+from picluster.provision.nodes.shell import Shell
+from picluster.provision.secrets import make_secrets, open_secrets
+from picluster.provision.ssh.keys import make_key_pair
+
+HAND_OVER_S = 60.0
+"""How long a node may be silent while it hands over its addresses."""
+NOTHING_DONE = "nothing was done"
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    deeds = parser.add_subparsers(dest="do", required=True, metavar="add|remove|replace")
+    add = deeds.add_parser("add", help="add a node")
+    add.add_argument("node", help="its name, such as pi4")
+    add_inventory(add)
+    add.add_argument("--address", help="where to reach it (default: found by mDNS)")
+    add.add_argument("--user", help="its login user (default: the inventory's)")
+    add.add_argument("--voter", action="store_true", help="it votes, once it is set up")
+    add.add_argument("--witness", action="store_true", help="it votes, and never holds an address")
+    add.add_argument("--wheels", type=Path, metavar="DIR", help="as for `picluster up`")
+    remove = deeds.add_parser("remove", help="remove a node")
+    remove.add_argument("node")
+    add_inventory(remove)
+    remove.add_argument("--reset", action="store_true", help="also uninstall picluster there")
+    remove.add_argument("--gone", action="store_true", help="it is switched off for good: do not wait for its vote")
+    add_own_machine(remove)
+    replace = deeds.add_parser("replace", help="prepare another board or card under the same name")
+    replace.add_argument("node")
+    add_inventory(replace)
+    replace.add_argument("--force", action="store_true", help="continue even if the majority, and so every address, is lost")
+    for deed in (add, remove, replace):
+        add_yes(deed)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    path = find_inventory(arguments.inventory)
+    deed = {"add": add_node, "remove": remove_node, "replace": replace_node}[arguments.do]
+    with alone(path, f"node {arguments.do}"):
+        return deed(path, arguments)
+
+
+# ── add ─────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def add_node(path: Path, arguments: argparse.Namespace) -> int:
+    name = arguments.node
+    if not confirmed(f"Add {name} to {path}?", arguments):
+        tell(NOTHING_DONE)
+        return 0
+    with at_work(path, newcomer=name) as place:
+        place.members.settle()
+        tell_kept(place, path, arguments)
+        place.members.announce(name, settings_of(arguments))
+        missed = place.tell_missed(name)
+        make_host_key(path, name)
+        if code := bring_up(place.session, arguments):
+            vote = " It does not vote yet." if arguments.voter else ""
+            tell(f"{name} is in {path}, but not set up.{vote} When it can be reached, run this again")
+            return code
+        if arguments.voter and not arguments.witness:
+            place.members.settle()
+            place.members.give_vote(name)
+            missed = place.tell_missed()
+    tell_parity(path)
+    return 1 if missed else 0
+
+
+def tell_kept(place: Place, path: Path, arguments: argparse.Namespace) -> None:
+    """For a node that is in the inventory already: report options that differ from it, since they are not written."""
+    node = place.members.edition.inventory.node(arguments.node)
+    if node is None:
+        return
+    known = {"address": str(node.address or ""), "user": node.access.user, "role": node.role.value}
+    others = {key: value for key, value in settings_of(arguments).items() if str(value) != known[key]}
+    for key, value in others.items():
+        has = f"{key} = {known[key]}" if known[key] else f"no {key}"
+        place.session.watcher.leave()
+        tell(f"{node.name} is in {path} already, and keeps {has}. For {value}, edit the file")
+
+
+def settings_of(arguments: argparse.Namespace) -> Mapping[str, Setting]:
+    role = Role.WITNESS.value if arguments.witness else None
+    given = {"role": role, "address": arguments.address, "user": arguments.user}
+    return {key: value for key, value in given.items() if value is not None}
+
+
+def bring_up(there: Session, arguments: argparse.Namespace) -> int:
+    """Run `picluster up --limit NODE`; returns its exit code."""
+    like_up = argparse.Namespace(
+        limit=(arguments.node,),
+        only=(),
+        dry_run=False,
+        diff=False,
+        reboot=False,
+        json=False,
+        wheels=arguments.wheels,
+        allow_downgrade=False,
+        yes=arguments.yes,
+    )
+    return Work(there, like_up).run()
+
+
+# ── remove ──────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def remove_node(path: Path, arguments: argparse.Namespace) -> int:
+    name = arguments.node
+    with at_work(path) as place:
+        if arguments.gone:
+            place.members.count_as_silent(name)
+        place.members.settle()
+        node = place.members.node(name)
+        place.session.watcher.leave()
+        agreed = confirmed(f"Remove {name} from {path}{', and uninstall picluster' if arguments.reset else ''}?", arguments)
+        if not agreed or (arguments.reset and not own_agreed(place.session.inventory, [name], arguments, "clean")):
+            tell(NOTHING_DONE)
+            return 0
+        there = not arguments.gone and place.hand_over(node)
+        place.members.take_vote(name)
+        if there:
+            place.take_away(node, clean=arguments.reset)
+        place.members.forget(name)
+        missed = place.tell_missed(name)
+    forget_host_key(path, name)
+    if not there:
+        tell(f"{name} was not reached, so nothing was changed there; keep it switched off, since its agent would still run")
+    tell_parity(path)
+    return 1 if missed or (arguments.reset and not there) else 0
+
+
+# ── replace ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def replace_node(path: Path, arguments: argparse.Namespace) -> int:
+    name = arguments.node
+    with at_work(path) as place:
+        place.members.settle()
+        node = place.members.node(name)
+        place.session.watcher.leave()
+        if not confirmed(f"Replace {name}? The present node of this name is stopped.", arguments):
+            tell(NOTHING_DONE)
+            return 0
+        if not arguments.force:
+            refuse_to_break(place, node)
+        place.quiet(node)
+        place.members.forget_board(name)
+        missed = place.tell_missed(name)
+    private = forget_host_key(path, name)
+    make_host_key(path, name)
+    tell(f"{name} may be another board now; do not switch the old one on again with its old card")
+    tell(f"  its new host key, for the card: {private}")
+    tell(f"  next: picluster up {path} --limit {name}")
+    return 1 if missed else 0
+
+
+def refuse_to_break(place: Place, node: Node) -> None:
+    inventory = place.members.edition.inventory
+    if node.name not in inventory.configuration.voters:
+        return
+    if why_not := spared(inventory, Rolling(place.session.pool, inventory).accounts(), [node.name]):
+        raise PiclusterError(f"{why_not}, so no floating address would answer. --force does it anyway")
+
+
+# ── shared ──────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+@dataclass
+class Place:
+    """A cluster whose members change."""
+
+    session: Session
+    members: Membership
+    dispatch: Dispatch
+
+    def hand_over(self, node: Node) -> bool:
+        """Put the node on standby; returns whether it was reached."""
+        pool = self.session.pool
+        outcome = pool.each([node], lambda one, shell: stand_by(shell, one.name), math.inf, "handing over")[node.name]
+        if isinstance(outcome.failure, AccessError):
+            return False
+        if outcome.failure is not None:
+            raise ProvisionError(f"{node.name}: {outcome.failure}")
+        return True
+
+    def take_away(self, node: Node, *, clean: bool) -> None:
+        """Stop the node's agent, so that it does not vote any more; `clean`: uninstall picluster."""
+        pool = self.session.pool
+
+        def undone(one: Node, shell: Shell) -> Applied:
+            return undo(shell, one.name, who(), pool.prompts.tell)
+
+        cleaned = pool.each([node], undone, STEPS_S, "taking away")[node.name] if clean else self.dispatch.silence(node)
+        failure = cleaned.failure
+        if failure is not None:
+            raise ProvisionError(f"{node.name}: {failure}\nIt is still in the inventory; run this again")
+        self.members.count_as_silent(node.name)
+
+    def quiet(self, node: Node) -> None:
+        """Make sure that no agent runs under this name, and that the leases it granted have ended."""
+        if self.hand_over(node):
+            self.take_away(node, clean=False)
+        else:
+            inventory = self.members.edition.inventory
+            hearing = [
+                name for name, one in Rolling(self.session.pool, inventory).accounts().items() if node.name in one.hears
+            ]
+            if hearing:
+                heard = f"{node.name} cannot be reached, but {' and '.join(hearing)} still receive its heartbeats"
+                raise ProvisionError(f"{heard}. Two nodes of one name would vote twice: switch it off first")
+            self.members.count_as_silent(node.name)
+        self.members.let_leases_pass(LONGEST_LEASE_MS)
+
+    def tell_missed(self, expected: str = "") -> bool:
+        """Report nodes that do not run with the present inventory, except the `expected` one; returns whether there are
+        any."""
+        self.session.watcher.leave()
+        missed = {name: why for name, why in self.members.missed.items() if name != expected}
+        for name, why in missed.items():
+            tell(f"✗ {name} gets it with the next `picluster up`: {why}")
+        return bool(missed)
+
+
+@contextmanager
+def at_work(path: Path, newcomer: str = "") -> Iterator[Place]:
+    """Open one session for all steps, so that a password is asked for once. `newcomer` need not be in the inventory yet."""
+    inventory, content = read(path)
+    known = inventory.node(newcomer) is not None
+    watched = inventory.nodes if known or not newcomer else (*inventory.nodes, Node(newcomer))
+
+    def write(text: str) -> None:
+        replace_file(path, read_document(path).encode(text))
+
+    with session(path, inventory, watcher_for(watched)) as there:
+        dispatch = Dispatch(there.pool, who())
+        key = there.secrets.cluster_key()
+        yield Place(there, Membership(content.decode(), str(path), key, dispatch, write), dispatch)
+
+
+def ask_there(arguments: argparse.Namespace, name: str, **request: str) -> dict[str, Any]:
+    """Send a request to the agent of one node, over SSH. Raises AccessError, and ControlError with the agent's reason if it
+    refuses."""
+    with agent_of(arguments, name) as ask:
+        return ask(**request)
+
+
+@contextmanager
+def agent_of(arguments: argparse.Namespace, name: str) -> Iterator[Callable[..., dict[str, Any]]]:
+    """Yields a function that does the same, for several requests in one session."""
+    path, inventory = opened(arguments)
+    with session(path, inventory, watcher_for(chosen(inventory, (name,)))) as there:
+        yield partial(ask_in, there, name)
+
+
+def ask_in(there: Session, name: str, **request: str) -> dict[str, Any]:
+    """The same within a session."""
+    nodes, is_poll = chosen(there.inventory, (name,)), request.get("do") == "status"
+    outcome = there.pool.each(nodes, lambda _, shell: ask_agent(shell, **request), HAND_OVER_S, quietly=is_poll)[name]
+    if outcome.value is None:
+        raise PiclusterError(f"{name}: {outcome.failure}")
+    return outcome.value
+
+
+@contextmanager
+def holder_of(arguments: argparse.Namespace) -> Iterator[Callable[..., dict[str, Any]]]:
+    """As `agent_of`, for the holder of the address. Raises PiclusterError if it has none."""
+    path, inventory = opened(arguments)
+    name = arguments.address
+    if inventory.configuration.floating(name) is None:
+        raise PiclusterError(f"there is no floating address {name} in {path}")
+    with session(path, inventory, watcher_for(inventory.nodes)) as there:
+        rolling = Rolling(there.pool, inventory)
+        holder = judge(inventory, rolling.accounts()).holders[name]
+        if holder is None:
+            silent = "".join(f"\n  {line}" for line in by_reason(rolling.silent))
+            raise PiclusterError(f"{name} is held by nobody, as the reached agents report{silent}")
+        yield partial(ask_in, there, holder)
+
+
+def make_host_key(path: Path, name: str) -> None:
+    """Make the host key for the node's card, if there is none."""
+    make_secrets(path, [name], Keyring.fresh, make_key_pair, create_file)
+
+
+def forget_host_key(path: Path, name: str) -> Path:
+    """Delete the host key that was made for the node's card, and its known host keys; returns the path of the former."""
+    private = open_secrets(path).host_key_path(name)
+    private.unlink(missing_ok=True)
+    Path(f"{private}.pub").unlink(missing_ok=True)
+    forget(path, name)
+    return private
+
+
+def tell_parity(path: Path) -> None:
+    configuration = read(path)[0].configuration
+    number = len(configuration.voters)
+    if number % 2 == 0 and not configuration.tie_breaker:
+        tell(f"{number} voters tolerate no more failures than {number - 1}: add a voter, or remove one")

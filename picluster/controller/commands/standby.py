@@ -1,0 +1,48 @@
+"""Put this node, or the named one, on standby: it holds no address, but keeps voting.
+
+Its addresses move to other nodes. If no other node gets all data of a service, the standby is refused. `picluster active` or
+the next boot ends the standby.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from picluster.agent.commands.agent_commands import add_far, add_run_dir, tell_agent
+from picluster.controller.commands.handover_progress import progress_line
+from picluster.core.model.status import AgentStatus, read_status
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("node", nargs="?", help="a node of the inventory, over SSH (default: this one)")
+    parser.add_argument("--no-wait", action="store_true", help="return before its addresses have moved")
+    add_far(parser)
+    add_run_dir(parser)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    if arguments.node is None:
+        stand_by(partial(tell_agent, arguments), wait=not arguments.no_wait)
+    else:
+        from picluster.controller.commands.node import agent_of  # noqa: PLC0415  SSH is loaded only if needed
+
+        with agent_of(arguments, arguments.node) as ask:
+            stand_by(ask, wait=not arguments.no_wait)
+    print("on standby; `picluster active` ends it")
+    return 0
+
+
+def stand_by(ask: Callable[..., dict[str, Any]], *, wait: bool) -> None:
+    """`ask` sends a request to the node's agent. Raises PiclusterError."""
+    from picluster.agent.clients.handover import held_by, until_released  # noqa: PLC0415  the help does not need it
+
+    def status() -> AgentStatus:
+        return read_status(ask(do="status").get("status"))
+
+    ask(do="standby")
+    if wait:
+        with progress_line() as show:
+            until_released(status, held_by(status()), show)

@@ -1,0 +1,224 @@
+"""Measure the delay and packet loss between the voters, and recommend the shortest safe lease.
+
+    sudo picluster tune                                  on a node: measure for a minute and print a report
+    sudo picluster tune --json > pi1.json                save the measurement; do this on each candidate
+    picluster tune --from pi1.json pi2.json --apply      write the lease for the worst node to the inventory
+
+The recommended lease is the shortest with at most --moves-a-year unwanted moves. Measuring does not disturb
+the cluster. --apply changes only the timers in this machine's inventory, and reloads a local agent. See
+docs/guides/tune.md.
+
+Exit code 0: a lease is recommended; 1: no lease is long enough; 2: nothing could be measured or written.
+"""
+
+from __future__ import annotations
+
+import argparse
+import difflib
+import json
+import math
+import sys
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from picluster.agent.configuration import AgentConfiguration, Mode, read_configuration, read_document, read_inventory
+from picluster.agent.system.control import ask, follow
+from picluster.core.console.time_arguments import length_s
+from picluster.core.model.encoding import decode
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.serialization import Plain, plain, rebuilt
+from picluster.core.system.files import replace_file
+from picluster.errors import ControlError, InventoryError, Mistake, PiclusterError
+from picluster.failover.system.gate import tick_ns
+from picluster.failover.system.kernel_support import gate_holds_ms
+from picluster.failover.tuning.advice import Advice, Adviser
+from picluster.failover.tuning.measurement import Measurement
+from picluster.failover.tuning.text import changes, told
+from picluster.inventory import load
+from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory
+from picluster.inventory.editing import with_timers
+
+CONFIG = Path("/etc/picluster/agent.toml")
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--config", type=Path, default=CONFIG, help="the agent's configuration (default: %(default)s)")
+    add_inventory_option(parser, "with --from, the inventory", "on a node its agent's; elsewhere the only one")
+    parser.add_argument("--seconds", type=positive, default=60.0, metavar="S", help="how long to measure (default: 60)")
+    parser.add_argument(
+        "--from",
+        dest="files",
+        type=Path,
+        nargs="+",
+        default=[],
+        metavar="FILE",
+        help="use measurements saved with --json instead of measuring",
+    )
+    parser.add_argument(
+        "--moves-a-year", type=positive, default=1.0, metavar="N", help="acceptable number of unwanted moves (default: 1)"
+    )
+    parser.add_argument("--json", action="store_true", help="print everything as JSON")
+    what = parser.add_mutually_exclusive_group()
+    what.add_argument(
+        "--apply", action="store_true", help="write it to the inventory, and have this machine's agent read it"
+    )
+    what.add_argument("--dry-run", action="store_true", help="show as a diff what --apply would write")
+
+
+def positive(word: str) -> float:
+    """A number above zero. ValueError, which argparse reports, for what is none."""
+    value = length_s(word)
+    if not 0 < value < math.inf:
+        raise ValueError(word)
+    return value
+
+
+@dataclass(frozen=True, slots=True)
+class Subject:
+    """The cluster whose lease is chosen."""
+
+    inventory: Inventory
+    path: Path
+    agent: AgentConfiguration | None
+    """The agent of this machine; None on a controller."""
+
+
+def run(arguments: argparse.Namespace) -> int:
+    if arguments.files:
+        subject = subject_of(arguments)
+        measurements = [one for path in arguments.files for one in measured_before(path, subject.inventory.cluster)]
+    else:
+        settings = read_agent(arguments)
+        subject = Subject(settings.inventory, settings.inventory_file, settings)
+        measurements = [measure(settings, arguments.seconds)]
+    try:
+        adviser = Adviser(measurements, subject.inventory.configuration, gate_holds_ms)
+    except ValueError as error:
+        raise PiclusterError(str(error)) from error
+    advice = adviser.advise(arguments.moves_a_year)
+    print(json.dumps(plain(advice), indent=2) if arguments.json else told(advice))
+    if arguments.apply or arguments.dry_run:
+        write(subject, advice, dry=arguments.dry_run)
+    return 0 if advice.recommended is not None else 1
+
+
+def has_agent(arguments: argparse.Namespace) -> bool:
+    return arguments.config != CONFIG or CONFIG.exists()
+
+
+def read_agent(arguments: argparse.Namespace) -> AgentConfiguration:
+    """Raises PiclusterError on a machine that has none."""
+    if arguments.inventory is not None or not has_agent(arguments):
+        why = "only an agent can measure" if has_agent(arguments) else "no agent is installed on this machine"
+        raise PiclusterError(f"{why}. Log in to a node with `picluster ssh NODE`, and run there: sudo picluster tune")
+    return read_configuration(arguments.config)
+
+
+def subject_of(arguments: argparse.Namespace) -> Subject:
+    """For measurements that were made before: the agent's inventory, or one that is named or found on a controller."""
+    if arguments.inventory is None and has_agent(arguments):
+        settings = read_configuration(arguments.config)
+        return Subject(settings.inventory, settings.inventory_file, settings)
+    path = find_inventory(arguments.inventory)
+    return Subject(read_inventory(path), path, None)
+
+
+# ── measuring ───────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def measure(settings: AgentConfiguration, seconds: float) -> Measurement:
+    """What the agent of this machine measures from now on."""
+    with closing(follow(settings.run_dir, {"do": "measure", "seconds": str(seconds)}, timeout_s=10.0)) as answers:
+        for answer in answers:
+            if "measured" in answer:
+                show("\n")
+                tick = tick_ns() if settings.mode is Mode.KERNEL else 0
+                return replace(understood(answer["measured"], "what the agent says"), tick_ns=tick)
+            if "measuring" in answer:
+                show(f"\r{progress(answer['measuring'])}")
+    raise ControlError("the agent hung up")
+
+
+def progress(words: dict[str, Plain]) -> str:
+    """How far it has come, in one line."""
+    longest_ms = float(str(words["longest_us"])) / 1_000
+    rounds, failed = words["rounds"], words["failed"]
+    return f"{words['seconds']:>6} of {words['of']} s: {rounds} rounds, {failed} lost, longest wait {longest_ms:.1f} ms "
+
+
+def show(words: str) -> None:
+    """To whoever watches; what is piped on stays as it is."""
+    if sys.stderr is not None and sys.stderr.isatty():
+        print(words, end="", file=sys.stderr, flush=True)
+
+
+def measured_before(path: Path, cluster: str) -> Iterator[Measurement]:
+    """The measurements of a file that --json has printed."""
+    text = decode(path.read_bytes(), str(path)).text
+    try:
+        words = json.loads(text)
+    except ValueError as error:
+        raise not_ours(str(path)) from error
+    found = words.get("measurements") if isinstance(words, dict) else None
+    if not isinstance(found, list) or not found:
+        raise not_ours(str(path))
+    for one in found:
+        measurement = understood(one, str(path))
+        if measurement.cluster != cluster:
+            raise PiclusterError(f"{path} was measured in another cluster, {measurement.cluster}")
+        yield measurement
+
+
+def understood(words: Plain, source: str) -> Measurement:
+    try:
+        return rebuilt(Measurement, words)
+    except (TypeError, ValueError) as error:
+        raise not_ours(source) from error
+
+
+def not_ours(source: str) -> PiclusterError:
+    return PiclusterError(f"{source} is no measurement of this version of `picluster tune --json`; measure again")
+
+
+# ── applying ────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def write(subject: Subject, advice: Advice, *, dry: bool) -> None:
+    """Into this machine's copy of the inventory. The words about it go where JSON is not."""
+    changed, path = changes(advice), subject.path.resolve()
+    if not changed or advice.recommended is None:
+        print("\nnothing to change", file=sys.stderr)
+        return
+    before = read_document(path)
+    text = before.text
+    after = with_timers(text, str(path), changed)
+    if load(after, str(path)).configuration.timing != advice.recommended.timing:
+        wrong = "it has changed since it was read"
+        raise InventoryError([Mistake(str(path), None, "failover", wrong, "Run the command again")])
+    if dry:
+        diff = difflib.unified_diff(text.splitlines(), after.splitlines(), str(path), str(path), lineterm="", n=2)
+        print("\n" + "\n".join(diff), file=sys.stderr)
+        return
+    old = replace_file(path, before.encode(after))
+    print(f"\n{path} is written; the one before is {old}", file=sys.stderr)
+    settings = subject.agent
+    if settings is None:
+        print(f"to bring it to the nodes, run: picluster up {subject.path}", file=sys.stderr)
+        return
+    ask(settings.run_dir, {"do": "reload"})
+    print(f"the agent of {settings.node.name} lives by it\n{roll_out(settings)}", file=sys.stderr)
+
+
+def roll_out(settings: AgentConfiguration) -> str:
+    """What is left to be done by hand."""
+    others = [name for name in settings.inventory.node_names if name != settings.node.name]
+    if not others:
+        return "there are no other nodes"
+    return (
+        f"the others do not yet, since each reads a copy of its own: {', '.join(others)}.\n"
+        "Write the same numbers into the inventory from which you run `picluster up`, and run it: otherwise the next `up`\n"
+        f"brings the old ones back. Without `up`, put {settings.inventory_file.resolve()} in the place of theirs, in any\n"
+        "order, and run there: systemctl reload picluster"
+    )

@@ -1,0 +1,336 @@
+"""Set up the nodes to match the inventory. It shows a plan, asks, applies the plan to all nodes, and checks the
+cluster.
+
+    picluster up                        all nodes, including new Pis
+    picluster up --dry-run --diff       only show the plan and the changes to files
+    picluster up --limit pi1,pi2        only these nodes
+    picluster up --only agent,ssh       only these parts
+    picluster up --reboot               also reboot nodes that need it, one at a time
+    picluster up --wait 10m             wait up to ten minutes for Pis that are not plugged in yet
+
+If a node fails, the others continue. After an interruption, run it again. Running agents are restarted one at
+a time. See docs/guides/up.md.
+
+Exit code 0: done and healthy (with --dry-run: all nodes were planned); 1: some nodes failed, or the cluster
+has problems; 2: all nodes failed, or the command line was wrong.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext, suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from importlib import resources
+from pathlib import Path
+
+from picluster.agent.commands.own_machine import add_own_machine, own_agreed
+from picluster.agent.configuration import read_document
+from picluster.backup.secrets import Makers, backup_material
+from picluster.controller.plan import report as telling
+from picluster.controller.plan.desired_state import PARTS
+from picluster.controller.plan.node_planner import Images, NodePlanner
+from picluster.controller.plan.report import NodeReport, Report, State
+from picluster.controller.plan.up import Survey, Up
+from picluster.controller.plan.wait import Arrivals, NodeWaiter, absent_plan, absent_report, expected, together
+from picluster.core.console.time_arguments import length_s
+from picluster.core.model.inventory import FloatingAddress, Inventory
+from picluster.core.system.files import create_file
+from picluster.core.system.network.tcp_check import answers
+from picluster.errors import Mistake, PiclusterError
+from picluster.inventory import load
+from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
+from picluster.inventory.commands.region_warnings import doubtful_places
+from picluster.power.commands.outlet_options import plug_secrets
+from picluster.provision.commands.chosen_nodes import add_limit, chosen, names
+from picluster.provision.commands.console import confirmed, show_lines, tell, watcher_for
+from picluster.provision.commands.ssh_session import Session, WayIn, add_yes, alone, session, who
+from picluster.provision.facts import Facts
+from picluster.provision.node_context import BackupMaterial, Material
+from picluster.provision.nodes.pool import NodePool
+from picluster.provision.nodes.prompts import Prompts
+from picluster.provision.plan import Plan
+from picluster.provision.secrets import Secrets
+from picluster.provision.software.agent_wheels import wheels_for
+from picluster.provision.steps import Blob
+from picluster.provision.text import told
+from picluster.services.commands.container_images import container_images
+from picluster.services.install.service_files import read_service_files
+from picluster.sites.commands.site_certificates import certificates_of, site_names
+from picluster.sites.names import names_to_enter
+from picluster.volumes.commands.disk_erasure import Erasure, add_erase
+from picluster.volumes.install.replicator import copied_volumes
+
+REACH_S = 3.0
+REDRAFTS = 5
+"""How often the inventory may change during one run."""
+LONGEST_WAIT_S = 86_400
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_inventory(parser)
+    add_limit(parser)
+    parser.add_argument("--only", type=parts, default=(), metavar="PARTS", help=f"only these parts: {', '.join(PARTS)}")
+    parser.add_argument("--dry-run", action="store_true", help="only show what would be done")
+    parser.add_argument("--diff", action="store_true", help="show the changes in files")
+    add_allow_downgrade(parser)
+    parser.add_argument("--reboot", action="store_true", help="reboot the nodes that need it, one after the other")
+    parser.add_argument("--wait", type=duration, metavar="TIME", help="how long to wait for missing nodes, such as 10m")
+    parser.add_argument("--wheels", type=Path, metavar="DIR", help="use libraries from there instead of a package index")
+    parser.add_argument("--json", action="store_true", help="print the plan and the result as JSON (needs --yes)")
+    add_yes(parser)
+    add_own_machine(parser)
+    add_erase(parser)
+
+
+def add_allow_downgrade(parser: argparse.ArgumentParser) -> None:
+    help_text = "replace newer software on nodes by this machine's older version"
+    parser.add_argument("--allow-downgrade", action="store_true", help=help_text)
+
+
+def parts(word: str) -> tuple[str, ...]:
+    """Names of parts. Raises ArgumentTypeError, which argparse reports."""
+    chosen_parts = names(word)
+    for part in chosen_parts:
+        if part not in PARTS:
+            raise argparse.ArgumentTypeError(f"there is no part {part!r}; there are {', '.join(PARTS)}")
+    return chosen_parts
+
+
+def duration(word: str) -> float:
+    """`90s`, `10 min`, `1h`, in seconds. Raises ArgumentTypeError, which argparse reports."""
+    with suppress(ValueError):
+        if 0 < (wait_s := length_s(word)) <= LONGEST_WAIT_S:
+            return wait_s
+    raise argparse.ArgumentTypeError(f"cannot use the time {word!r}; write 90s, 10m or 1h, at most a day")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    if arguments.wait and arguments.dry_run:
+        raise PiclusterError("--wait and --dry-run exclude each other: a missing node has no plan; leave one out")
+    if arguments.json and not (arguments.yes or arguments.dry_run):
+        raise PiclusterError("--json asks no questions; add --yes to apply the plan, or --dry-run to see it")
+    path = find_inventory(arguments.inventory)
+    inventory = read(path)[0]
+    nodes = chosen(inventory, arguments.limit)
+    awaited = {} if arguments.wait is None else expected(nodes)
+    with (
+        nullcontext() if arguments.dry_run else alone(path, "up"),
+        session(path, inventory, watcher_for(nodes, quiet=arguments.json), awaited) as opened,
+    ):
+        work = Work(opened, arguments)
+        return run_as_they_come(work, opened, awaited, arguments.wait) if awaited else work.run()
+
+
+def run_as_they_come(work: Work, opened: Session, awaited: dict[str, str], most_s: float) -> int:
+    """Set up each of the awaited nodes as it appears. Those that do not appear count as failed."""
+    began_s, order = time.monotonic(), tuple(awaited)
+    with lookouts(opened) as pool:
+        arrivals = Arrivals(pool, chosen(opened.inventory, order), awaited, opened.watcher)
+        done = [work.once(come) for come in arrivals.within(most_s)]
+    plans = [plan for one in done for plan in one.plan.nodes]
+    plans += [absent_plan(name, why, most_s) for name, why in awaited.items()]
+    reports = [one.report or declined(one.plan) for one in done]
+    reports.append(Report(tuple(absent_report(name, why, most_s) for name, why in awaited.items()), 0.0))
+    return work.conclude(*together(order, plans, reports, time.monotonic() - began_s))
+
+
+@contextmanager
+def lookouts(opened: Session) -> Iterator[NodePool]:
+    """A pool that only checks which nodes are ready, and asks no questions."""
+    prompts = Prompts(NodeWaiter(opened.watcher))
+    with NodePool(WayIn(opened.inventory, opened.secrets, prompts).open, prompts) as pool:
+        yield pool
+
+
+def declined(plan: Plan) -> Report:
+    """The report for a plan that the user declined."""
+    return Report(tuple(NodeReport(node.node, State.NOTHING, text="left as it was") for node in plan.nodes), 0.0)
+
+
+def read(path: Path) -> tuple[Inventory, bytes]:
+    """The inventory, and its text as nodes get it. Raises InventoryError."""
+    document = read_document(path)
+    return load(document.text, str(path)), document.plain
+
+
+@dataclass(frozen=True, slots=True)
+class Round:
+    """A plan and its result."""
+
+    plan: Plan
+    report: Report | None = None
+    """None if nothing was done: after a declined question or with --dry-run."""
+
+
+class Work:
+    """One run of the verb."""
+
+    def __init__(self, opened: Session, arguments: argparse.Namespace) -> None:
+        self._session, self._arguments = opened, arguments
+        self._images = container_images(opened.path, self._say)
+        self._erasure = Erasure(arguments, opened.path)
+        self._doubts: set[Mistake] = set()
+        """Warnings about the inventory that were printed."""
+        self._problems: set[tuple[str, str]] = set()
+        """The same of nodes that cannot be changed, with their names."""
+
+    def run(self) -> int:
+        done = self.once(self._arguments.limit)
+        if self._arguments.dry_run:
+            return self._planned(done.plan)
+        return 0 if done.report is None else self.conclude(done.plan, done.report)
+
+    def once(self, limit: Sequence[str]) -> Round:
+        """Survey, plan, ask, apply. Plans again if the inventory was edited meanwhile, so that only confirmed changes are
+        applied."""
+        for _ in range(REDRAFTS):
+            inventory, content = read(self._session.path)
+            up = self._up(inventory, content)
+            survey = up.survey(chosen(inventory, limit), self._arguments.only)
+            self._session.watcher.leave()
+            if not self._arguments.json:
+                show_lines(*told(survey.plan, diff=self._arguments.diff))
+                self._problems.update((node.node, node.problem) for node in survey.plan.nodes)
+            self._tell_doubts()
+            if self._arguments.dry_run:
+                return Round(survey.plan)
+            if self._erasure.ask(inventory, survey.facts):
+                continue
+            if not self._agreed(survey):
+                tell("nothing was done")
+                return Round(survey.plan)
+            if read_document(self._session.path).plain == content:
+                self._images.fetch(survey.plan)
+                return Round(survey.plan, self._apply(up, survey))
+            tell(f"{self._session.path} has been edited since it was read; planning again")
+        raise PiclusterError(f"{self._session.path} keeps changing; run this again when you have finished editing")
+
+    def _tell_doubts(self) -> None:
+        """Print each warning once, before anything is done."""
+        for mistake in doubtful_places(self._session.path):
+            if mistake not in self._doubts:
+                self._doubts.add(mistake)
+                tell(str(mistake))
+
+    def conclude(self, plan: Plan, report: Report) -> int:
+        """Print the result; returns the exit code."""
+        self._session.watcher.leave()
+        if self._arguments.json:
+            print(json.dumps({"plan": plan.as_json(), "report": report.as_json()}, indent=2))
+        else:
+            show_lines(*telling.lines(replace(report, nodes=tuple(map(self._once, report.nodes)))), *self._hints(report))
+        return report.exit_code
+
+    def _once(self, node: NodeReport) -> NodeReport:
+        """Nobody has to read the same reason twice."""
+        return replace(node, text="see above") if (node.node, node.text) in self._problems and node.text else node
+
+    def _apply(self, up: Up, survey: Survey) -> Report:
+        return up.apply(survey, with_reboots=self._arguments.reboot)
+
+    def _hints(self, report: Report) -> list[str]:
+        names = names_to_enter(read(self._session.path)[0]) if report.exit_code == 0 and report.changed else []
+        entered = ["  enter these names in your router, or let the Pis answer them: picluster services add dns"] * bool(
+            names
+        )
+        return [*entered, *(f"    {name}" for name in names), *hints(report, self._session.path)]
+
+    def _up(self, inventory: Inventory, content: bytes) -> Up:
+        wants_services = not self._arguments.only or "services" in self._arguments.only
+        images: Images = partial(self._images.for_nodes, inventory) if wants_services else lambda _facts: {}
+        cookbook = NodePlanner(inventory, self._material(inventory, content), self._software, images)
+        allowed = self._arguments.allow_downgrade
+        return Up(inventory, self._session.pool, cookbook, who(), reach, allow_downgrade=allowed)
+
+    def _material(self, inventory: Inventory, content: bytes) -> Material:
+        secrets = self._session.secrets
+        if sites := site_names(inventory):
+            certificates_of(self._session.path, inventory).refresh(sites, self._say)
+        of_services = read_service_files(inventory, self._session.path, secrets)
+        systemd = resources.files("picluster.agent") / "systemd"
+        public = Path(f"{secrets.controller_key_path}.pub")
+        return Material(
+            cluster_key=secrets.cluster_key(),
+            inventory_text=content,
+            authorized_key=public.read_text(encoding="utf-8").strip(),
+            units={file.name: file.read_text(encoding="utf-8") for file in systemd.iterdir()},
+            sysusers=(systemd / "sysusers.conf").read_text(encoding="utf-8"),
+            service_files=of_services.files,
+            service_secrets=of_services.secrets,
+            volume_key=volume_key(secrets, inventory),
+            plug_secrets=plug_secrets(self._session.path, inventory),
+            backup=backup_secrets(inventory, self._session.path, secrets),
+            erasable=self._erasure.agreed(inventory),
+        )
+
+    def _software(self, facts: Mapping[str, Facts]) -> Mapping[str, tuple[Blob, ...]]:
+        return wheels_for(facts, self._arguments.wheels, self._say)
+
+    def _say(self, text: str) -> None:
+        if not self._arguments.json:
+            self._session.watcher.leave()
+            tell(text)
+
+    def _agreed(self, survey: Survey) -> bool:
+        """Whether the user agrees; without changes there is no question."""
+        well = [node for node in survey.plan.nodes if not node.problem]
+        changed = listed([node.node for node in well if node.steps])
+        rebooted = listed([node.node for node in well if node.reboot and self._arguments.reboot])
+        deeds = [f"apply this to {changed}"] * bool(changed) + [f"reboot {rebooted} one after the other"] * bool(rebooted)
+        if deeds and not confirmed(f"{' and '.join(deeds).capitalize()}?", self._arguments):
+            return False
+        names = [node.node for node in well if node.reboot and self._arguments.reboot]
+        return not names or own_agreed(self._session.inventory, names, self._arguments, "reboot")
+
+    def _planned(self, plan: Plan) -> int:
+        if self._arguments.json:
+            print(json.dumps({"plan": plan.as_json()}, indent=2))
+        stuck = sum(bool(node.problem) for node in plan.nodes)
+        return 0 if not stuck else 2 if stuck == len(plan.nodes) else 1
+
+
+def volume_key(secrets: Secrets, inventory: Inventory) -> bytes:
+    """Empty where no volume is copied."""
+    if not copied_volumes(inventory):
+        return b""
+    from picluster.volumes.system.certificate import make_certificate  # noqa: PLC0415  few clusters need it
+
+    return secrets.volume_key(partial(make_certificate, inventory.cluster), create_file)
+
+
+def backup_secrets(inventory: Inventory, path: Path, secrets: Secrets) -> BackupMaterial:
+    """Empty where nothing is backed up."""
+    if inventory.backup is None:
+        return BackupMaterial()
+    from picluster.backup.system.password import encrypted, new_password  # noqa: PLC0415  as above
+    from picluster.provision.ssh.keys import make_key_pair  # noqa: PLC0415  as above
+
+    return backup_material(inventory, path, secrets, Makers(new_password, make_key_pair, create_file, encrypted))
+
+
+def listed(nodes: Sequence[str]) -> str:
+    """Up to five names, otherwise their number."""
+    return f"{len(nodes)} nodes" if len(nodes) > 5 else ", ".join(nodes)
+
+
+def reach(floating: FloatingAddress, port: int) -> bool:
+    """Whether the address answers; also true if this machine cannot tell, since the agents have reported it."""
+    return answers(floating.address, port, REACH_S) is not False
+
+
+def hints(report: Report, path: Path) -> list[str]:
+    """The next commands."""
+    commands = []
+    if report.failed:
+        commands.append(f"picluster up {path} --limit {','.join(node.node for node in report.failed)}")
+    if any(node.awaits_reboot for node in report.nodes):
+        commands.append(f"picluster up {path} --reboot")
+    if report.troubles:
+        commands += [f"picluster doctor -i {path}", "picluster logs"]
+    if report.exit_code == 0 and report.changed:
+        commands.append(f"picluster watch {path}")
+    return [f"  next: {command}" for command in commands]

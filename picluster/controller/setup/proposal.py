@@ -1,0 +1,70 @@
+"""The proposal for a new inventory, made from this machine's default route and the machines found around it."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+from picluster.controller.setup.draft import Draft, NewAddress, NewNode, high_addresses
+from picluster.controller.setup.questions import FLOATING_NAME
+from picluster.core.model.local_network import Uplink
+from picluster.discovery.scan.hosts import DEFAULT_NAMES, Host, Standing, is_pi, standing
+
+__all__ = ["FEWEST", "free_addresses", "fresh_pis", "nodes_of", "proposed", "with_address"]
+
+FEWEST = 3
+"""Nodes that are proposed where no Pi was found: the smallest cluster that tolerates the loss of any node."""
+CANDIDATES = 12
+"""The number of addresses that are tried for a floating one."""
+UNNAMED = (*DEFAULT_NAMES, "localhost", "")
+"""Host names that identify no machine: the image's default, and avahi's numbered variants of it, which can change with every
+boot."""
+
+
+def fresh_pis(hosts: Iterable[Host]) -> tuple[Host, ...]:
+    """Pis that belong to no cluster yet."""
+    return tuple(host for host in hosts if is_pi(host) and standing(host, "") is Standing.FRESH)
+
+
+def nodes_of(pis: Sequence[Host]) -> tuple[NewNode, ...]:
+    """A node for each Pi. A Pi with a unique host name is found by it; any other gets a new name and its current address."""
+    names = [host.name for host in pis]
+    own = {name for name in names if name not in UNNAMED and names.count(name) == 1}
+    numbers = (name for number in range(1, 1_000) if (name := f"pi{number}") not in own)
+    nodes = []
+    for host in sorted(pis, key=_by_address):
+        if host.name in own:
+            nodes.append(NewNode(host.name, serial=host.serial))
+        else:
+            remark = f"MAC {host.mac} when it was found" if host.mac else ""
+            nodes.append(NewNode(next(numbers), host.address, serial=host.serial, remark=remark))
+    return tuple(nodes)
+
+
+def _by_address(host: Host) -> tuple[bool, int]:
+    """Sorts by address, as users expect the numbers."""
+    return not host.address, int(ipaddress.ip_address(host.address)) if host.address else 0
+
+
+def free_addresses(draft: Draft, uplink: Uplink | None, hosts: Iterable[Host]) -> tuple[ipaddress.IPv4Address, ...]:
+    """Candidates for the floating address, the best first, without addresses that are known to be in use; empty where the
+    draft's subnet is not known."""
+    taken = {address for host in hosts for address in host.addresses}
+    taken |= {draft.gateway, *(node.address for node in draft.nodes)}
+    if uplink is not None:
+        taken |= {str(uplink.address.ip), str(uplink.gateway)}
+    return high_addresses(draft.subnet, tuple(taken), CANDIDATES)
+
+
+def with_address(draft: Draft, address: ipaddress.IPv4Address, remark: str) -> Draft:
+    return replace(draft, addresses=(NewAddress(FLOATING_NAME, str(address), remark),))
+
+
+def proposed(cluster: str, uplink: Uplink | None, hosts: Sequence[Host], time_zone: str) -> Draft:
+    """A complete draft, except for the floating address."""
+    nodes = nodes_of(fresh_pis(hosts)) or tuple(NewNode(f"pi{number}") for number in range(1, FEWEST + 1))
+    draft = Draft(cluster, nodes=nodes, time_zone=time_zone)
+    if uplink is None:
+        return draft
+    return replace(draft, subnet=str(uplink.address.network), gateway=str(uplink.gateway))

@@ -1,0 +1,1 @@
+"""Terminal output and arguments that the commands of all packages share."""

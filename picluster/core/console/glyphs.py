@@ -1,0 +1,161 @@
+"""The symbols of the dashboard, in Unicode and in ASCII, one cell each.
+
+The Unicode ones are in the usual terminal fonts (geometric shapes, box drawing). None is an emoji: their width differs
+between terminals.
+"""
+
+from __future__ import annotations
+
+import unicodedata
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from picluster.core.model.snapshot import NodeState
+from picluster.core.texts.links import Way
+
+
+@dataclass(frozen=True, slots=True)
+class Glyphs:
+    """One set of symbols for all panels."""
+
+    states: Mapping[NodeState, str]
+    rule: str
+    ellipsis: str
+    arrow: str
+    dot: str
+    """Separates the parts of a line."""
+    good: str
+    attention: str
+    bad: str
+    voter_alive: str
+    voter_missing: str
+    bar: tuple[str, ...]
+    """A cell of a bar from empty to full."""
+    course: tuple[str, ...]
+    """A cell of a graph from low to high."""
+    ways: Mapping[Way, str]
+    """The state of a link; a loss is drawn as a digit instead, its tenths."""
+    up_down: str
+    led: tuple[str, str]
+    """An LED on a board: dark, lit."""
+    only_ascii: bool
+
+    def clean(self, text: str) -> str:
+        """Text without control characters and other non-printable ones, and in ASCII if necessary."""
+        if not text.isprintable():
+            text = "".join(character if character.isprintable() else _stand_in(character) for character in text)
+        if self.only_ascii and not text.isascii():
+            text = "".join(character if character.isascii() else _in_ascii(character) for character in text)
+        return text
+
+
+def _stand_in(character: str) -> str:
+    return " " if character.isspace() else "?"
+
+
+_ASCII = {
+    "→": "->",
+    "·": "-",
+    "…": "...",
+    "–": "-",
+    "—": "-",
+    "✕": "x",
+    "×": "x",
+    "µ": "u",
+    "↑": "^",
+    "↓": "v",
+    "’": "'",
+    "°": "",
+}
+
+
+def _in_ascii(character: str) -> str:
+    """The letter without its accent, a replacement for a known symbol, or a question mark."""
+    plain = unicodedata.normalize("NFKD", character).encode("ascii", "ignore").decode()
+    return _ASCII.get(character, plain or "?")
+
+
+UNICODE = Glyphs(
+    states={
+        NodeState.HOLDER: "●",
+        NodeState.READY: "○",
+        NodeState.WITNESS: "◇",
+        NodeState.STANDBY: "◐",
+        NodeState.STARTING: "◌",
+        NodeState.DEGRADED: "▲",
+        NodeState.NO_QUORUM: "■",
+        NodeState.LEFT: "–",
+        NodeState.SILENT: "✕",
+    },
+    rule="─",
+    ellipsis="…",
+    arrow="→",
+    dot="·",
+    good="●",
+    attention="▲",
+    bad="✕",
+    voter_alive="●",
+    voter_missing="✕",
+    bar=("─", "╸", "━"),
+    course=("▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"),
+    ways={
+        Way.ITSELF: "╲",
+        Way.GOOD: "·",
+        Way.LOSSY: "·",
+        Way.ONE_WAY: "✕",
+        Way.BROKEN: "✕",
+        Way.AWAY: "–",
+        Way.UNKNOWN: " ",
+    },
+    up_down="↑↓",
+    led=("○", "●"),
+    only_ascii=False,
+)
+
+ASCII = Glyphs(
+    states={
+        NodeState.HOLDER: "@",
+        NodeState.READY: "o",
+        NodeState.WITNESS: "w",
+        NodeState.STANDBY: "=",
+        NodeState.STARTING: ".",
+        NodeState.DEGRADED: "!",
+        NodeState.NO_QUORUM: "#",
+        NodeState.LEFT: "-",
+        NodeState.SILENT: "x",
+    },
+    rule="-",
+    ellipsis="~",
+    arrow=">",
+    dot="-",
+    good="*",
+    attention="!",
+    bad="x",
+    voter_alive="*",
+    voter_missing="x",
+    bar=(".", "#"),
+    course=("_", ".", "-", "=", "+", "*", "%", "#"),
+    ways={
+        Way.ITSELF: "\\",
+        Way.GOOD: ".",
+        Way.LOSSY: ".",
+        Way.ONE_WAY: "X",
+        Way.BROKEN: "x",
+        Way.AWAY: "-",
+        Way.UNKNOWN: " ",
+    },
+    up_down="^v",
+    led=(".", "@"),
+    only_ascii=True,
+)
+
+
+def for_encoding(encoding: str | None) -> Glyphs:
+    """Unicode if the terminal's encoding has every glyph, otherwise ASCII."""
+    signs = (UNICODE.rule, UNICODE.ellipsis, UNICODE.arrow, UNICODE.up_down)
+    everything = "".join((*UNICODE.states.values(), *UNICODE.bar, *UNICODE.course, *UNICODE.ways.values(), *signs))
+    try:
+        everything.encode(encoding or "ascii")
+    except (UnicodeEncodeError, LookupError):
+        return ASCII
+    return UNICODE

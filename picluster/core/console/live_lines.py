@@ -1,0 +1,45 @@
+"""Lines that are redrawn in place, below the terminal's earlier output."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+
+from rich.console import Console
+from rich.live import Live
+
+from picluster.core.console.canvas import Frame, Line, Lines
+from picluster.core.console.glyphs import for_encoding
+
+__all__ = ["MovingLines"]
+
+REDRAW_S = 0.125
+
+
+class MovingLines:
+    """Shows progress, and removes it at the end, when the results follow."""
+
+    def __init__(self, lines: Callable[[Frame], list[Line]], console: Console | None = None) -> None:
+        self._lines = lines
+        self._console = console or Console(stderr=True)
+        self._live: Live | None = None
+        self._drawn_s = 0.0
+
+    def draw(self, *, now: bool = False) -> None:
+        """Draw, unless the last drawing was a moment ago."""
+        if not now and time.monotonic() - self._drawn_s < REDRAW_S:
+            return
+        if self._live is None:
+            self._live = Live(console=self._console, auto_refresh=False, transient=True)
+            self._live.start()
+        self._drawn_s = time.monotonic()
+        self._live.update(Lines(self._lines(self._frame())), refresh=True)
+
+    def leave(self) -> None:
+        """Remove the lines, so that other output can follow, until the next drawing."""
+        if self._live is not None:
+            self._live.stop()
+            self._live = None
+
+    def _frame(self) -> Frame:
+        return Frame(self._console.width, for_encoding(self._console.encoding))

@@ -1,0 +1,140 @@
+"""Containers, ports and volumes of services, as frozen values."""
+
+from __future__ import annotations
+
+import zlib
+from dataclasses import dataclass
+
+__all__ = [
+    "IMAGES",
+    "LOCAL_DATA",
+    "MOUNTS",
+    "VOLUME_CLIENT",
+    "Container",
+    "Mount",
+    "Port",
+    "Volume",
+    "copies_note",
+    "disk_label",
+    "is_within",
+    "mirror_number",
+    "place_of",
+    "service_of",
+    "unit_of",
+]
+
+IMAGES = "/var/lib/picluster/images"
+"""For each service a link to its image in Podman's store; it leads nowhere if somebody has deleted the image."""
+VOLUME_CLIENT = "/opt/picluster/bin/python3 -m picluster.volumes.daemon.client"
+"""On nodes it opens and closes volumes."""
+MOUNTS = "/var/lib/picluster/mounts"
+"""The files that the inventory adds to containers, by service and by their path in the container. Only root may enter."""
+LOCAL_DATA = "/var/lib/picluster-containers"
+"""What containers write where their image declares a volume and the inventory names none, by service and path."""
+
+
+@dataclass(frozen=True, slots=True)
+class Port:
+    """A port on which a service can be reached."""
+
+    number: int
+    """On the node."""
+    inside: int
+    """In the container; elsewhere the same."""
+    protocol: str = "tcp"
+    """`tcp` or `udp`."""
+
+    def __str__(self) -> str:
+        return f"{self.number}{'' if self.protocol == 'tcp' else f'/{self.protocol}'}"
+
+
+@dataclass(frozen=True, slots=True)
+class Volume:
+    """A directory with a service's data."""
+
+    name: str
+    path: str
+    """On the node."""
+    nodes: tuple[str, ...]
+    copy_s: int = 0
+    """The changes of how many seconds may be lost when its node dies: so often the other nodes get them. 0: nothing is
+    copied, and each node has its own data."""
+    size_mb: int = 0
+    """The space for a copied volume."""
+    mirrored: bool = False
+    """Every write is on the disks of both nodes before a program is told that it is done."""
+    disks: tuple[tuple[str, str], ...] = ()
+    """For some nodes the serial number of the disk that has the data; on the others it is in a file on the card."""
+
+    def disk_on(self, node: str) -> str:
+        """The serial number of the disk; empty where the node has none for this volume."""
+        return dict(self.disks).get(node, "")
+
+    @property
+    def is_copied(self) -> bool:
+        """Whether the data moves with its service."""
+        return self.copy_s > 0 or self.mirrored
+
+
+@dataclass(frozen=True, slots=True)
+class Mount:
+    """A path of the node that a container sees."""
+
+    source: str
+    """On the node."""
+    target: str
+    """In the container."""
+    read_only: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Container:
+    """How Podman runs a service."""
+
+    image: str
+    """With its registry: `docker.io/library/eclipse-mosquitto:2`."""
+    command: tuple[str, ...] = ()
+    """Replaces the command of the image."""
+    host_network: bool = False
+    """Whether it uses the node's network, and not one of its own."""
+    environment: tuple[tuple[str, str], ...] = ()
+    mounts: tuple[Mount, ...] = ()
+    options: tuple[str, ...] = ()
+    """More options for `podman run`."""
+
+
+def is_within(path: str, folder: str) -> bool:
+    """Whether the path is that folder, or below it."""
+    return f"{path}/".startswith(f"{folder.rstrip('/')}/")
+
+
+def mirror_number(volume: str) -> int:
+    """Of the device and the port of a mirrored volume: the same on both nodes, whatever other volumes there are."""
+    return 100 + zlib.crc32(volume.encode()) % 400
+
+
+def unit_of(service: str) -> str:
+    """The unit that runs the container of this service."""
+    return f"container-{service}.service"
+
+
+def service_of(unit: str) -> str:
+    """The service whose container this unit runs; empty where it runs none."""
+    name = unit.removeprefix("container-").removesuffix(".service")
+    return name if unit_of(name) == unit else ""
+
+
+def disk_label(serial: str) -> str:
+    """The label of the file system on a disk for volumes. Each volume is a subvolume with its own name."""
+    return f"picluster-{serial}"
+
+
+def copies_note(volume: str) -> str:
+    """The name of the replicator's note how many copies there are. One with the name of the volume tells why services cannot
+    use it here."""
+    return f"{volume}.copies"
+
+
+def place_of(service: str, path: str) -> str:
+    """Where a node keeps a file that the service's container sees at `path`."""
+    return f"{MOUNTS}/{service}{path}"

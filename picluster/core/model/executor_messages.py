@@ -1,0 +1,169 @@
+"""The messages between the agent and the executor of one node: a datagram each, over a Unix socket.
+
+`SendData` and its answer are exchanged with the replicator instead.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from typing import get_args
+
+from picluster.core.model.serialization import plain, rebuilt
+from picluster.core.model.services import ServiceReport
+
+__all__ = [
+    "Answer",
+    "DataSent",
+    "Drain",
+    "Drained",
+    "Extend",
+    "Guard",
+    "Hold",
+    "Leave",
+    "Left",
+    "Request",
+    "Restart",
+    "SendData",
+    "Status",
+    "Task",
+    "read",
+    "written",
+]
+
+
+@dataclass(frozen=True, slots=True)
+class Task:
+    """What the executor has to know of a service."""
+
+    name: str
+    unit: str
+    after: tuple[str, ...] = ()
+    devices: tuple[str, ...] = ()
+    """Paths of devices that it needs; where one is missing it cannot run."""
+    once: bool = True
+    """Whether it may not run twice. The executor starts and stops only these services, and reports the state of all."""
+    memory_mb: int = 0
+    stopped: bool = False
+    """Whether a user stopped it: it is not started, and stopped where it runs."""
+    stop_s: int = 20
+    """How long it may take to stop."""
+    image: str = ""
+    """A path that exists as long as Podman has the service's image; empty: it needs none."""
+    volumes: tuple[str, ...] = ()
+    """Its copied volumes."""
+
+
+@dataclass(frozen=True, slots=True)
+class Guard:
+    """All services that may run here, whether or not their addresses are held."""
+
+    tasks: tuple[Task, ...]
+    maintenance: bool = False
+    """Whether the node is in maintenance: services are stopped only where their lease ends, and none is started."""
+
+
+@dataclass(frozen=True, slots=True)
+class Hold:
+    """The address is held here until `until_ns` (CLOCK_BOOTTIME), and these services run with it."""
+
+    address: str
+    until_ns: int
+    tasks: tuple[Task, ...]
+    maintenance: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Extend:
+    """The address is held until `until_ns`, while its services stop."""
+
+    address: str
+    until_ns: int
+
+
+@dataclass(frozen=True, slots=True)
+class Leave:
+    """Stop the services of the address before `until_ns`, and answer with this number."""
+
+    address: str
+    number: int
+    until_ns: int
+    tasks: tuple[Task, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Drain:
+    """Let requests to the address end, by stopping this unit, and answer with this number."""
+
+    address: str
+    number: int
+    unit: str
+
+
+@dataclass(frozen=True, slots=True)
+class Restart:
+    """Restart the service, whether it runs or has failed."""
+
+    service: str
+
+
+@dataclass(frozen=True, slots=True)
+class Left:
+    """All services of the address have ended here: the answer to the `Leave` with this number."""
+
+    address: str
+    number: int
+
+
+@dataclass(frozen=True, slots=True)
+class Drained:
+    """The answer to the `Drain` with this number."""
+
+    address: str
+    number: int
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """The state of the guarded services."""
+
+    reports: tuple[ServiceReport, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class SendData:
+    """Send these volumes to the next holder of the address, and answer with this number."""
+
+    address: str
+    number: int
+    heir: str
+    volumes: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class DataSent:
+    """An answer to the `SendData` with this number."""
+
+    address: str
+    number: int
+    done: bool
+    text: str = ""
+    """The progress; when it is done, the problem, if there was one."""
+
+
+Request = Guard | Hold | Extend | Leave | Drain | Restart | SendData
+Answer = Left | Drained | Status | DataSent
+KINDS: dict[str, type[Request | Answer]] = {kind.__name__: kind for kind in (*get_args(Request), *get_args(Answer))}
+
+
+def written(message: Request | Answer) -> bytes:
+    return json.dumps([type(message).__name__, plain(message)], separators=(",", ":")).encode()
+
+
+def read(datagram: bytes) -> Request | Answer:
+    """Raises ValueError for anything that `written` does not write."""
+    try:
+        kind, words = json.loads(datagram)
+        return rebuilt(KINDS[kind], words)
+    except (TypeError, KeyError, ValueError, AttributeError, RecursionError) as error:
+        raise ValueError(f"no message of agent or executor: {error}") from error

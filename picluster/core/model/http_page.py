@@ -1,0 +1,16 @@
+"""An HTTP response: `picluster.monitoring.web` makes it, `picluster.core.system.network.http_server` sends it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+__all__ = ["Page"]
+
+
+@dataclass(frozen=True, slots=True)
+class Page:
+    text: str
+    kind: str = "text/plain; charset=utf-8"
+    """Its media type, for the header Content-Type."""
+    status: int = 200
+    """Its status code (RFC 9110, section 15)."""

@@ -1,0 +1,231 @@
+"""The inventory as frozen values: which nodes there are, who votes, which addresses float and who may hold them.
+
+`picluster.inventory.load` builds them and checks everything that can be checked, so other code need not check again.
+"""
+
+from __future__ import annotations
+
+import enum
+import ipaddress
+from dataclasses import dataclass
+from functools import cached_property
+from typing import TypeVar
+
+from picluster.core.model.backup import Backup
+from picluster.core.model.power import Power
+from picluster.core.model.services import Run, Service
+from picluster.core.model.timing import Timing, heartbeat_interval_ns
+
+Kind = TypeVar("Kind")
+IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
+IPNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
+
+DEFAULT_PORT = 7654
+"""UDP port of the agents where the inventory names none."""
+DEFAULT_USER = "pi"
+DEFAULT_SSH_PORT = 22
+MOST_VOTERS = 7
+AUTO = "auto"
+"""In place of an interface's name: the one that carries the node's own address in the subnet."""
+FORMER_INTERFACE = "eth0"
+"""Release 0.1.0 put an address without a named interface on this one, whatever subnet it was in."""
+
+
+class Role(enum.Enum):
+    """The role of a node."""
+
+    MEMBER = "member"
+    """May vote and may hold floating addresses, as the inventory says."""
+    WITNESS = "witness"
+    """Votes and never holds an address: a laptop, a NAS, a router."""
+    OBSERVER = "observer"
+    """Neither votes nor holds an address; it only receives. Not for inventories: the dashboard joins with this role."""
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """A node that may hold a floating address. Higher priority goes first; among equal ones the addresses spread evenly."""
+
+    node: str
+    priority: int = 100
+
+
+@dataclass(frozen=True)
+class FloatingAddress:
+    """An address that moves between nodes, with a lease of its own."""
+
+    name: str
+    address: IPAddress
+    interface: str
+    """The interface that carries it, such as `eth0`, on nodes that name none of their own; or `AUTO`."""
+    candidates: tuple[Candidate, ...]
+    failback: bool = False
+    """Whether it returns to the candidate of the highest priority once that node has been fit for `settle_ms`."""
+    timing: Timing | None = None
+    """Timers of its own; None: those of the cluster."""
+    once: bool = False
+    """Whether it has a service that may never run twice; the holder stops that service before it gives up the address."""
+    drained: bool = False
+    """Whether the sites of the house answer here: requests under way end before the holder gives up the address."""
+    homes: tuple[str, ...] = ()
+    """The candidates that keep the data of its services; empty where each of them can run these."""
+    fence: bool = False
+    """Whether the power of a silent holder is switched off, so that the takeover need not wait for the end of its lease."""
+    copied: bool = False
+    """Whether its services have data that other nodes get: the next holder has to have all of it before a planned move."""
+
+    @cached_property
+    def candidate_names(self) -> tuple[str, ...]:
+        return tuple(candidate.node for candidate in self.candidates)
+
+    def is_home(self, node: str) -> bool:
+        """Whether its services could run on this candidate, if not at the moment."""
+        return not self.homes or node in self.homes
+
+    def priority_of(self, node: str) -> int | None:
+        """The node's priority, or None where it is no candidate."""
+        return next((candidate.priority for candidate in self.candidates if candidate.node == node), None)
+
+
+@dataclass(frozen=True, slots=True)
+class Access:
+    """How the controller logs in to a node over SSH."""
+
+    user: str = DEFAULT_USER
+    port: int = DEFAULT_SSH_PORT
+
+
+@dataclass(frozen=True, slots=True)
+class Node:
+    """One Pi, or any Linux box, named in the inventory."""
+
+    name: str
+    role: Role = Role.MEMBER
+    address: IPAddress | None = None
+    """Its IP address; None where mDNS is to find it."""
+    port: int = DEFAULT_PORT
+    serial: str | None = None
+    """Serial number of the board that was provisioned under this name; the agent refuses to start on another."""
+    mac: str | None = None
+    """The MAC address of its network interface, in lower case. `picluster discover` recognises a board by it before an agent
+    runs there."""
+    interface: str | None = None
+    """The interface that carries floating addresses on this node, or `AUTO`; None: as the address says."""
+    power: Power | None = None
+    """The device that can switch its power; None where there is none."""
+    switch: str | None = None
+    """The network switch that it is connected to, by any name; None where it is not known."""
+    power_strip: str | None = None
+    """The power strip that it shares with other nodes, by any name."""
+    access: Access = Access()
+    settings: tuple[object, ...] = ()
+    """The settings that features read for this node: one value of each kind."""
+
+    def setting(self, kind: type[Kind]) -> Kind | None:
+        return next((one for one in self.settings if isinstance(one, kind)), None)
+
+
+@dataclass(frozen=True)
+class Configuration:
+    """The part of the inventory that the failover rules need; the same on every node of one epoch."""
+
+    epoch: int
+    voters: tuple[str, ...]
+    addresses: tuple[FloatingAddress, ...]
+    timing: Timing = Timing()
+    tie_breaker: bool = False
+    """Two voters only: the gateway's answer to ARP counts as a third vote while the other voter is silent."""
+
+    @cached_property
+    def majority(self) -> int:
+        """How many votes a holder needs. The gateway counts as a voter where it breaks the tie."""
+        return (len(self.voters) + self.tie_breaker) // 2 + 1
+
+    def floating(self, name: str) -> FloatingAddress | None:
+        return next((floating for floating in self.addresses if floating.name == name), None)
+
+
+@dataclass(frozen=True, slots=True)
+class WifiNetwork:
+    """A Wi-Fi network that new cards join. Its passphrase is not in the inventory, since every node has a copy of that."""
+
+    ssid: str
+    """Its name, 1 to 32 bytes of UTF-8."""
+    secret: str | None = None
+    """The file with its passphrase, in the directory of the cluster's secrets; None for an open network."""
+    hidden: bool = False
+    """Whether it does not announce its name."""
+
+
+@dataclass(frozen=True, slots=True)
+class System:
+    """Settings for the operating system of every node. A setting that is None is left as it is on each of them."""
+
+    time_zone: str | None = None
+    """`Europe/Berlin`, as the time zone database names it."""
+    locale: str | None = None
+    """`de_DE.UTF-8`."""
+    wifi_country: str | None = None
+    """The country code of ISO 3166, such as `DE`: without it a Pi keeps its Wi-Fi off."""
+    packages: tuple[str, ...] = ()
+    """Packages of the distribution to install besides those that picluster needs."""
+    wifi: WifiNetwork | None = None
+    """The network that new cards join; nodes that run already are not changed."""
+
+
+@dataclass(frozen=True, slots=True)
+class Inventory:
+    """A whole cluster, as described in the user's file."""
+
+    cluster: str
+    nodes: tuple[Node, ...]
+    configuration: Configuration
+    subnet: IPNetwork | None = None
+    gateway: IPAddress | None = None
+    system: System = System()
+    settings: tuple[object, ...] = ()
+    """The settings that features read for the cluster: one value of each kind."""
+    services: tuple[Service, ...] = ()
+    backup: Backup | None = None
+    """None: nothing is backed up."""
+
+    def setting(self, kind: type[Kind]) -> Kind | None:
+        return next((one for one in self.settings if isinstance(one, kind)), None)
+
+    def services_of(self, address: str, run: Run | None = None) -> tuple[Service, ...]:
+        """The services that run with this floating address."""
+        return tuple(one for one in self.services if one.address == address and run in (None, one.run))
+
+    def candidates(self, service: Service) -> tuple[Node, ...]:
+        """The nodes on which the service may run, regardless of their devices, memory and data."""
+        floating = self.configuration.floating(service.address) if service.address else None
+        if floating is None:
+            return tuple(node for node in self.nodes if node.role is Role.MEMBER)
+        return tuple(node for node in self.nodes if node.name in floating.candidate_names)
+
+    def node(self, name: str) -> Node | None:
+        return next((node for node in self.nodes if node.name == name), None)
+
+    def interface(self, node: str, floating: FloatingAddress) -> str:
+        """The interface configured for the address on this node, or `AUTO`."""
+        found = self.node(node)
+        return floating.interface if found is None or found.interface is None else found.interface
+
+    def fenced_by(self, node: str) -> tuple[Node, ...]:
+        """The nodes whose power this node may have to switch off: the other candidates of its addresses with `fence`."""
+        rivals = {
+            name
+            for floating in self.configuration.addresses
+            if floating.fence and node in floating.candidate_names
+            for name in floating.candidate_names
+        }
+        return tuple(one for one in self.nodes if one.name in rivals - {node})
+
+    @property
+    def heartbeat_ns(self) -> int:
+        """Time between two heartbeats to each peer."""
+        return heartbeat_interval_ns(self.configuration.timing, len(self.nodes))
+
+    @property
+    def node_names(self) -> tuple[str, ...]:
+        return tuple(node.name for node in self.nodes)

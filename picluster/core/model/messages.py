@@ -1,0 +1,220 @@
+"""The messages between nodes, as frozen values. `picluster.failover.wire` turns them into sealed datagrams and back.
+
+An `Envelope` is one datagram: its sender, the run of the sender's agent (incarnation), a sequence number and one message.
+Durations are whole microseconds; no absolute time is ever sent, since no two clocks agree.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from picluster.core.model.inventory import Role
+from picluster.core.model.services import MaintenanceOrder, ServiceOrder, ServiceReport
+from picluster.core.model.vitals import Vitals
+
+
+class Cause(enum.Enum):
+    """Why the holder took a floating address."""
+
+    FIRST = "first"
+    """No earlier holder was known."""
+    SILENCE = "silence"
+    """The previous holder fell silent: power, cable, crash, hang."""
+    STOPPED = "stopped"
+    """The previous holder was stopped on purpose."""
+    STANDBY = "standby"
+    UNFIT = "unfit"
+    """The previous holder became unfit, such as without a link."""
+    MOVED = "moved"
+    """A user moved it."""
+    FAILBACK = "failback"
+    EXPIRED = "expired"
+    """The previous holder lost its majority, and its lease expired."""
+
+
+class RefusalReason(enum.Enum):
+    HELD = "held"
+    """A grant to another holder is still valid."""
+    RESTARTED = "restarted"
+    """The voter has restarted, may have forgotten grants, and waits until they have expired."""
+    EPOCH = "epoch"
+    """The claim was made under a configuration that the voter must not serve."""
+    TERM = "term"
+    """The claim asks for more than the longest lease."""
+
+
+@dataclass(frozen=True, slots=True)
+class Claim:
+    """A candidate requests the lease of an address, or renews it. With `ask` the voters only answer whether they would grant
+    it."""
+
+    address: str
+    number: int
+    """Counts this incarnation's claims for this address; a grant names it."""
+    term_us: int
+    epoch: int
+    ask: bool = False
+    cause: Cause = Cause.FIRST
+
+
+@dataclass(frozen=True, slots=True)
+class Grant:
+    """A voter grants the claim of this number; with `ask`, it only answers that it would."""
+
+    address: str
+    number: int
+    ask: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Refusal:
+    """A voter refuses a claim. `remaining_us` is how much longer it has to refuse."""
+
+    address: str
+    number: int
+    reason: RefusalReason
+    holder: str = ""
+    """The node with the valid grant, for `HELD`; else empty."""
+    remaining_us: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """A holder offers the address to the receiver, and continues to answer for it until the receiver claims it."""
+
+    address: str
+    cause: Cause
+
+
+@dataclass(frozen=True, slots=True)
+class Release:
+    """A holder no longer answers for the address, or a candidate withdraws its claims: grants to this incarnation end
+    now."""
+
+    address: str
+    number: int
+    """Claims up to this number are void, even those that arrive later."""
+    successor: str = ""
+    """The node that should claim at once; empty where none is fit."""
+    cause: Cause = Cause.STOPPED
+
+
+@dataclass(frozen=True, slots=True)
+class Held:
+    """An address that the sender of a heartbeat holds right now."""
+
+    address: str
+    lease_left_us: int
+    held_for_us: int
+    previous: str
+    """The previous holder; empty where none was known."""
+    cause: Cause
+    outage_us: int
+    """How long at most the address had no holder before, as far as this one knows; 0 for the first holder."""
+
+
+@dataclass(frozen=True, slots=True)
+class Hearing:
+    """What the sender of a heartbeat has received from one peer."""
+
+    node: str
+    sequence: int
+    """The highest sequence number received."""
+    age_us: int
+    """How long ago that was."""
+    loss_percent: int
+    """The share of the peer's latest datagrams that did not arrive, 0 to 100."""
+    round_trip_us: int
+    """Measured by the sender; 0 where it is not known yet."""
+
+
+@dataclass(frozen=True, slots=True)
+class Heartbeat:
+    """The sender's state and what it knows of its peers. It only affects the order among candidates, and no lease."""
+
+    role: Role
+    epoch: int
+    fit: bool
+    standby: bool
+    leaving: bool
+    """Set in the last heartbeat of an agent that stops on purpose."""
+    uptime_us: int
+    version: str
+    challenge: int
+    """A random number that a new incarnation of the receiver must echo before the sender accepts its datagrams."""
+    note: str = ""
+    """Why it is unfit or degraded, as text for users."""
+    holds: tuple[Held, ...] = ()
+    hearings: tuple[Hearing, ...] = ()
+    vitals: Vitals | None = None
+    """The sensor readings of the sender's board; None where there are none."""
+    identifying: bool = False
+    """A user has asked this node to identify its board."""
+
+    @property
+    def unable(self) -> frozenset[str]:
+        """Addresses that the sender cannot hold, though it is fit for others. They are part of the note, because agents of
+        release 0.1.0 would refuse a datagram with another field."""
+        if not self.fit or not self.note.startswith(UNABLE):
+            return frozenset()
+        return frozenset(self.note.removeprefix(UNABLE).partition(": ")[0].split(", "))
+
+
+UNABLE = "cannot hold "
+
+
+def unable_note(reasons: Mapping[str, str]) -> str:
+    """The note in the heartbeat of a node that cannot hold these addresses."""
+    return f"{UNABLE}{', '.join(reasons)}: {'; '.join(dict.fromkeys(reasons.values()))}"
+
+
+@dataclass(frozen=True, slots=True)
+class Services:
+    """The state of the services that may run on the sender."""
+
+    reports: tuple[ServiceReport, ...] = ()
+    unable: tuple[str, ...] = ()
+    """Addresses that other nodes should take instead, since a service of theirs would not run on the sender, or not well."""
+    orders: tuple[ServiceOrder, ...] = ()
+    """The orders that users gave for services, as far as the sender knows them."""
+    maintenance: tuple[MaintenanceOrder, ...] = ()
+    """Which nodes are in maintenance, as far as the sender knows."""
+
+
+@dataclass(frozen=True, slots=True)
+class Unheard:
+    """The sender, a voter, has received nothing from this node for a while, and its grant to the node is still valid."""
+
+    node: str
+
+
+@dataclass(frozen=True, slots=True)
+class Dead:
+    """This run of a node's agent has ended, since the node has no power: all grants to it are void."""
+
+    node: str
+    incarnation: int
+
+
+LeaseMessage = Claim | Grant | Refusal | Offer | Release
+"""The messages that decide about the lease of an address."""
+FencingMessage = Unheard | Dead
+"""The messages about a holder that has fallen silent (`picluster.failover.fencing`)."""
+Message = Heartbeat | Services | LeaseMessage | FencingMessage
+
+
+@dataclass(frozen=True, slots=True)
+class Envelope:
+    """One datagram's content, from one incarnation of a node to one receiver."""
+
+    sender: str
+    incarnation: int
+    """One run of the sender's agent: random, 64 bits."""
+    receiver: str
+    sequence: int
+    """Counts this incarnation's datagrams to this receiver, from 1."""
+    echo: int
+    """The receiver's latest challenge; 0 where none was received."""
+    message: Message

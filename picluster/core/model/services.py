@@ -1,0 +1,219 @@
+"""Services that run with a floating address, as frozen values: `[services.NAME]` of the inventory."""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass
+
+from picluster.core.model.containers import Container, Port, Volume
+
+__all__ = [
+    "LEASES",
+    "LEAVING",
+    "NOT_ANSWERING_YET",
+    "ORDERS_FILE_NAME",
+    "Check",
+    "CheckKind",
+    "MaintenanceOrder",
+    "Run",
+    "Service",
+    "ServiceOrder",
+    "ServiceReport",
+    "ServiceState",
+    "drain_unit",
+    "slice_of",
+    "start_condition",
+]
+
+
+class Run(enum.Enum):
+    """On how many nodes a service runs at a time."""
+
+    EVERYWHERE = "everywhere"
+    """On every candidate; the address goes to a node where it is healthy."""
+    ONCE = "once"
+    """On the holder of its address, and never on two nodes at the same time."""
+
+
+class CheckKind(enum.Enum):
+    """The kind of a health check."""
+
+    TCP = "tcp"
+    """A port of the node accepts a connection: `5432`."""
+    HTTP = "http"
+    """A URL answers with a status below 400."""
+    DNS = "dns"
+    """A name server on the node answers a query for this name."""
+    COMMAND = "command"
+    """A command exits with 0."""
+
+
+@dataclass(frozen=True, slots=True)
+class Check:
+    """A health check of a service, made on the node on which it runs."""
+
+    kind: CheckKind
+    target: tuple[str, ...]
+    """The port, URL or name; for a command its words."""
+    every_s: int = 5
+    timeout_s: int = 3
+    failures: int = 3
+    """So many failed checks in a row count as a failure of the service."""
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    """A systemd unit, and what it needs."""
+
+    name: str
+    unit: str
+    run: Run
+    address: str | None = None
+    """Its floating address; None only where it runs everywhere and clients do not need an address."""
+    packages: tuple[str, ...] = ()
+    files: tuple[tuple[str, str], ...] = ()
+    """For each file its path on the node, and the file beside the inventory to copy there."""
+    secrets: tuple[tuple[str, str], ...] = ()
+    """For each secret its path on the node, and the name of the file among the cluster's secrets to copy there. Only root
+    can read it."""
+    made_files: tuple[tuple[str, str], ...] = ()
+    """Files that picluster makes from the inventory: for each its path on the node, and its content."""
+    certificates: tuple[tuple[str, str], ...] = ()
+    """As `secrets`, but each may be missing."""
+    drained_ports: tuple[int, ...] = ()
+    """Ports to which HAProxy sends requests; these end before the service stops."""
+    answers_at: str = ""
+    """The IP address at which it answers for all sites of the house: only the front door has one."""
+    sites: tuple[str, ...] = ()
+    """Where the front door answers for it: `http://photos.home/`, `database.home:5432`."""
+    after: tuple[str, ...] = ()
+    """Services that start before this one, and stop after it."""
+    devices: tuple[str, ...] = ()
+    """Paths below /dev: only nodes that have them are candidates."""
+    check: Check | None = None
+    memory_mb: int = 0
+    """The memory that it needs; a board with less is no candidate. 0: not known."""
+    start_s: int = 60
+    """How long its start may take."""
+    stop_s: int = 20
+    """How long its stop may take before it is killed."""
+    ports: tuple[Port, ...] = ()
+    """The ports of the node on which it can be reached, as far as the inventory names them."""
+    volumes: tuple[Volume, ...] = ()
+    """Its data."""
+    container: Container | None = None
+    """The container that its unit runs; None where the unit comes from elsewhere."""
+    dump: str = ""
+    """A shell line that writes its data to a file in a volume before each backup; empty where a copy of its files is
+    enough."""
+
+    @property
+    def moving_volumes(self) -> tuple[str, ...]:
+        """The names of its volumes that are copied to another node."""
+        return tuple(volume.name for volume in self.volumes if volume.is_copied and len(volume.nodes) > 1)
+
+    def data_elsewhere(self, node: str) -> str:
+        """Why the service cannot run on this node for want of its data: `its data is only on pi1`. Empty where it can."""
+        away = next((volume for volume in self.volumes if node not in volume.nodes), None)
+        return f"its data is only on {' and '.join(away.nodes)}" if away else ""
+
+
+class ServiceState(enum.Enum):
+    """The state of a service on a node, as that node reports it."""
+
+    STOPPED = "stopped"
+    """It does not run here, and could."""
+    STARTING = "starting"
+    RUNNING = "running"
+    UNWELL = "unwell"
+    """It runs, and its check fails."""
+    STOPPING = "stopping"
+    FAILED = "failed"
+    """It did not start, or ended by itself again and again."""
+    MISSING = "missing"
+    """It cannot run here: no such unit, device or memory."""
+
+    @property
+    def able(self) -> bool:
+        """Whether an address may come to this node for the sake of this service."""
+        return self not in (ServiceState.FAILED, ServiceState.MISSING, ServiceState.UNWELL)
+
+    @property
+    def is_trouble(self) -> bool:
+        """Whether it should run, and does not, or not well."""
+        return self in (ServiceState.FAILED, ServiceState.UNWELL)
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceReport:
+    """One service on one node."""
+
+    service: str
+    state: ServiceState
+    for_s: int = 0
+    """How long it has had this state."""
+    note: str = ""
+    """The reason, where there is one to report."""
+    passed_s: float | None = None
+    """How long ago it last passed its check; None: never, or the report came from another node."""
+
+    @property
+    def able(self) -> bool:
+        """Whether an address may come to this node for the sake of this service."""
+        return self.state.able
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceOrder:
+    """A user stopped a service, or started it again: for the whole cluster, until the next order. Nodes send orders to each
+    other, and the highest number counts."""
+
+    service: str
+    number: int
+    stopped: bool
+
+
+@dataclass(frozen=True, slots=True)
+class MaintenanceOrder:
+    """A user began or ended maintenance of a node, or of all. For each node the order with the highest number counts, among
+    those for this node and those for all."""
+
+    node: str
+    """Empty: all nodes."""
+    number: int
+    on: bool
+    for_s: int = 0
+    """How long ago the order was given."""
+
+
+def slice_of(service: str) -> str:
+    """The systemd slice that a service has for itself, so that all of its processes can be found and killed there. Hyphens
+    would nest slices (man 5 systemd.slice)."""
+    return f"picluster-{service.replace('-', '_')}.slice"
+
+
+def drain_unit(service: str) -> str:
+    """The unit that lets requests to a service end when it stops (`picluster.services.install.draining`)."""
+    return f"picluster-drain-{service}.service"
+
+
+NOT_ANSWERING_YET = "it has not passed its check yet"
+"""The note of a service that has just started."""
+LEAVING = "/run/picluster-drain"
+"""Here is a file for each service that is about to stop, and waits until its requests have ended."""
+LEASES = "/run/picluster-executor/leases"
+"""Here the executor has a file for each service that runs once. It has the time until which the service may be started, by
+the clock of /proc/uptime in hundredths of a second."""
+
+
+ORDERS_FILE_NAME = "service-orders"
+"""In the agent's run directory: the ID of the boot, then a line `NUMBER stopped|started NAME` for each service that a user
+stopped or started."""
+
+
+def start_condition(service: str) -> str:
+    """The command that systemd runs before every start of a service that runs once: it fails where the lease is not held. It
+    is written for a unit file, where $ and % are doubled."""
+    now = "read up rest </proc/uptime"
+    until = f"read until rest <{LEASES}/{service}"
+    return f"/bin/sh -c 'test -e {LEASES}/{service} && {now} && {until} && test $${{up%%.*}}$${{up#*.}} -lt $$until'"

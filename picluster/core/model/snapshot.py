@@ -1,0 +1,211 @@
+"""The state of the cluster at one time: the dashboard draws it, and `picluster status` prints it.
+
+Ages count back from the time of the snapshot, so that drawing needs no clock. Names end in their unit.
+"""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass
+
+from picluster.core.model.events import Severity
+from picluster.core.model.inventory import Role
+from picluster.core.model.services import Run, ServiceState
+from picluster.core.model.timing import Timing
+from picluster.core.model.vitals import Vitals
+
+
+class NodeState(enum.Enum):
+    """The state of a node in one word; `picluster.lights` gives each its colour and pattern."""
+
+    HOLDER = "holder"
+    """Holds at least one floating address."""
+    READY = "ready"
+    """Alive, fit, and could take over."""
+    WITNESS = "witness"
+    """Alive and voting; never holds."""
+    STANDBY = "standby"
+    """Alive; a user told it not to hold addresses."""
+    DEGRADED = "degraded"
+    """Alive, but unfit or badly connected."""
+    NO_QUORUM = "no-quorum"
+    """Alive, and receives heartbeats from less than a majority of the voters."""
+    STARTING = "starting"
+    """Expected: nothing has been received from it, or nothing that was accepted yet."""
+    LEFT = "left"
+    """It has announced its stop."""
+    SILENT = "silent"
+    """Its heartbeats have stopped."""
+
+
+class Health(enum.Enum):
+    HEALTHY = "healthy"
+    """Every address is held, every node is alive, a voter may fail."""
+    DEGRADED = "degraded"
+    """Every address is held, yet something is missing."""
+    DOWN = "down"
+    """An address is not held."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeView:
+    name: str
+    role: Role
+    voter: bool
+    state: NodeState
+    endpoint: str = ""
+    """The source of its datagrams, `192.168.1.11:7654`; empty where none was received."""
+    heard_s: float | None = None
+    """Age of the last heartbeat; None: none was received."""
+    round_trip_ms: float | None = None
+    jitter_ms: float | None = None
+    """The variation of its heartbeats' delay, smoothed."""
+    loss_to_percent: int | None = None
+    """The highest loss among the links from other nodes to this one."""
+    loss_from_percent: int | None = None
+    """The highest loss among the links from this node to others."""
+    hears: tuple[int | None, ...] = ()
+    """The loss in percent on its links from the nodes of the snapshot, in their order; None: it receives nothing, as from
+    itself. Empty while this is not known."""
+    holds: tuple[str, ...] = ()
+    epoch: int | None = None
+    version: str = ""
+    note: str = ""
+    uptime_s: float | None = None
+    """The uptime of its agent."""
+    vitals: Vitals | None = None
+    """The latest sensor readings of its board; None: not measured, or the node is silent."""
+    identifying: bool = False
+    """A user has asked it to identify its board."""
+    maintenance_s: int | None = None
+    """How long it has been in maintenance, as it reports itself; None: it is not."""
+    unwell_services: tuple[str, ...] = ()
+    """The services that should run there, and have failed or do not pass their check."""
+
+
+@dataclass(frozen=True, slots=True)
+class MoveView:
+    """The last change of an address's holder."""
+
+    previous: str
+    holder: str
+    cause: str
+    """A `picluster.core.model.messages.Cause` value, such as `silence`."""
+    outage_ms: float
+    ago_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class FloatingView:
+    name: str
+    address: str
+    candidates: tuple[str, ...]
+    holder: str | None
+    """None: no node holds it."""
+    held_for_s: float | None = None
+    lease_ms: float = 0.0
+    lease_left_ms: float = 0.0
+    last_move: MoveView | None = None
+    successors: tuple[str, ...] = ()
+    """The nodes that could take it over if its holder failed, in the order in which they would."""
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceNodeView:
+    """A service on one node, as that node reports it."""
+
+    node: str
+    state: ServiceState
+    for_s: int = 0
+    note: str = ""
+    passed_s: float | None = None
+    """How long ago it last passed its check. Only the agent of that node knows."""
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceView:
+    """A service of the inventory, on all nodes that have reported it."""
+
+    name: str
+    unit: str
+    run: Run
+    address: str | None
+    nodes: tuple[ServiceNodeView, ...] = ()
+    stopped: bool = False
+    """Whether a user stopped it: it runs nowhere until a user starts it again."""
+    sites: tuple[str, ...] = ()
+    """Where the front door answers for it, such as `http://photos.home/`."""
+
+    @property
+    def runs_on(self) -> tuple[str, ...]:
+        return tuple(one.node for one in self.nodes if one.state is ServiceState.RUNNING)
+
+
+@dataclass(frozen=True, slots=True)
+class QuorumView:
+    voters: tuple[str, ...]
+    alive: tuple[str, ...]
+    needed: int
+    tie_breaker: bool = False
+
+    @property
+    def held(self) -> bool:
+        return len(self.alive) + self.tie_breaker >= self.needed
+
+    @property
+    def may_fail(self) -> int:
+        """How many more voters may fail before all addresses are lost."""
+        return max(0, len(self.alive) + self.tie_breaker - self.needed)
+
+
+@dataclass(frozen=True, slots=True)
+class EventView:
+    clock: str
+    """Local wall-clock time, `12:03:41.2`."""
+    severity: Severity
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class ClientView:
+    """What the client of the demo measures. Outages are judged by this alone."""
+
+    answered_by: str
+    """The node that answered last; empty where none answers now."""
+    sent: int
+    lost: int
+    rate: int
+    """Requests a second."""
+    double_ms: float
+    """Milliseconds in which two nodes answered, since the start."""
+    recent: str = ""
+    """The last result as text: `pi1 → pi3 in 143 ms, 141 of 1,000 requests lost`."""
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterSnapshot:
+    cluster: str
+    clock: str
+    """Local wall-clock time at which it was taken, `12:03:41`."""
+    nodes: tuple[NodeView, ...]
+    addresses: tuple[FloatingView, ...]
+    quorum: QuorumView
+    events: tuple[EventView, ...] = ()
+    """Oldest first."""
+    client: ClientView | None = None
+    notices: tuple[str, ...] = ()
+    """Missing protections and features of this machine, as text."""
+    slack_ms: float = Timing().slack_ms
+    """By how much an agent may be late before it loses a lease, for `picluster.core.vitals.judge`."""
+    services: tuple[ServiceView, ...] = ()
+
+    @property
+    def health(self) -> Health:
+        if any(floating.holder is None for floating in self.addresses) or not self.quorum.held:
+            return Health.DOWN
+        calm = {NodeState.HOLDER, NodeState.READY, NodeState.WITNESS}
+        if any(node.state not in calm or node.note for node in self.nodes):
+            return Health.DEGRADED
+        if any(not service.runs_on for service in self.services):
+            return Health.DEGRADED
+        return Health.HEALTHY

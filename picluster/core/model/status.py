@@ -1,0 +1,47 @@
+"""An agent's answer to a status request (`picluster.agent.control`), as a value."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from picluster.core.model.serialization import rebuilt
+from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.errors import ControlError
+
+__all__ = ["AgentStatus", "read_status"]
+
+
+@dataclass(frozen=True, slots=True)
+class AgentStatus:
+    cluster: ClusterSnapshot
+    """The cluster, as this agent sees it."""
+    node: str = ""
+    configuration: str = ""
+    """The digest of the files that the agent runs with."""
+    not_believed: Mapping[str, int] = field(default_factory=dict, hash=False)
+    """How many datagrams it dropped, by reason."""
+    leaving: Mapping[str, str] | None = field(default=None, hash=False)
+    """The addresses that it is handing over, each with the progress of its data. None: agents of 0.2.0 do not tell."""
+    stayed: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """The addresses whose last handover was cancelled, each with the reason."""
+
+
+def read_status(words: object) -> AgentStatus:
+    """Raises ControlError where this version cannot read the answer. An agent of 0.1.0 sends fewer fields, which is
+    valid."""
+    status = words if isinstance(words, Mapping) else {}
+    counted = status.get("not_believed")
+    try:
+        return AgentStatus(
+            rebuilt(ClusterSnapshot, status["cluster"]),
+            str(status.get("node", "")),
+            str(status.get("configuration", "")),
+            {str(reason): int(count) for reason, count in counted.items()} if isinstance(counted, Mapping) else {},
+            dict(status["leaving"]) if "leaving" in status else None,
+            dict(status.get("stayed", {})),
+        )
+    except (LookupError, TypeError, ValueError) as error:
+        raise ControlError(
+            "cannot read the agent's status: the agent has another version than this program. Restart both after an upgrade"
+        ) from error

@@ -1,0 +1,283 @@
+"""Everything outside the pure packages, as Protocols. `picluster.adapters` implements them for a real machine and
+`picluster.lab.simulation` for a seeded one, under the same module names.
+
+The agent's loop is a plain `selectors` loop: a port that has something to read gives its file descriptors, and a method that
+returns what has happened. No port blocks, except where its docstring says for how long.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from picluster.core.model.endpoint import Endpoint
+from picluster.core.model.executor_messages import Answer, Request
+from picluster.core.model.inventory import FloatingAddress, IPAddress
+from picluster.core.model.local_network import NetworkInterface
+from picluster.core.model.services import MaintenanceOrder, ServiceOrder
+from picluster.core.model.sighting import Sighting
+
+EVERYTHING: Collection[int] = range(1 << 20)
+"""All possible file descriptors."""
+
+
+class Clock(Protocol):
+    def now_ns(self) -> int:
+        """Nanoseconds since the machine started, suspension included (CLOCK_BOOTTIME): it never jumps, and a lease that
+        ran out while the machine slept has run out."""
+        ...
+
+
+class Datagrams(Protocol):
+    """Unreliable datagrams of at most 1,200 bytes to and from peers."""
+
+    @property
+    def port(self) -> int: ...
+
+    def filenos(self) -> tuple[int, ...]: ...
+
+    def send(self, to: Endpoint, data: bytes) -> None:
+        """Send the datagram, or lose it. Network errors are not raised: an unreachable peer is a normal case."""
+        ...
+
+    def receive(self, readable: Collection[int] = EVERYTHING, /) -> list[tuple[Endpoint, bytes]]:
+        """The datagrams that have arrived, at most a few hundred at once, oldest first; `readable` are the descriptors that
+        are ready to read."""
+        ...
+
+    def close(self) -> None: ...
+
+
+class Beacon(Protocol):
+    """Announces this agent by mDNS and watches for others."""
+
+    def fileno(self) -> int:
+        """Readable when `sightings` has something."""
+        ...
+
+    def sightings(self) -> list[Sighting]: ...
+
+    def close(self) -> None:
+        """Withdraw the mDNS announcement; takes at most half a second."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class AddressRemoved:
+    """Another program removed a held address from its interface."""
+
+    address: str
+
+
+@dataclass(frozen=True, slots=True)
+class ForeignClaim:
+    """Another machine's ARP or neighbour advertisement claims a floating address, held or probed."""
+
+    address: str
+    mac: str
+
+
+@dataclass(frozen=True, slots=True)
+class LinkChanged:
+    """An interface that carries floating addresses lost or regained its carrier, or is gone."""
+
+    interface: str
+    up: bool
+
+
+@dataclass(frozen=True, slots=True)
+class GatewayAnswered:
+    """The gateway answered the ARP request that was sent with this number."""
+
+    number: int
+
+
+@dataclass(frozen=True, slots=True)
+class GateRestored:
+    """Another program had removed the nftables rules that end a lease in the kernel; they are restored."""
+
+
+Observation = AddressRemoved | ForeignClaim | LinkChanged | GatewayAnswered | GateRestored
+
+
+class AddressKeeper(Protocol):
+    """Adds floating addresses to this machine and removes them. Each call has taken effect when it returns, and takes about
+    a millisecond at most. Raises `KernelError` where the kernel refuses."""
+
+    def not_covered(self) -> tuple[str, ...]:
+        """What this machine cannot protect against, a sentence for each; empty where everything is covered."""
+        ...
+
+    def incapable(self) -> str:
+        """Why this machine cannot hold any address; empty where it can."""
+        ...
+
+    def interfaces(self) -> Sequence[NetworkInterface] | None:
+        """The interfaces of this machine, in the kernel's order; None where no interface is needed to hold an address."""
+        ...
+
+    def own_addresses_changed(self) -> bool:
+        """Whether `observations` found since the last call that this machine's own addresses were removed or have moved to
+        another interface."""
+        ...
+
+    def clean_slate(self, addresses: Iterable[FloatingAddress]) -> None:
+        """Remove all these addresses from this machine and close their gates. To be called before the agent sends its first
+        datagram."""
+        ...
+
+    def prepare(self, floating: FloatingAddress) -> None:
+        """Do the part of `hold` that can be done early, without answering for the address. Raises nothing; `hold` reports
+        the errors."""
+        ...
+
+    def hold(self, floating: FloatingAddress, until_ns: int) -> bool:
+        """Answer for the address until `until_ns` (of `Clock`) and no longer, even if this process never runs again. Renews
+        if the address is held already. False, with the gate closed, if that time passed before the call was done."""
+        ...
+
+    def let_go(self, floating: FloatingAddress) -> None:
+        """Stop answering: close the gate, then remove the address. Does nothing where it is not held. If the lease has not
+        ended yet, TCP connections to the address are reset first, so that their clients reconnect."""
+        ...
+
+    def forget(self, floating: FloatingAddress) -> None:
+        """The address has left the inventory: remove it and its gate. Does nothing where the address is not known."""
+        ...
+
+    def announce(self, floating: FloatingAddress) -> None:
+        """Announce the address to the network: gratuitous ARP in both forms (RFC 5227, RFC 5944 section 4.6), or an
+        unsolicited neighbour advertisement with the override flag (RFC 4861 section 7.2.6)."""
+        ...
+
+    def probe(self, floating: FloatingAddress) -> None:
+        """Send one probe for whether another machine has the address (RFC 5227 section 2.1.1; RFC 4862 section 5.4); an
+        answer comes as `ForeignClaim`."""
+        ...
+
+    def look_up(self, floating: FloatingAddress) -> bool:
+        """Resolve the address as a client does, by a broadcast. False where this machine cannot do that. An answer within a
+        second comes as `ForeignClaim`."""
+        ...
+
+    def ask_gateway(self, gateway: IPAddress, interface: str, number: int) -> None:
+        """Ask the gateway for its hardware address; the answer comes as `GatewayAnswered`."""
+        ...
+
+    def filenos(self) -> tuple[int, ...]: ...
+
+    def observations(self, readable: Collection[int] = EVERYTHING, /) -> list[Observation]:
+        """What has happened since the last call; `readable` are the descriptors that are ready to read."""
+        ...
+
+    def close(self) -> None:
+        """Remove all held addresses and the nftables rules of picluster."""
+        ...
+
+
+class BootRecord(Protocol):
+    """What a node must remember across restarts of its agent within one boot, and no longer."""
+
+    def longest_term_us(self) -> int | None:
+        """The longest term granted in this boot; None where none was recorded."""
+        ...
+
+    def terms_us(self) -> dict[str, int]:
+        """The longest term of each address that has a longer lease of its own; under the empty name, that of all others."""
+        ...
+
+    def remember_term(self, term_us: int, address: str = "") -> None:
+        """Record the term, before the grant is sent. Raises OSError where /run is full; then the grant must not be sent."""
+        ...
+
+    def standby(self) -> bool:
+        """Whether the node is on standby by a command given in this boot."""
+        ...
+
+    def remember_standby(self, standby: bool) -> None:
+        """Raises OSError where it cannot be recorded."""
+        ...
+
+    def service_orders(self) -> tuple[ServiceOrder, ...]:
+        """The orders that users gave for services in this boot."""
+        ...
+
+    def remember_service_orders(self, orders: Iterable[ServiceOrder]) -> None:
+        """Raises OSError where they cannot be recorded."""
+        ...
+
+    def maintenance(self) -> tuple[MaintenanceOrder, ...]:
+        """The orders that began or ended maintenance in this boot."""
+        ...
+
+    def remember_maintenance(self, orders: Iterable[MaintenanceOrder]) -> None:
+        """Raises OSError where they cannot be recorded."""
+        ...
+
+    def uptime_ns(self) -> int:
+        """How long ago this machine was switched on."""
+        ...
+
+
+class Executor(Protocol):
+    """The executor, as the agent sees it: the separate process that starts and stops the services of this node that may not
+    run twice."""
+
+    def fileno(self) -> int:
+        """Readable when `answers` has something."""
+        ...
+
+    def ask(self, request: Request) -> bool:
+        """Send the request without waiting. False where no executor receives it."""
+        ...
+
+    def answers(self) -> list[Answer]: ...
+
+    def runs(self, service: str) -> bool:
+        """Whether this node has any process of that service: read from the kernel, so it works without an executor."""
+        ...
+
+    def close(self) -> None: ...
+
+
+class Callers(Protocol):
+    """Clients of the agent's control socket on this machine. Each request is one line. No client can block the agent."""
+
+    def filenos(self) -> tuple[int, ...]:
+        """Readable when `requests` may have something."""
+        ...
+
+    def waiting(self) -> list[int]:
+        """Descriptors that have to become writable before `flush` can send all lines."""
+        ...
+
+    def requests(self, readable: Collection[int]) -> list[tuple[int, bytes]]:
+        """Lines received at these descriptors, each with its caller's number. A number is never used again."""
+        ...
+
+    def say(self, caller: int, line: bytes) -> bool:
+        """Queue a line for that caller until the next `flush`. False where the caller has disconnected."""
+        ...
+
+    def flush(self) -> None: ...
+
+    def close(self) -> None: ...
+
+
+class Order(enum.Enum):
+    """What the system asks of the agent, by a signal."""
+
+    STOP = "stop"
+    RELOAD = "reload"
+
+
+class Orders(Protocol):
+    def fileno(self) -> int:
+        """Readable when `given` has something."""
+        ...
+
+    def given(self) -> list[Order]:
+        """The orders since the last call, oldest first."""
+        ...

@@ -1,0 +1,1 @@
+"""Interfaces of the operating system that several packages use: files, clocks, signals, netlink, nftables, systemd, HTTP."""

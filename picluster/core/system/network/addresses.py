@@ -1,0 +1,369 @@
+"""Adds and removes floating addresses on interfaces by rtnetlink (man 7 rtnetlink; linux/if_addr.h), and reports changes.
+
+An address is added as /32 or /128, with
+- `noprefixroute`: no route is added or removed with it;
+- a preferred lifetime of 0: the kernel answers for it, but never uses it as the source of this machine's own connections
+  (RFC
+  4862 section 5.5.4: deprecated);
+- a finite valid lifetime: if the agent dies, the kernel removes the address some seconds later;
+- `nodad` for IPv6: the cluster has decided on the owner, and duplicate address detection would take a second.
+"""
+
+from __future__ import annotations
+
+import errno
+import socket
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+
+from picluster.core.model.inventory import FloatingAddress, IPAddress
+from picluster.core.model.local_network import NetworkInterface
+from picluster.core.ports import AddressRemoved, LinkChanged
+from picluster.core.system.network.links import (
+    ADDRESS,
+    CACHE,
+    IFA_ADDRESS,
+    IFA_CACHEINFO,
+    IFA_F_NODAD,
+    IFA_F_NOPREFIXROUTE,
+    IFA_FLAGS,
+    IFA_LOCAL,
+    IFLA_IFNAME,
+    INTERFACE,
+    NETLINK_ROUTE,
+    NUMBER,
+    RTM_DELADDR,
+    RTM_DELLINK,
+    RTM_GETLINK,
+    RTM_NEWADDR,
+    RTM_NEWLINK,
+    ConfiguredAddress,
+    LinkState,
+    all_addresses,
+    configured_address,
+    link_state,
+)
+from picluster.core.system.network.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_REPLACE, Message, Netlink, attribute, text
+from picluster.errors import KernelError
+
+__all__ = ["Addresses"]
+
+RTNLGRP_LINK, RTNLGRP_IPV4_IFADDR, RTNLGRP_IPV6_IFADDR = 1, 5, 9
+SECOND_NS = 1_000_000_000
+SPARE_S = 2
+"""How long an address can exist after its lease, since the kernel counts in seconds. It is renewed when half of it is
+left."""
+GATED_SPARE_S = 10
+"""The same where a gate ends the lease, so that the lifetime only cleans up. It is renewed rarely then, since that can take
+long: the kernel changes addresses one at a time. On two busy cores 87 ms were measured."""
+
+
+NO_INDEX = 0
+"""Interface indexes start at 1."""
+
+
+@dataclass(frozen=True, slots=True)
+class Link:
+    """The state of a watched interface: its index, and whether it has a carrier."""
+
+    index: int
+    up: bool
+
+
+@dataclass(slots=True)
+class Configured:
+    """An address that this agent has added to an interface."""
+
+    floating: FloatingAddress
+    index: int
+    valid_until_ns: int
+
+
+def _body(index: int, address: IPAddress, valid_s: int | None = None) -> bytes:
+    """An ifaddrmsg for the address with a host's prefix; with flags and lifetimes if it is to be added."""
+    ipv4 = address.version == 4
+    packed = address.packed
+    body = ADDRESS.pack(socket.AF_INET if ipv4 else socket.AF_INET6, address.max_prefixlen, 0, 0, index)
+    body += attribute(IFA_LOCAL, packed) + attribute(IFA_ADDRESS, packed)
+    if valid_s is None:
+        return body
+    flags = IFA_F_NOPREFIXROUTE | (0 if ipv4 else IFA_F_NODAD)
+    return body + attribute(IFA_FLAGS, NUMBER.pack(flags)) + attribute(IFA_CACHEINFO, CACHE.pack(0, valid_s, 0, 0))
+
+
+class Addresses:
+    """Adds and removes floating addresses, and detects changes by other programs and of links."""
+
+    def __init__(self) -> None:
+        """Raises KernelError if the kernel provides no netlink socket."""
+        try:
+            self._netlink = Netlink(NETLINK_ROUTE)
+            self._watch = Netlink(NETLINK_ROUTE, (RTNLGRP_LINK, RTNLGRP_IPV4_IFADDR, RTNLGRP_IPV6_IFADDR))
+            # Ignored, since every renewal of a lifetime, also by a router, would wake the agent.
+            self._watch.ignore(RTM_NEWADDR)
+        except OSError as error:
+            raise KernelError(f"cannot open a netlink socket ({error}); the agent needs Linux and AF_NETLINK") from error
+        self.spare_s = SPARE_S
+        self._configured: dict[str, Configured] = {}
+        self._links: dict[str, Link] = {}
+        self._unheard = False
+        """Whether notifications were lost since the last complete check."""
+        self._fewer = False
+        """Whether an address was removed since the last call of `fewer`."""
+        self._removed: set[tuple[int, IPAddress]] = set()
+        """Addresses that were removed here, by interface, until the kernel's notification."""
+        self._accompanied: set[tuple[str, int]] = set()
+        """Interfaces that have an own address of this IP version, according to the last check; cleared when any address is
+        removed."""
+        self._sources: dict[tuple[str, IPAddress], IPAddress] = {}
+        """This machine's own address for queries, by interface and target; cleared at the same time."""
+
+    def fileno(self) -> int:
+        """Readable when `observations` may return something."""
+        return self._watch.fileno()
+
+    def watch(self, interface: str) -> None:
+        """Report this interface's changes from now on."""
+        if interface not in self._links:
+            self._links[interface] = self._look(interface)
+
+    def unwatch(self, interface: str) -> None:
+        self._links.pop(interface, None)
+
+    def clean(self, addresses: Iterable[IPAddress]) -> None:
+        """Remove these addresses from every interface, whichever agent has added them. Raises KernelError if one has the
+        prefix of a network: that is a machine's own address, which picluster must not remove."""
+        wanted = set(addresses)
+        for found in self._dump():
+            if found.interface.ip in wanted:
+                self._clean_one(found)
+        self._configured = {name: entry for name, entry in self._configured.items() if entry.floating.address not in wanted}
+
+    def present(self, addresses: Collection[IPAddress]) -> list[IPAddress]:
+        """Those that are configured on this machine, by any program."""
+        return [found.interface.ip for found in self._dump() if found.interface.ip in addresses]
+
+    def _clean_one(self, found: ConfiguredAddress) -> None:
+        address = found.interface.ip
+        if found.interface.network.prefixlen != address.max_prefixlen:
+            raise KernelError(
+                f"{found.interface} is configured on this machine as its own address, but the inventory has {address} "
+                f"as a floating one. Remove it from this machine's network settings, or use another floating address"
+            )
+        self._delete(found.index, address)
+
+    def refresh(self, floating: FloatingAddress, now_ns: int, until_ns: int) -> None:
+        """Add the address or extend its lifetime. Asks the kernel only when half of the spare time has passed."""
+        entry = self._configured.get(floating.name)
+        if entry is not None and entry.valid_until_ns >= until_ns + self.spare_s * SECOND_NS // 2:
+            return
+        index = self._index(floating.interface)
+        valid_s = -(-(until_ns - now_ns) // SECOND_NS) + self.spare_s
+        try:
+            self._netlink.ask(RTM_NEWADDR, NLM_F_CREATE | NLM_F_REPLACE, _body(index, floating.address, valid_s))
+        except PermissionError as error:
+            raise KernelError(f"cannot add {floating.address} to {floating.interface}: needs CAP_NET_ADMIN") from error
+        except OSError as error:
+            raise KernelError(f"the kernel refuses {floating.address} on {floating.interface}: {error.strerror}") from error
+        self._configured[floating.name] = Configured(floating, index, now_ns + valid_s * SECOND_NS)
+
+    def remove(self, floating: FloatingAddress) -> None:
+        """Remove the address. Does nothing if it is not configured."""
+        entry = self._configured.pop(floating.name, None)
+        if entry is not None:
+            self._removed.add((entry.index, floating.address))
+            self._delete(entry.index, floating.address)
+
+    def stands_alone(self, floating: FloatingAddress, floats: Collection[IPAddress]) -> bool:
+        """Whether its interface exists, but has no own address of the same IP version. `floats` do not count, nor does a
+        link-local address, which gives no route to clients."""
+        place = floating.interface, floating.address.version
+        if place in self._accompanied:
+            return False
+        state = self._state(floating.interface)
+        if state is None:
+            return False
+        accompanied = any(
+            found.index == state.index
+            and found.interface.version == floating.address.version
+            and not found.interface.ip.is_link_local
+            and found.interface.ip not in floats
+            for found in self._dump()
+        )
+        if accompanied:
+            self._accompanied.add(place)
+        return not accompanied
+
+    def source(self, interface: str, wanted: IPAddress, floats: Collection[IPAddress]) -> IPAddress | None:
+        """This machine's own address for asking the interface's neighbours for `wanted`, if possible one of the same
+        network. `floats` are excluded."""
+        place = interface, wanted
+        if place not in self._sources:
+            index = self._look(interface).index
+            own = [
+                found.interface
+                for found in self._dump()
+                if found.index == index and found.interface.version == wanted.version and found.interface.ip not in floats
+            ]
+            near = [one.ip for one in own if wanted in one.network]
+            far = [one.ip for one in own if wanted.version == 6 or not one.ip.is_link_local]
+            if not (near or far):
+                return None
+            self._sources[place] = (near or far)[0]
+        return self._sources[place]
+
+    def fewer(self) -> bool:
+        """Whether any address was removed since the last call, according to `observations`."""
+        fewer, self._fewer = self._fewer, False
+        return fewer
+
+    def configured(self) -> list[FloatingAddress]:
+        """The addresses that this agent has added."""
+        return [entry.floating for entry in self._configured.values()]
+
+    def own_macs(self) -> set[str]:
+        """The hardware addresses of all of this machine's interfaces."""
+        return {link.mac for link in self._all_links()} - {""}
+
+    def interfaces(self) -> tuple[NetworkInterface, ...]:
+        """All of this machine's interfaces with their addresses. Raises KernelError."""
+        try:
+            links, addresses = self._all_links(), self._dump()
+        except OSError as error:
+            raise KernelError(f"cannot list this machine's interfaces: {error.strerror}") from error
+        return tuple(
+            NetworkInterface(link.name, link.up, tuple(one.interface for one in addresses if one.index == link.index))
+            for link in links
+        )
+
+    def observations(self) -> list[AddressRemoved | LinkChanged]:
+        """Removed addresses and changed links since the last call."""
+        heard = self._heard()
+        if self._unheard:
+            self._lose_company()
+            return self._look_anew()
+        if any(answer.kind == RTM_DELADDR and not self._was_removed_here(configured_address(answer)) for answer in heard):
+            self._lose_company()
+        seen: list[AddressRemoved | LinkChanged] = []
+        for answer in heard:
+            # A bridge reports its ports in the same messages, with its own family.
+            if answer.kind in (RTM_NEWLINK, RTM_DELLINK) and answer.body[0] == socket.AF_UNSPEC:
+                seen += self._link_event(answer)
+        if any(answer.kind == RTM_DELADDR and self._is_ours(configured_address(answer)) for answer in heard):
+            seen += self._missing()
+        return seen
+
+    def close(self) -> None:
+        self._netlink.close()
+        self._watch.close()
+
+    def _was_removed_here(self, gone: ConfiguredAddress) -> bool:
+        place = gone.index, gone.interface.ip
+        mine = place in self._removed
+        self._removed.discard(place)
+        return mine
+
+    def _lose_company(self) -> None:
+        """Clear what may have changed; the next call asks the kernel again."""
+        self._fewer = True
+        self._removed.clear()
+        self._accompanied.clear()
+        self._sources.clear()
+
+    def _link_event(self, answer: Message) -> list[AddressRemoved | LinkChanged]:
+        link = link_state(answer)
+        seen = []
+        for name, known in self._links.items():
+            if name == link.name or (not link.name and known.index == link.index):
+                # If an interface is replaced by another of the same name, the later one counts.
+                there = answer.kind == RTM_NEWLINK
+                if there or known.index == link.index:
+                    seen += self._link_is(name, Link(link.index if there else NO_INDEX, up=there and link.up))
+            elif known.index == link.index:
+                # The interface was renamed.
+                seen += self._link_is(name, Link(NO_INDEX, up=False))
+        return seen
+
+    def _link_is(self, name: str, link: Link) -> list[AddressRemoved | LinkChanged]:
+        before, self._links[name] = self._links[name], link
+        if before.index != link.index:
+            self._accompanied.clear()
+            self._sources.clear()
+        return [] if before.up == link.up else [LinkChanged(name, link.up)]
+
+    def _heard(self) -> list[Message]:
+        """The notifications that are waiting; none if the kernel had to drop some."""
+        try:
+            return self._watch.heard()
+        except OSError as error:
+            if error.errno != errno.ENOBUFS:
+                raise
+            self._unheard = True
+            return []
+
+    def _look_anew(self) -> list[AddressRemoved | LinkChanged]:
+        """Notifications were lost: compare everything with the last known state. Waiting notifications are older, and
+        dropped. If more are lost meanwhile, some of them are still waiting, and the next call repeats this."""
+        self._unheard = False
+        self._heard()
+        seen: list[AddressRemoved | LinkChanged] = []
+        for name in self._links:
+            seen += self._link_is(name, self._look(name))
+        return seen + self._missing()
+
+    def _is_ours(self, gone: ConfiguredAddress) -> bool:
+        return any(
+            (entry.index, entry.floating.address) == (gone.index, gone.interface.ip) for entry in self._configured.values()
+        )
+
+    def _missing(self) -> list[AddressRemoved | LinkChanged]:
+        """Our addresses that are missing; the next `refresh` adds them again.
+
+        The notification alone does not prove it: it may be about our own removal before the address was taken again, and for
+        IPv6 the kernel does not report whose request it was.
+        """
+        present = {(found.index, found.interface.ip) for found in self._dump()}
+        gone = [name for name, entry in self._configured.items() if (entry.index, entry.floating.address) not in present]
+        for name in gone:
+            del self._configured[name]
+        return [AddressRemoved(name) for name in gone]
+
+    def _all_links(self) -> list[LinkState]:
+        answers = self._netlink.ask(RTM_GETLINK, NLM_F_DUMP, INTERFACE.pack(socket.AF_UNSPEC, 0, 0, 0, 0))
+        return [link_state(answer) for answer in answers]
+
+    def _dump(self) -> list[ConfiguredAddress]:
+        return all_addresses(self._netlink)
+
+    def _delete(self, index: int, address: IPAddress) -> None:
+        try:
+            self._netlink.ask(RTM_DELADDR, 0, _body(index, address))
+        except OSError as error:
+            # It expired, another program removed it, or the interface is gone.
+            if error.errno not in (errno.EADDRNOTAVAIL, errno.ENODEV):
+                raise KernelError(f"the kernel refuses to remove {address}: {error.strerror}") from error
+
+    def _look(self, interface: str) -> Link:
+        try:
+            found = self._state(interface)
+        except KernelError:
+            found = None  # an interface without information cannot hold addresses
+        return Link(NO_INDEX, up=False) if found is None else Link(found.index, found.up)
+
+    def _index(self, interface: str) -> int:
+        found = self._state(interface)
+        if found is None:
+            raise KernelError(
+                f"there is no interface {interface} on this machine; plug it in, or correct `interface` in the inventory"
+            )
+        return found.index
+
+    def _state(self, interface: str) -> LinkState | None:
+        """None if there is no such interface."""
+        named = INTERFACE.pack(socket.AF_UNSPEC, 0, 0, 0, 0) + text(IFLA_IFNAME, interface)
+        try:
+            return link_state(self._netlink.ask(RTM_GETLINK, 0, named)[0])
+        except OSError as error:
+            if error.errno == errno.ENODEV:
+                return None
+            raise KernelError(f"cannot read the state of {interface}: {error.strerror}") from error

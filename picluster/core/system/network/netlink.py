@@ -1,0 +1,199 @@
+"""Netlink, the kernel's protocol for addresses, interfaces and firewall rules (RFC 3549; man 7 netlink).
+
+A message is a header of 16 bytes (length, type, flags, sequence number, port), a fixed struct that depends on the type, and
+attributes: length, type, payload, padded to four bytes, possibly nested. Numbers are in the machine's byte order, except in
+nftables, whose attributes are big-endian. That is the whole format, so this module uses `struct`.
+
+There is no library for it: `import pyroute2` takes 0.11 s and 22 MB on a desktop machine, its submodules cannot be imported
+alone, and an agent on a Pi Zero has 40 MB in total. This module needs nothing that the agent has not loaded anyway.
+
+The kernel's errors are raised as the `OSError` of their number (`FileNotFoundError` for ENOENT, `PermissionError` for EPERM,
+…), like those of other system calls; callers with messages for users convert them into a `KernelError`.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import struct
+from collections.abc import Iterable, Iterator
+from types import TracebackType
+from typing import NamedTuple, Self
+
+from picluster.core.system.network.bpf import JUMP_IF_EQUAL, LOAD_HALF, PASS, REFUSE, attach, instruction
+
+__all__ = ["Message", "Netlink", "attribute", "attributes", "message", "nested", "text"]
+
+# linux/netlink.h
+NLM_F_REQUEST, NLM_F_ACK, NLM_F_DUMP_INTR, NLM_F_DUMP = 0x1, 0x4, 0x10, 0x300
+NLM_F_REPLACE, NLM_F_EXCL, NLM_F_CREATE, NLM_F_APPEND = 0x100, 0x200, 0x400, 0x800
+NLM_F_ACK_TLVS = 0x200
+NLMSG_ERROR, NLMSG_DONE = 2, 3
+NLMSGERR_ATTR_MSG = 1
+NLA_F_NESTED, NLA_TYPE_MASK = 0x8000, 0x3FFF
+SOL_NETLINK = 270
+NETLINK_ADD_MEMBERSHIP, NETLINK_CAP_ACK, NETLINK_EXT_ACK = 1, 10, 11
+
+HEADER = struct.Struct("=IHHII")
+KIND_AT = 4
+ATTRIBUTE = struct.Struct("=HH")
+ERROR_NUMBER = struct.Struct("=i")
+NO_ERROR = ERROR_NUMBER.pack(0)
+RECEIVE_BYTES = 65_536
+ANSWER_BYTES = 4_096
+"""More than an acknowledgement or an error needs, since it does not contain the request (NETLINK_CAP_ACK)."""
+MOST_DUMPS = 10
+"""How often a dump is repeated if changes interrupt it."""
+
+
+class Message(NamedTuple):
+    """A message from the kernel. `body` is the part after the header."""
+
+    kind: int
+    flags: int
+    sequence: int
+    body: memoryview
+
+
+def attribute(kind: int, payload: bytes) -> bytes:
+    """One attribute, padded to four bytes; its length does not include the padding."""
+    return ATTRIBUTE.pack(4 + len(payload), kind) + payload + bytes(-len(payload) % 4)
+
+
+def nested(kind: int, *inner: bytes) -> bytes:
+    """An attribute that contains attributes."""
+    return attribute(kind | NLA_F_NESTED, b"".join(inner))
+
+
+def text(kind: int, value: str) -> bytes:
+    """A string attribute, with the final zero byte that the kernel expects."""
+    return attribute(kind, value.encode() + b"\0")
+
+
+def attributes(data: memoryview) -> dict[int, memoryview]:
+    """The payloads by type; if a type occurs twice, the last one."""
+    found = {}
+    at = 0
+    while at + ATTRIBUTE.size <= len(data):
+        length, kind = ATTRIBUTE.unpack_from(data, at)
+        if length < ATTRIBUTE.size:
+            break
+        found[kind & NLA_TYPE_MASK] = data[at + ATTRIBUTE.size : at + length]
+        at += (length + 3) & ~3
+    return found
+
+
+def message(kind: int, flags: int, body: bytes, sequence: int = 0) -> bytes:
+    return HEADER.pack(HEADER.size + len(body), kind, flags, sequence, 0) + body
+
+
+def messages(data: memoryview) -> Iterator[Message]:
+    """Split a datagram from the kernel into its messages."""
+    at = 0
+    while at + HEADER.size <= len(data):
+        length, kind, flags, sequence, _ = HEADER.unpack_from(data, at)
+        if length < HEADER.size:
+            return
+        yield Message(kind, flags, sequence, data[at + HEADER.size : at + length])
+        at += (length + 3) & ~3
+
+
+def refusal(answer: Message) -> OSError | None:
+    """The error in an NLMSG_ERROR message or at the end of a dump; None if there was none."""
+    number = -ERROR_NUMBER.unpack_from(answer.body)[0]
+    if number == 0:
+        return None
+    words = os.strerror(number)
+    if answer.kind == NLMSG_ERROR and answer.flags & NLM_F_ACK_TLVS:
+        extended = attributes(answer.body[ERROR_NUMBER.size + HEADER.size :]).get(NLMSGERR_ATTR_MSG)
+        if extended is not None:
+            words += f" ({bytes(extended).rstrip(bytes(1)).decode(errors='replace')})"
+    return OSError(number, words)
+
+
+class Netlink:
+    """A netlink socket. It always belongs to the network namespace of the thread that created it."""
+
+    def __init__(self, protocol: int, groups: Iterable[int] = ()) -> None:
+        """`groups` are the multicast groups (RTNLGRP_…) whose notifications `heard` returns."""
+        self._sequence = 0
+        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, protocol)
+        self._socket.setsockopt(SOL_NETLINK, NETLINK_CAP_ACK, 1)
+        self._socket.setsockopt(SOL_NETLINK, NETLINK_EXT_ACK, 1)
+        self._socket.bind((0, 0))
+        for group in groups:
+            self._socket.setsockopt(SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, group)
+
+    def fileno(self) -> int:
+        return self._socket.fileno()
+
+    def ignore(self, kind: int) -> None:
+        """Filter out notifications of this type, so that they do not wake the process."""
+        # The kernel writes it in the machine's byte order, but filters read big-endian.
+        program = instruction(LOAD_HALF, KIND_AT) + instruction(JUMP_IF_EQUAL, socket.htons(kind), 0, 1) + REFUSE + PASS
+        attach(self._socket, program)
+
+    def ask(self, kind: int, flags: int, body: bytes) -> list[Message]:
+        """Send a request and return its answers, up to the acknowledgement or the end of the dump. Raises the kernel's
+        error.
+
+        If something changed during a dump, entries may be missing (NLM_F_DUMP_INTR), so it is repeated.
+        """
+        for _ in range(MOST_DUMPS):
+            answers, whole = self._answers(kind, flags, body)
+            if whole:
+                break
+        return answers
+
+    def _answers(self, kind: int, flags: int, body: bytes) -> tuple[list[Message], bool]:
+        """The answers to one request, and whether they are consistent."""
+        self._sequence += 1
+        wants = NLM_F_REQUEST | flags | (0 if flags & NLM_F_DUMP == NLM_F_DUMP else NLM_F_ACK)
+        self._socket.send(message(kind, wants, body, self._sequence))
+        answers: list[Message] = []
+        whole = True
+        while True:
+            for answer in messages(memoryview(self._socket.recv(RECEIVE_BYTES))):
+                if answer.sequence != self._sequence:
+                    continue
+                whole = whole and not answer.flags & NLM_F_DUMP_INTR
+                if answer.kind in (NLMSG_ERROR, NLMSG_DONE):
+                    error = refusal(answer)
+                    if error is not None:
+                        raise error
+                    return answers, whole
+                answers.append(answer)
+
+    def commit(self, batch: bytes | bytearray) -> None:
+        """Send several messages as one transaction (nftables); the last change requests an acknowledgement.
+
+        The kernel has finished and answered when the send returns: the first message in the queue is an error or the
+        acknowledgement. Raises the error; then nothing was changed.
+        """
+        self._socket.send(batch)
+        answer = self._socket.recv(ANSWER_BYTES, socket.MSG_DONTWAIT)
+        if answer.startswith(NO_ERROR, HEADER.size):
+            return
+        error = refusal(next(messages(memoryview(answer))))
+        if error is not None:
+            self.heard()
+            raise error
+
+    def heard(self) -> list[Message]:
+        """All waiting messages, without blocking. Raises OSError(ENOBUFS) if notifications were lost."""
+        waiting: list[Message] = []
+        while True:
+            try:
+                data = self._socket.recv(RECEIVE_BYTES, socket.MSG_DONTWAIT)
+            except BlockingIOError:
+                return waiting
+            waiting += messages(memoryview(data))
+
+    def close(self) -> None:
+        self._socket.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        self.close()

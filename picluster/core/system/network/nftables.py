@@ -1,0 +1,302 @@
+"""Messages of nf_tables, the kernel's packet filter (linux/netfilter/nf_tables.h, nfnetlink.h; man 8 nft), as bytes.
+
+A change is a batch: a BEGIN message, the changes, an END message, sent as one datagram. The kernel applies all of it or
+nothing, atomically for packets. Numbers are big-endian here, unlike elsewhere in netlink.
+
+A rule is a list of expressions on registers: load data into register 1, compare it, return a verdict. An expression that is
+false ends the rule. So `ip daddr 10.0.0.5 drop` is  load(network header, offset 16, 4 bytes) · equal(…) · drop.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Iterable
+
+from picluster.core.system.network.netlink import (
+    HEADER,
+    NLM_F_ACK,
+    NLM_F_APPEND,
+    NLM_F_CREATE,
+    NLM_F_DUMP,
+    NLM_F_REQUEST,
+    Message,
+    Netlink,
+    attribute,
+    attributes,
+    message,
+    nested,
+    text,
+)
+
+__all__ = [
+    "ACCEPT",
+    "DROP",
+    "batch",
+    "chain",
+    "connection",
+    "delete_table",
+    "different",
+    "equal",
+    "fib_type",
+    "fill_set",
+    "flush_set",
+    "generation",
+    "is_in",
+    "is_rule",
+    "load",
+    "meta",
+    "network_order",
+    "new_set",
+    "new_table",
+    "not_in",
+    "rule",
+    "rules_of",
+    "socket_group",
+    "trial",
+]
+
+NETLINK_NETFILTER = 12
+NFNL_SUBSYS_NFTABLES, NFNL_MSG_BATCH_BEGIN, NFNL_MSG_BATCH_END = 10, 16, 17
+NFPROTO_INET, NFPROTO_ARP = 1, 3
+NFT_MSG_NEWTABLE, NFT_MSG_GETTABLE, NFT_MSG_DELTABLE, NFT_MSG_GETRULE, NFT_MSG_GETGEN = 0, 1, 2, 7, 16
+NFNL_BATCH_GENID, NFTA_GEN_ID = 1, 1
+NFT_MSG_NEWCHAIN, NFT_MSG_NEWRULE, NFT_MSG_NEWSET = 3, 6, 9
+NFT_MSG_NEWSETELEM, NFT_MSG_DELSETELEM = 12, 14
+NFTA_LIST_ELEM = 1
+NFTA_HOOK_HOOKNUM, NFTA_HOOK_PRIORITY = 1, 2
+NFTA_TABLE_NAME = 1
+NFTA_CHAIN_TABLE, NFTA_CHAIN_NAME, NFTA_CHAIN_HOOK, NFTA_CHAIN_TYPE = 1, 3, 4, 7
+NFTA_RULE_TABLE, NFTA_RULE_CHAIN, NFTA_RULE_EXPRESSIONS = 1, 2, 4
+NFTA_SET_TABLE, NFTA_SET_NAME, NFTA_SET_FLAGS, NFTA_SET_KEY_TYPE, NFTA_SET_KEY_LEN, NFTA_SET_ID = 1, 2, 3, 4, 5, 10
+NFT_SET_INTERVAL, NFT_SET_TIMEOUT = 0x4, 0x10
+TYPE_TIME = 43
+"""The type for `nft list` (nftables, include/datatype.h); the kernel ignores it."""
+NFTA_SET_ELEM_LIST_TABLE, NFTA_SET_ELEM_LIST_SET, NFTA_SET_ELEM_LIST_ELEMENTS = 1, 2, 3
+NFTA_SET_ELEM_KEY, NFTA_SET_ELEM_FLAGS, NFTA_SET_ELEM_TIMEOUT = 1, 3, 4
+NFT_SET_ELEM_INTERVAL_END = 0x1
+NFTA_EXPR_NAME, NFTA_EXPR_DATA = 1, 2
+NFTA_DATA_VALUE, NFTA_DATA_VERDICT, NFTA_VERDICT_CODE = 1, 2, 1
+NFT_REG_VERDICT, NFT_REG_1 = 0, 1
+NFT_PAYLOAD_NETWORK_HEADER, NFT_PAYLOAD_TRANSPORT_HEADER = 1, 2
+(
+    NFT_META_IIFNAME,
+    NFT_META_OIFNAME,
+    NFT_META_NFPROTO,
+    NFT_META_L4PROTO,
+    NFT_META_IIFKIND,
+    NFT_META_OIFKIND,
+    NFT_META_TIME_NS,
+) = (
+    6,
+    7,
+    15,
+    16,
+    26,
+    27,
+    30,
+)
+NFTA_CT_DIRECTION, NFT_CT_DIRECTION, NFT_CT_DST_IP, NFT_CT_DST_IP6 = 3, 1, 20, 22
+IP_CT_DIR_ORIGINAL, IP_CT_DIR_REPLY = 0, 1
+NFT_CMP_EQ, NFT_CMP_NEQ = 0, 1
+NFT_LOOKUP_F_INV = 0x1
+NFT_BYTEORDER_HTON = 1
+NFT_FIB_RESULT_ADDRTYPE, NFTA_FIB_F_DADDR = 3, 0x2
+NFT_SOCKET_CGROUPV2 = 3
+NF_DROP, NF_ACCEPT = 0, 1
+
+GENERIC = struct.Struct(">BBH")
+"""struct nfgenmsg: family, version, and for BEGIN and END the subsystem."""
+SUBSYSTEM = GENERIC.pack(socket.AF_UNSPEC, 0, NFNL_SUBSYS_NFTABLES)
+ANY_GENERATION = bytes(4)
+
+
+def number(kind: int, value: int) -> bytes:
+    return attribute(kind, value.to_bytes(4, "big"))
+
+
+def change(kind: int, family: int, *inner: bytes) -> bytes:
+    """One change of a batch. A new rule is added after the chain's existing ones."""
+    body = GENERIC.pack(family, 0, 0) + b"".join(inner)
+    return message(NFNL_SUBSYS_NFTABLES << 8 | kind, NLM_F_REQUEST | NLM_F_CREATE | NLM_F_APPEND, body)
+
+
+def batch(*changes: bytes, if_still: bytes = ANY_GENERATION) -> bytes:
+    """The changes as one transaction, for `Netlink.commit`: the last one requests an acknowledgement.
+
+    With `if_still`, a generation number, the kernel refuses it (ERESTART) if the ruleset has changed since.
+    """
+    end = message(NFNL_MSG_BATCH_END, NLM_F_REQUEST, SUBSYSTEM)
+    return trial(*changes, if_still=if_still) + end
+
+
+def trial(*changes: bytes, if_still: bytes = ANY_GENERATION) -> bytes:
+    """A transaction without an end. The kernel checks it and answers as usual, but then discards it, like `nft --check`."""
+    begin = message(NFNL_MSG_BATCH_BEGIN, NLM_F_REQUEST, SUBSYSTEM + attribute(NFNL_BATCH_GENID, if_still))
+    last = bytearray(changes[-1])
+    length, kind, flags, sequence, port = HEADER.unpack_from(last)
+    HEADER.pack_into(last, 0, length, kind, flags | NLM_F_ACK, sequence, port)
+    return begin + b"".join(changes[:-1]) + last
+
+
+def generation(netlink: Netlink) -> int:
+    """The ruleset's present generation. Each transaction in this network namespace increases it by one."""
+    answers = netlink.ask(NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_GETGEN, 0, GENERIC.pack(socket.AF_UNSPEC, 0, 0))
+    return int.from_bytes(attributes(answers[0].body[GENERIC.size :])[NFTA_GEN_ID], "big")
+
+
+def rules_of(netlink: Netlink, families: Iterable[int], table: str) -> list[bytes]:
+    """The tables of this name and all of their rules, as the kernel describes them in bytes. They are equal as long as
+    nothing in them has changed."""
+
+    def dump(kind: int, family: int, wanted: bytes = b"") -> list[Message]:
+        return netlink.ask(NFNL_SUBSYS_NFTABLES << 8 | kind, NLM_F_DUMP, GENERIC.pack(family, 0, 0) + wanted)
+
+    name = text(NFTA_TABLE_NAME, table)
+    found = [answer for answer in dump(NFT_MSG_GETTABLE, socket.AF_UNSPEC) if name in bytes(answer.body)]
+    for family in families:
+        found += dump(NFT_MSG_GETRULE, family, text(NFTA_RULE_TABLE, table))
+    # The omitted header contains the generation.
+    return [bytes([answer.body[0]]) + bytes(answer.body[GENERIC.size :]) for answer in found]
+
+
+def new_table(family: int, name: str) -> bytes:
+    """Does nothing if the table exists."""
+    return change(NFT_MSG_NEWTABLE, family, text(NFTA_TABLE_NAME, name))
+
+
+def delete_table(family: int, name: str) -> bytes:
+    """Delete the table with its content. Fails (ENOENT) if there is none."""
+    return change(NFT_MSG_DELTABLE, family, text(NFTA_TABLE_NAME, name))
+
+
+def new_set(family: int, table: str, name: str, set_id: int, key_bytes: int) -> bytes:
+    """A set of time intervals whose elements may have timeouts. `set_id` identifies it for rules in the same batch."""
+    return change(
+        NFT_MSG_NEWSET,
+        family,
+        text(NFTA_SET_TABLE, table),
+        text(NFTA_SET_NAME, name),
+        number(NFTA_SET_FLAGS, NFT_SET_INTERVAL | NFT_SET_TIMEOUT),
+        number(NFTA_SET_KEY_TYPE, TYPE_TIME),
+        number(NFTA_SET_KEY_LEN, key_bytes),
+        number(NFTA_SET_ID, set_id),
+    )
+
+
+def _elements(kind: int, family: int, table: str, set_name: str, *inner: bytes) -> bytes:
+    where = text(NFTA_SET_ELEM_LIST_TABLE, table) + text(NFTA_SET_ELEM_LIST_SET, set_name)
+    return change(kind, family, where, *inner)
+
+
+def flush_set(family: int, table: str, set_name: str) -> bytes:
+    """Remove all elements, if there are any."""
+    return _elements(NFT_MSG_DELSETELEM, family, table, set_name)
+
+
+def fill_set(family: int, table: str, set_name: str, end: bytes, timeout_ms: bytes, start: bytes = b"") -> bytes:
+    """Add all values from `start`, or else 0, up to `end`, excluded; `timeout_ms` has 8 bytes, big-endian."""
+
+    def key(value: bytes) -> bytes:
+        return nested(NFTA_SET_ELEM_KEY, attribute(NFTA_DATA_VALUE, value))
+
+    opening = nested(NFTA_LIST_ELEM, key(start or bytes(len(end))), attribute(NFTA_SET_ELEM_TIMEOUT, timeout_ms))
+    closing = nested(NFTA_LIST_ELEM, key(end), number(NFTA_SET_ELEM_FLAGS, NFT_SET_ELEM_INTERVAL_END))
+    elements = nested(NFTA_SET_ELEM_LIST_ELEMENTS, opening, closing)
+    return _elements(NFT_MSG_NEWSETELEM, family, table, set_name, elements)
+
+
+def chain(family: int, table: str, name: str, hook: int, priority: int) -> bytes:
+    """A chain of filter rules at one of the kernel's hooks. Packets that no rule drops pass."""
+    at = nested(NFTA_CHAIN_HOOK, number(NFTA_HOOK_HOOKNUM, hook), number(NFTA_HOOK_PRIORITY, priority & 0xFFFFFFFF))
+    kind = text(NFTA_CHAIN_TYPE, "filter")
+    return change(NFT_MSG_NEWCHAIN, family, text(NFTA_CHAIN_TABLE, table), text(NFTA_CHAIN_NAME, name), at, kind)
+
+
+def rule(family: int, table: str, chain_name: str, *expressions: bytes) -> bytes:
+    where = text(NFTA_RULE_TABLE, table) + text(NFTA_RULE_CHAIN, chain_name)
+    return change(NFT_MSG_NEWRULE, family, where, nested(NFTA_RULE_EXPRESSIONS, *expressions))
+
+
+def _expression(name: str, *inner: bytes) -> bytes:
+    return nested(NFTA_LIST_ELEM, text(NFTA_EXPR_NAME, name), nested(NFTA_EXPR_DATA, *inner))
+
+
+def is_rule(a_change: bytes) -> bool:
+    """Whether this change of a batch adds a rule."""
+    return int(HEADER.unpack_from(a_change)[1]) == NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_NEWRULE
+
+
+def load(offset: int, length: int, header: int = NFT_PAYLOAD_NETWORK_HEADER) -> bytes:
+    """Load bytes of the packet's ARP, IPv4 or IPv6 header into the register, or of another one, such as that of TCP."""
+    values = (NFT_REG_1, header, offset, length)
+    return _expression("payload", *(number(kind, value) for kind, value in enumerate(values, start=1)))
+
+
+def meta(key: int) -> bytes:
+    """Load metadata of the packet into the register."""
+    return _expression("meta", number(1, NFT_REG_1), number(2, key))
+
+
+def fib_type() -> bytes:
+    """Load the type of the route to the packet's destination into the register (RTN_LOCAL: this machine)."""
+    return _expression("fib", number(1, NFT_REG_1), number(2, NFT_FIB_RESULT_ADDRTYPE), number(3, NFTA_FIB_F_DADDR))
+
+
+def socket_group(level: int) -> bytes:
+    """Load the id of the packet's socket's control group (version 2), or of its ancestor at that level, into the register:
+    eight bytes in the machine's byte order."""
+    return _expression("socket", number(1, NFT_SOCKET_CGROUPV2), number(2, NFT_REG_1), number(3, level))
+
+
+def network_order(size: int) -> bytes:
+    """Convert the register's number of `size` bytes from the machine's byte order to big-endian, by which sets are
+    sorted."""
+    values = (NFT_REG_1, NFT_REG_1, NFT_BYTEORDER_HTON, size, size)
+    return _expression("byteorder", *(number(kind, value) for kind, value in enumerate(values, start=1)))
+
+
+def connection(key: int, *, direction: int | None = None) -> bytes:
+    """Load a property of the packet's tracked connection into the register; some keys need a direction. The rule ends if the
+    packet is not tracked."""
+    of = b"" if direction is None else attribute(NFTA_CT_DIRECTION, bytes([direction]))
+    return _expression("ct", number(1, NFT_REG_1), number(2, key), of)
+
+
+def equal(value: bytes) -> bytes:
+    """Continue only if the register has this value."""
+    return _compare(NFT_CMP_EQ, value)
+
+
+def different(value: bytes) -> bytes:
+    """Continue only if the register has another value."""
+    return _compare(NFT_CMP_NEQ, value)
+
+
+def _compare(how: int, value: bytes) -> bytes:
+    return _expression("cmp", number(1, NFT_REG_1), number(2, how), nested(3, attribute(NFTA_DATA_VALUE, value)))
+
+
+def not_in(set_name: str, set_id: int) -> bytes:
+    """Continue only if the register's value is not in the set."""
+    return _lookup(set_name, set_id, NFT_LOOKUP_F_INV)
+
+
+def is_in(set_name: str, set_id: int) -> bytes:
+    """Continue only if the register's value is in the set."""
+    return _lookup(set_name, set_id, 0)
+
+
+def _lookup(set_name: str, set_id: int, flags: int) -> bytes:
+    return _expression("lookup", text(1, set_name), number(2, NFT_REG_1), number(4, set_id), number(5, flags))
+
+
+def _verdict(code: int) -> bytes:
+    verdict = nested(NFTA_DATA_VERDICT, number(NFTA_VERDICT_CODE, code))
+    return _expression("immediate", number(1, NFT_REG_VERDICT), nested(2, verdict))
+
+
+DROP = _verdict(NF_DROP)
+"""Drop the packet."""
+ACCEPT = _verdict(NF_ACCEPT)
+"""End this chain; other chains still process the packet."""

@@ -1,0 +1,93 @@
+"""Runs programs of the system, most of them for disks and file systems."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from picluster.core.model.containers import disk_label
+from picluster.core.model.volume_space import Space
+from picluster.errors import DiskMissingError, PiclusterError, VolumeError
+
+__all__ = ["COMMAND_S", "device_of", "end_users", "find_disk", "run", "space_of", "unmount"]
+
+COMMAND_S = 60.0
+UNMOUNT_TRIES = 20
+OPENED = ("cwd", "root", "exe")
+
+
+def run(*words: str, most_s: float = COMMAND_S, kind: type[PiclusterError] = VolumeError) -> str:
+    """Returns its standard output. Raises an error of this kind with what it said."""
+    try:
+        done = subprocess.run(
+            words, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", timeout=most_s, check=False
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise kind(f"{' '.join(words)} failed: {error}") from error
+    if done.returncode != 0:
+        said = [line for line in done.stderr.strip().splitlines() if line[:1].strip()]  # mount indents a general hint
+        raise kind(f"{' '.join(words)} failed: {said[-1] if said else f'exit code {done.returncode}'}")
+    return done.stdout
+
+
+def find_disk(serial: str) -> str:
+    """The device of a disk that `up` has formatted for volumes. Raises DiskMissingError."""
+    try:
+        return run("findfs", f"LABEL={disk_label(serial)}").strip()
+    except VolumeError as error:
+        raise DiskMissingError(f"its disk {serial} is not connected, or not formatted yet: picluster up") from error
+
+
+def device_of(place: Path) -> Path:
+    """The device that is mounted there (man 5 proc, mounts)."""
+    mounts = (line.split() for line in Path("/proc/mounts").read_text(encoding="utf-8").splitlines())
+    return Path(next((words[0] for words in mounts if words[1] == str(place)), "/"))
+
+
+def space_of(place: Path) -> Space:
+    """Of the file system that is mounted there. Raises VolumeError."""
+    try:
+        found = os.statvfs(place)
+    except OSError as error:
+        raise VolumeError(f"{place} cannot be looked at: {error.strerror}") from error
+    return Space((found.f_blocks - found.f_bfree) * found.f_frsize, found.f_bavail * found.f_frsize)
+
+
+def unmount(place: Path, *, lazily: bool = True) -> None:
+    """The last processes that use it may still be ending. Raises VolumeError."""
+    for _ in range(UNMOUNT_TRIES):
+        if not place.is_mount():
+            return
+        with suppress(VolumeError):
+            run("umount", str(place))
+            return
+        time.sleep(0.1)
+    run("umount", *(["--lazy"] if lazily else []), str(place))
+
+
+def end_users(place: Path) -> None:
+    """Kill the processes that have files of the file system open that is mounted there, such as a user's shell. Raises
+    VolumeError."""
+    try:
+        device = place.stat().st_dev
+    except OSError as error:
+        raise VolumeError(f"{place} cannot be looked at: {error.strerror}") from error
+    for process in Path("/proc").glob("[0-9]*"):
+        if device in _devices(process, place):
+            with suppress(ProcessLookupError):
+                os.kill(int(process.name), signal.SIGKILL)
+
+
+def _devices(process: Path, place: Path) -> Iterator[int]:
+    """Of its open files whose paths are below the place. In a container that may be another file system. Other files are not
+    looked at, since one of a silent file server would never answer."""
+    with suppress(OSError):
+        for name in (*OPENED, *(f"fd/{number.name}" for number in (process / "fd").iterdir())):
+            with suppress(OSError):
+                if (process / name).readlink().is_relative_to(place):
+                    yield (process / name).stat().st_dev

@@ -1,0 +1,36 @@
+"""How and why a floating address came to its holder."""
+
+from __future__ import annotations
+
+from picluster.core.model.messages import Cause
+from picluster.core.model.snapshot import FloatingView, MoveView
+
+_CAUSES = {
+    Cause.FIRST.value: "nobody held it before",
+    Cause.SILENCE.value: "{previous} fell silent",
+    Cause.STOPPED.value: "{previous} was stopped",
+    Cause.STANDBY.value: "{previous} was put on standby",
+    Cause.UNFIT.value: "{previous} could no longer hold it",
+    Cause.MOVED.value: "it was asked for",
+    Cause.FAILBACK.value: "{holder} is preferred and back",
+    Cause.EXPIRED.value: "{previous} lost its majority",
+}
+
+A_WHILE_MS = 10_000
+"""Longer outages are shown in seconds."""
+
+
+def told_move(floating: FloatingView) -> str:
+    """The last move of an address as a sentence: `web → pi3 after 148 ms: pi1 fell silent`."""
+    move = floating.last_move
+    if move is None:
+        return f"{floating.name}: nobody holds it"
+    outage = f"{move.outage_ms:.0f} ms" if move.outage_ms < A_WHILE_MS else f"{move.outage_ms / 1e3:.1f} s"
+    after = f" after {outage}" if move.previous else ""
+    return f"{floating.name} → {move.holder}{after}: {told_cause(move)}"
+
+
+def told_cause(move: MoveView) -> str:
+    """Why the address moved. A cause that this version does not know is shown as received."""
+    words = _CAUSES.get(move.cause)
+    return move.cause if words is None else words.format(previous=move.previous or "the holder before", holder=move.holder)

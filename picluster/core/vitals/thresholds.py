@@ -1,0 +1,123 @@
+"""Readings that get worse as they grow: each with its levels for a warning and for bad, and their sources.
+
+Levels without a source were chosen so that a healthy Pi at work stays below them.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from picluster.core.model.vitals import Vitals
+from picluster.core.vitals.reading import Reading, Verdict
+
+
+@dataclass(frozen=True, slots=True)
+class Level:
+    """The value from which a verdict applies, and its reason."""
+
+    value: float
+    reason: str
+
+
+NEVER = Level(float("inf"), "")
+
+
+@dataclass(frozen=True, slots=True)
+class Scale:
+    """How to judge one number of `Vitals`."""
+
+    name: str
+    field: str
+    words: str
+    """The value as text: a template for `str.format`."""
+    warning: Level
+    bad: Level
+    mend: str
+
+    def judge(self, vitals: Vitals) -> Reading:
+        value: float | None = getattr(vitals, self.field)
+        if value is None:
+            return Reading(self.name, "unknown", Verdict.UNKNOWN)
+        words = self.words.format(value)
+        for verdict, level in ((Verdict.BAD, self.bad), (Verdict.WARNING, self.warning)):
+            if value >= level.value:
+                return Reading(self.name, words, verdict, level.reason, self.mend)
+        return Reading(self.name, words)
+
+
+# Raspberry Pi's documentation, "Frequency management and thermal control": the processor is slowed down step by step from
+# 80 °C on, and at 85 °C, the limit of all models, the graphics processor with it.
+TEMPERATURE = Scale(
+    "temperature",
+    "temperature_c",
+    "{:.1f} °C",
+    Level(80, "from 80 °C on a Pi slows itself down"),
+    Level(85, "85 °C is the limit of every Pi"),
+    "give it air: a fan, a heat sink, a case that is open, a place away from the others",
+)
+LOAD = Scale(
+    "load",
+    "load_percent",
+    "{} % of its cores",
+    Level(200, "twice as many tasks want to run as there are cores; only the agent has priority"),
+    NEVER,
+    "see what runs there: top",
+)
+MEMORY = Scale(
+    "memory",
+    "memory_percent",
+    "{} % taken",
+    Level(90, "little is left, so files are read from the card again and again"),
+    Level(97, "the kernel is about to end programs"),
+    "see which programs use it: ps aux --sort -rss | head",
+)
+SWAP = Scale(
+    "swap",
+    "swap_percent",
+    "{} % taken",
+    Level(80, "when it is full, the kernel ends programs"),
+    NEVER,
+    "see which programs use the memory: ps aux --sort -rss | head",
+)
+PROCESSOR_PRESSURE = Scale(
+    "processor pressure",
+    "processor_pressure_percent",
+    "{} % of the time a program waits",
+    Level(60, "programs wait for a processor more than they run"),
+    NEVER,
+    "see what runs there: top",
+)
+# systemd-oomd ends programs at 60 % by itself (man 5 oomd.conf, DefaultMemoryPressureLimit).
+MEMORY_PRESSURE = Scale(
+    "memory pressure",
+    "memory_pressure_percent",
+    "{} % of the time a program waits",
+    Level(10, "programs wait until the kernel frees memory"),
+    Level(60, "the kernel spends most of the time freeing memory"),
+    "end something there, or move it to a board with more memory",
+)
+DISK_PRESSURE = Scale(
+    "disk pressure",
+    "disk_pressure_percent",
+    "{} % of the time a program waits",
+    Level(60, "programs wait for the card or disk more than they run"),
+    NEVER,
+    "see which programs write: iotop -ao; move what writes much to an SSD",
+)
+DISK = Scale(
+    "disk",
+    "disk_percent",
+    "{} % full",
+    Level(90, "little room is left"),
+    Level(98, "programs cannot write any more, or soon cannot"),
+    "see what uses the space: du -xh / | sort -h | tail; then: apt clean, journalctl --vacuum-size=50M",
+)
+# JESD84-B51, DEVICE_LIFE_TIME_EST: the device's own estimate, in steps of a tenth.
+WEAR = Scale(
+    "wear",
+    "disk_wear_percent",
+    "{} % of its life used",
+    Level(80, "the card or eMMC reports that it is nearly worn out"),
+    Level(100, "the card or eMMC reports that it is worn out"),
+    "replace it while it can still be read: picluster image flash, picluster node replace",
+)

@@ -1,0 +1,190 @@
+"""From raw readings to verdicts: those with thresholds are judged by a `Scale`, the others by the functions here.
+
+Verdicts do not affect failover. A board with bad readings keeps its addresses as long as it renews them.
+"""
+
+from __future__ import annotations
+
+from picluster.core.model.timing import Timing
+from picluster.core.model.vitals import Vitals
+from picluster.core.vitals import thresholds
+from picluster.core.vitals.reading import Reading, Verdict, worst
+
+SINCE_START = 16
+"""The shift of the bits for "since the board started" (Raspberry Pi's documentation of `vcgencmd`)."""
+UNDER_VOLTAGE, CAPPED, THROTTLED, SOFT_LIMIT = 0x1, 0x2, 0x4, 0x8
+SLOWED = CAPPED | THROTTLED | SOFT_LIMIT
+SETTLING_S = 300
+"""How long after its start a board may be without a time server."""
+FAN_NEEDED_C = 70
+"""A Pi 5 starts its fan at 50 °C and has it at full speed at 75 (its device tree overlays, fan_temp0 to fan_temp3)."""
+
+
+def judge(vitals: Vitals | None, slack_ms: float = Timing().slack_ms) -> tuple[Reading, ...]:
+    """Every reading, in the order in which they are shown; empty without measurements. `slack_ms` is by how much the agent
+    may be late before a lease is lost (`Timing.slack_ms`)."""
+    if vitals is None:
+        return ()
+    return (
+        thresholds.TEMPERATURE.judge(vitals),
+        _voltage(vitals),
+        _throttling(vitals),
+        _clock_speed(vitals),
+        _fan(vitals),
+        _supply(vitals),
+        thresholds.LOAD.judge(vitals),
+        thresholds.PROCESSOR_PRESSURE.judge(vitals),
+        thresholds.MEMORY.judge(vitals),
+        thresholds.MEMORY_PRESSURE.judge(vitals),
+        thresholds.SWAP.judge(vitals),
+        thresholds.DISK.judge(vitals),
+        thresholds.DISK_PRESSURE.judge(vitals),
+        _file_system(vitals),
+        thresholds.WEAR.judge(vitals),
+        _link(vitals),
+        _link_errors(vitals),
+        _traffic(vitals),
+        _time(vitals),
+        _punctuality(vitals, slack_ms),
+        _uptime(vitals),
+    )
+
+
+def unwell(vitals: Vitals | None) -> bool:
+    """Whether any of them is bad."""
+    return worst(judge(vitals)) is Verdict.BAD
+
+
+def _unknown(name: str) -> Reading:
+    return Reading(name, "unknown", Verdict.UNKNOWN)
+
+
+def _voltage(vitals: Vitals) -> Reading:
+    bits = vitals.throttled
+    if bits is None:
+        return _unknown("voltage")
+    mend = "use the board's own power supply and a short, thick cable; take USB disks to a hub with its own supply"
+    if bits & UNDER_VOLTAGE:
+        return Reading("voltage", "too low now", Verdict.BAD, "below 4.63 V a Pi may crash or damage its card", mend)
+    if bits & UNDER_VOLTAGE << SINCE_START:
+        return Reading("voltage", "was too low", Verdict.WARNING, "it has been too low since the board started", mend)
+    return Reading("voltage", "enough")
+
+
+def _throttling(vitals: Vitals) -> Reading:
+    bits = vitals.throttled
+    if bits is None:
+        return _unknown("throttling")
+    mend = "look at its temperature and its voltage: one of them is the cause"
+    if bits & SLOWED:
+        return Reading("throttling", "slowed down now", Verdict.WARNING, "the firmware keeps the processor slow", mend)
+    # A 3B+ reaches its soft limit from 60 °C on in normal operation, so that is not reported afterwards.
+    if bits & (CAPPED | THROTTLED) << SINCE_START:
+        return Reading("throttling", "was slowed down", Verdict.WARNING, "the firmware has slowed it since its start", mend)
+    return Reading("throttling", "none")
+
+
+def _clock_speed(vitals: Vitals) -> Reading:
+    if vitals.clock_mhz is None:
+        return _unknown("clock speed")
+    limit = "" if vitals.clock_limit_mhz is None else f" of {vitals.clock_limit_mhz}"
+    return Reading("clock speed", f"{vitals.clock_mhz}{limit} MHz")
+
+
+def _fan(vitals: Vitals) -> Reading:
+    if vitals.fan_rpm is None:
+        return _unknown("fan")
+    if vitals.fan_rpm == 0 and (vitals.temperature_c or 0) >= FAN_NEEDED_C:
+        reason = f"it should have started long before {FAN_NEEDED_C} °C"
+        return Reading("fan", "stands still", Verdict.BAD, reason, "see whether it is plugged in, and turns freely")
+    return Reading("fan", f"{vitals.fan_rpm} rpm" if vitals.fan_rpm else "off")
+
+
+def _supply(vitals: Vitals) -> Reading:
+    """Never bad by itself: a board that is powered through its pins cannot know its supply. Its voltage shows a problem."""
+    return _unknown("supply") if vitals.supply_ma is None else Reading("supply", f"{vitals.supply_ma / 1_000:g} A promised")
+
+
+def _file_system(vitals: Vitals) -> Reading:
+    if vitals.disk_read_only:
+        mend = "save what is on it, then write a new card: picluster image flash, picluster node replace"
+        reason = "Linux has stopped writing to it, as it does after errors"
+        return Reading("file system", "read-only", Verdict.BAD, reason, mend)
+    if vitals.disk_errors:
+        reason = "the card or disk has lost or corrupted data"
+        mend = "check it at the next start (fsck.mode=force in cmdline.txt), and replace the card if new errors appear"
+        return Reading("file system", f"{vitals.disk_errors} errors", Verdict.BAD, reason, mend)
+    if vitals.disk_read_only is None and vitals.disk_errors is None:
+        return _unknown("file system")
+    return Reading("file system", "no errors" if vitals.disk_errors == 0 else "writable")
+
+
+def _link(vitals: Vitals) -> Reading:
+    speed_mbps, limit_mbps = vitals.link_mbps, vitals.link_limit_mbps
+    if speed_mbps is None:
+        return _unknown("link")
+    words = f"{speed_mbps} Mbit/s" + (", half duplex" if vitals.link_full_duplex is False else "")
+    if vitals.link_full_duplex is False:
+        reason = "if the two ends disagree on duplex, frames are lost whenever both send"
+        return Reading("link", words, Verdict.BAD, reason, "let the switch's port negotiate by itself; try another cable")
+    if limit_mbps is not None and speed_mbps < min(limit_mbps, 1_000):
+        reason = f"this interface can do {limit_mbps} Mbit/s"
+        return Reading("link", words, Verdict.WARNING, reason, "try another cable, then another port of the switch")
+    return Reading("link", words)
+
+
+def _link_errors(vitals: Vitals) -> Reading:
+    errors = vitals.link_errors
+    if errors is None:
+        return _unknown("link errors")
+    # A lost frame now and then is normal; a bad cable loses some every second.
+    if vitals.uptime_s is not None and errors > max(10, vitals.uptime_s / 60):
+        reason = "more than one frame a minute was lost since the board started"
+        return Reading("link errors", str(errors), Verdict.WARNING, reason, "try another cable, then another port")
+    return Reading("link errors", str(errors))
+
+
+def _traffic(vitals: Vitals) -> Reading:
+    """Never bad by itself: how much is normal depends on the board's work."""
+    received, sent = vitals.received_bytes_per_s, vitals.sent_bytes_per_s
+    if received is None or sent is None:
+        return _unknown("traffic")
+    return Reading("traffic", f"{_kilobytes(received)} in, {_kilobytes(sent)} out")
+
+
+def _kilobytes(bytes_per_s: int) -> str:
+    return f"{bytes_per_s / 1_000:,.0f} kB/s"
+
+
+def _time(vitals: Vitals) -> Reading:
+    if vitals.clock_synchronised is None:
+        return _unknown("time")
+    if vitals.clock_synchronised:
+        return Reading("time", "synchronised")
+    if vitals.uptime_s is not None and vitals.uptime_s < SETTLING_S:
+        return Reading("time", "not synchronised yet")
+    reason = "leases do not need it, but certificates, logs and backups do"
+    return Reading(
+        "time", "not synchronised", Verdict.WARNING, reason, "see which server it asks: timedatectl timesync-status"
+    )
+
+
+def _punctuality(vitals: Vitals, slack_ms: float) -> Reading:
+    lateness_ms = vitals.lateness_ms
+    if lateness_ms is None:
+        return _unknown("punctuality")
+    words = f"{lateness_ms:g} ms late at worst"
+    mend = "see what delays the agent: `picluster docs agent`, Real time; or take a longer lease: picluster tune"
+    if lateness_ms >= slack_ms:
+        return Reading("punctuality", words, Verdict.BAD, f"a lease is lost after {slack_ms:g} ms", mend)
+    if lateness_ms >= slack_ms / 2:
+        return Reading("punctuality", words, Verdict.WARNING, f"a lease is lost after {slack_ms:g} ms", mend)
+    return Reading("punctuality", words)
+
+
+def _uptime(vitals: Vitals) -> Reading:
+    if vitals.uptime_s is None:
+        return _unknown("uptime")
+    days, seconds = divmod(vitals.uptime_s, 86_400)
+    hours, minutes = seconds // 3_600, seconds % 3_600 // 60
+    return Reading("uptime", f"{days} d {hours} h" if days else f"{hours} h {minutes} min")

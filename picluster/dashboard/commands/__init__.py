@@ -1,0 +1,1 @@
+"""`picluster watch` and `status`."""

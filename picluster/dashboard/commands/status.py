@@ -1,0 +1,111 @@
+"""Show the current state of a cluster.
+
+On a node, it asks the local agent. On any other machine, or if you name an inventory, it listens to the nodes
+for a moment.
+
+Exit code 0: healthy; 1: degraded; 2: down, or no node answered.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+
+from picluster.agent.commands.agent_commands import add_run_dir, agent_status, asks_here
+from picluster.agent.commands.observer_session import add_cluster, join, listen
+from picluster.agent.messenger import is_after_0_1
+from picluster.core.console.time_arguments import length_s
+from picluster.core.model.serialization import Plain, plain
+from picluster.core.model.snapshot import ClusterSnapshot, Health, NodeState
+from picluster.core.texts.links import AWAY
+from picluster.core.texts.summary import summary
+from picluster.core.vitals import Reading, judge, troubles
+
+EXIT_CODES = {Health.HEALTHY: 0, Health.DEGRADED: 1, Health.DOWN: 2}
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_cluster(parser, "on a node its agent is asked; elsewhere the only one, here or in inventory/")
+    add_run_dir(parser)
+    parser.add_argument(
+        "--wait", type=seconds, default=3.0, metavar="S", help="how long to listen as an observer at most (default: 3)"
+    )
+    parser.add_argument("--json", action="store_true", help="print everything as JSON")
+
+
+def seconds(word: str) -> float:
+    """A time to wait. ValueError, which argparse reports, for what is none."""
+    value = length_s(word)
+    if not 0 <= value <= 3_600:
+        raise ValueError(word)
+    return value
+
+
+def run(arguments: argparse.Namespace) -> int:
+    snapshot, not_believed = told(arguments) if asks_here(arguments) else observed(arguments)
+    if arguments.json:
+        whole = {"health": snapshot.health.value, "cluster": plain(snapshot), "not_believed": not_believed}
+        print(json.dumps({**whole, "readings": plain(readings_of(snapshot))}, indent=2))
+    else:
+        print(drawn(snapshot), end="")
+        print("", *filter(None, (unheard(snapshot), *unwell(snapshot))), sep="\n")
+    return EXIT_CODES[snapshot.health]
+
+
+def readings_of(snapshot: ClusterSnapshot) -> dict[str, tuple[Reading, ...]]:
+    """How each board feels, by the node's name; docs/help/vitals.md explains the readings."""
+    return {node.name: judge(node.vitals, snapshot.slack_ms) for node in snapshot.nodes}
+
+
+def unheard(snapshot: ClusterSnapshot) -> str:
+    """What to do where no node has answered; empty where one has, be it the one that was asked."""
+    if any(node.heard_s is not None or node.version for node in snapshot.nodes):
+        return ""
+    return f"no node of {snapshot.cluster} answered. To set them up: picluster up. To find out why: picluster doctor"
+
+
+def unwell(snapshot: ClusterSnapshot) -> list[str]:
+    """A line for each board that does not feel well. It changes no exit code: the addresses are held nevertheless."""
+    found = {name: troubles(readings) for name, readings in readings_of(snapshot).items()}
+    return [
+        f"{name}: {', '.join(f'{reading.name} {reading.value}' for reading in readings)}"
+        for name, readings in found.items()
+        if readings
+    ]
+
+
+def drawn(snapshot: ClusterSnapshot) -> str:
+    """As the dashboard has it; in a few lines on nodes, which are not given what draws."""
+    try:
+        from picluster.dashboard.export import shown as picture  # noqa: PLC0415  see above
+    except ModuleNotFoundError:
+        return summary(snapshot)
+    return picture(snapshot)
+
+
+def told(arguments: argparse.Namespace) -> tuple[ClusterSnapshot, Plain]:
+    """What the agent of this machine says, and how many datagrams of which kind it did not believe."""
+    status = agent_status(arguments)
+    return status.cluster, plain(status.not_believed)
+
+
+def observed(arguments: argparse.Namespace) -> tuple[ClusterSnapshot, Plain]:
+    """What an observer sees, as soon as it has heard everybody, or when its time is over; and what it did not believe."""
+    observer = join(arguments)
+    try:
+        listen(observer, arguments.wait, complete)
+        return observer.snapshot(), plain(dict(observer.messenger.counters))
+    finally:
+        observer.close()
+
+
+def complete(seen: ClusterSnapshot) -> bool:
+    """Whether everybody has been heard, and has told how its services are."""
+    if any(node.state is NodeState.STARTING for node in seen.nodes):
+        return False
+    there = {node.name for node in seen.nodes if node.state not in AWAY and is_after_0_1(node.version)}
+    candidates = {floating.name: floating.candidates for floating in seen.addresses}
+    return all(
+        there.intersection(candidates.get(service.address or "", ())) <= {one.node for one in service.nodes}
+        for service in seen.services
+    )

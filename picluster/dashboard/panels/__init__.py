@@ -1,0 +1,1 @@
+"""The panels of the dashboard. Each turns a snapshot into lines of a given width."""

@@ -1,0 +1,73 @@
+"""The last line with the keys or a question, and the help page."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from rich.cells import cell_len
+
+from picluster.core.console.canvas import Frame, Line
+from picluster.core.console.palette import PLAIN, QUIET, STRONG, WARNING
+from picluster.lights.lamp_glyphs import legend
+
+
+@dataclass(frozen=True, slots=True)
+class Key:
+    """A key, or several such as `1-5`, in the help line and on the help page."""
+
+    keys: str
+    word: str
+    """One word for the key line."""
+    meaning: str = ""
+    """The explanation on the help page."""
+
+
+ALWAYS = (Key("?", "help"), Key("q", "quit"))
+BROWSING = (
+    Key("up/down", "choose", "choose a node: the keys then apply to it"),
+    Key("Enter", "look into", "all details of the chosen node; Esc goes back"),
+    Key("Tab", "links", "the links between all nodes, with their names"),
+    Key("/", "filter", "show only nodes with these words: a name, a state, a role"),
+)
+COLUMN_MEANINGS = (
+    ("links", "a cell for each node, in the order of the lines: does it receive from it?"),
+    ("trip", "the round trip between it and this dashboard"),
+    ("jitter", "how much its heartbeats come early or late"),
+    ("loss", "on its worst link: of datagrams to it, and from it"),
+    ("lease", "the remaining time as a bar, and the full length"),
+)
+
+
+def key_line(keys: Sequence[Key], prompt: str, frame: Frame) -> Line:
+    """The prompt, if there is one; otherwise all keys that fit, always with help and quit."""
+    if prompt:
+        return frame.row((frame.fit(prompt, frame.inner), WARNING))
+    room = frame.inner - sum(_cells(key) for key in ALWAYS)
+    shown: list[Key] = []
+    for key in keys:
+        room -= _cells(key)
+        if room < 0:
+            break
+        shown.append(key)
+    return frame.row(*(piece for key in (*shown, *ALWAYS) for piece in ((key.keys, STRONG), (f" {key.word}  ", QUIET))))
+
+
+def _cells(key: Key) -> int:
+    return cell_len(key.keys) + cell_len(key.word) + 3
+
+
+def help_page(keys: Sequence[Key], frame: Frame, height: int) -> list[Line]:
+    """The keys, then the lamps, then the columns; cut at the end if they do not fit."""
+    return [
+        frame.rule("keys"),
+        *_explained([(key.keys, key.meaning) for key in (*keys, *BROWSING)], frame),
+        frame.rule("lamps"),
+        *legend(frame),
+        frame.rule("columns"),
+        *_explained(COLUMN_MEANINGS, frame),
+    ][:height]
+
+
+def _explained(pairs: Sequence[tuple[str, str]], frame: Frame) -> list[Line]:
+    return [frame.row((frame.fit(term, 11) + "  ", STRONG), (meaning, PLAIN)) for term, meaning in pairs]

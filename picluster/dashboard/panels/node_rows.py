@@ -1,0 +1,41 @@
+"""Each node with values derived from the snapshot: the states of its links, and its board's bad readings."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+
+from picluster.core.model.snapshot import ClusterSnapshot, NodeView
+from picluster.core.texts.links import Way, ways
+from picluster.core.vitals import Reading, Verdict, judge, troubles
+from picluster.lights.state_colours import Light, light_of
+
+__all__ = ["Entry", "roster"]
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    node: NodeView
+    ways: tuple[Way, ...]
+    """The states of its links from each node, in the snapshot's order."""
+    troubles: Sequence[Reading]
+    """Readings of its board that are a warning or bad, the bad ones first."""
+
+    @property
+    def light(self) -> Light:
+        """What the lamps of its board show."""
+        return light_of(self.node, unwell=bool(self.troubles) and self.troubles[0].verdict is Verdict.BAD)
+
+    def verdict(self, name: str) -> Verdict:
+        """The verdict on the reading of this name."""
+        return next((reading.verdict for reading in self.troubles if reading.name == name), Verdict.GOOD)
+
+
+@lru_cache(maxsize=4)
+def roster(snapshot: ClusterSnapshot) -> tuple[Entry, ...]:
+    """All nodes, in the snapshot's order. Cached, since several panels need it, each for its height first."""
+    return tuple(
+        Entry(node, ways, troubles(judge(node.vitals, snapshot.slack_ms)))
+        for node, ways in zip(snapshot.nodes, ways(snapshot), strict=True)
+    )

@@ -1,0 +1,63 @@
+"""Scans the local network for machines, in a few seconds."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from ipaddress import IPv4Address
+
+from picluster.core.model.inventory import DEFAULT_SSH_PORT
+from picluster.core.model.local_network import Ear, Service
+from picluster.core.system.network.tcp_check import open_doors
+from picluster.discovery.scan.hosts import DEFAULT_NAMES, KINDS, Host, gathered
+from picluster.discovery.scan.mdns_diagnosis import silent_pis
+from picluster.discovery.system.browser import browse
+from picluster.discovery.system.local_network import near, neighbours, nudge
+from picluster.discovery.system.multicast_check import ears
+from picluster.errors import KernelError
+
+__all__ = ["Look", "NetworkScan"]
+
+ECHO_S = 0.5
+ARP_S = 0.5
+DOOR_S = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class Look:
+    """The result of one scan."""
+
+    hosts: tuple[Host, ...]
+    ears: tuple[Ear, ...]
+    open_doors: frozenset[str]
+    """Addresses of silent Pis that take SSH."""
+    failure: tuple[str, ...] = ()
+    """Why mDNS does not work on this machine; empty where it does."""
+
+
+class NetworkScan:
+    """Scans repeatedly. The first scan covers all near addresses, the next ones only the machines found before."""
+
+    def __init__(self, seconds: float) -> None:
+        self._seconds = seconds
+        self._known: frozenset[IPv4Address] = frozenset(near())
+
+    def look(self) -> Look:
+        # The kernel sends its ARP requests while `_heard` listens.
+        nudge(self._known, 0)
+        services, failure = self._heard()
+        nudge(_addresses(services), ARP_S)
+        around = neighbours()
+        self._known = frozenset(one.address for one in around)
+        hosts = gathered(services, around)
+        return Look(hosts, ears(ECHO_S), open_doors(silent_pis(hosts), DEFAULT_SSH_PORT, DOOR_S), failure)
+
+    def _heard(self) -> tuple[Sequence[Service], tuple[str, ...]]:
+        try:
+            return browse(KINDS, self._seconds, DEFAULT_NAMES), ()
+        except KernelError as error:
+            return (), (str(error),)
+
+
+def _addresses(services: Sequence[Service]) -> frozenset[IPv4Address]:
+    return frozenset(IPv4Address(host) for one in services for host in one.addresses if "." in host)

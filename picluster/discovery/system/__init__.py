@@ -1,0 +1,1 @@
+"""mDNS on the real network: announcing agents and finding them."""

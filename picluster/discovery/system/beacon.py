@@ -1,0 +1,109 @@
+"""Announces this agent by mDNS and finds others, in its own thread (RFC 6762, RFC 6763).
+
+mDNS delays replies, repeats announcements and cleans caches, while the agent's loop must decide within milliseconds. So they
+do not share a thread. This module starts the thread and passes on its results through a mailbox with a descriptor. The
+thread runs `picluster.discovery.system.mdns`, and imports it there, so that the agent does not wait for zeroconf and asyncio
+to load.
+"""
+
+from __future__ import annotations
+
+import logging
+import socket
+import threading
+from collections.abc import Collection
+from contextlib import suppress
+
+from picluster.core.model.inventory import IPAddress
+from picluster.core.model.sighting import Sighting
+from picluster.discovery.records import Announcement
+
+CLOSING_S = 0.5
+MOST_WAITING = 256
+
+log = logging.getLogger(__name__)
+
+
+class ZeroconfBeacon:
+    """A `picluster.core.ports.Beacon`. It raises no errors of the network: if mDNS does not work, it logs that once and
+    keeps trying.
+
+    `interfaces` are names of interfaces, or own addresses, to use; empty: all except the loopback.
+    `leave_out` are addresses that are never announced: the floating ones, which do not belong to this machine.
+    """
+
+    def __init__(
+        self, announcement: Announcement, *, interfaces: Collection[str] = (), leave_out: Collection[IPAddress] = ()
+    ) -> None:
+        self._announcement = announcement
+        self._interfaces = tuple(interfaces)
+        self._leave_out = tuple(leave_out)
+        self._mailbox = Mailbox()
+        self._stop, self._stopped = socket.socketpair()
+        self._thread = threading.Thread(target=self._run, name="beacon", daemon=True)
+        self._thread.start()
+
+    def fileno(self) -> int:
+        return self._mailbox.fileno()
+
+    def sightings(self) -> list[Sighting]:
+        """Sightings since the last call, oldest first; only the latest of each agent's run."""
+        return self._mailbox.take()
+
+    def close(self) -> None:
+        """Sends a goodbye and ends the thread, in at most half a second. Can be repeated."""
+        if self._stop.fileno() < 0:
+            return
+        self._stop.close()
+        self._thread.join(CLOSING_S)
+        if self._thread.is_alive():
+            log.warning("mDNS did not end in %.1f s; its goodbye may be missing", CLOSING_S)
+        self._mailbox.close()
+
+    def _run(self) -> None:
+        try:
+            from picluster.discovery.system import mdns  # noqa: PLC0415  loading it takes a second on a Pi Zero
+
+            with self._stopped:
+                mdns.run(self._announcement, self._interfaces, self._leave_out, self._mailbox, self._stopped)
+        except Exception:  # a bug must not look like a quiet network
+            log.exception("mDNS discovery has failed; peers without an address in the inventory are no longer found")
+
+
+class Mailbox:
+    """Passes sightings between threads. It keeps only the latest of each run, so its size is limited."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._waiting: dict[tuple[str, str, int], Sighting] = {}
+        self._reading, self._writing = socket.socketpair()
+        self._reading.settimeout(0)
+        self._writing.settimeout(0)
+
+    def fileno(self) -> int:
+        return self._reading.fileno()
+
+    def put(self, sighting: Sighting) -> None:
+        key = sighting.cluster, sighting.node, sighting.incarnation
+        with self._lock:
+            self._waiting.pop(key, None)
+            self._waiting[key] = sighting
+            if len(self._waiting) > MOST_WAITING:
+                del self._waiting[next(iter(self._waiting))]
+            # An error means that a byte is waiting already, or that the reader has closed.
+            with suppress(OSError):
+                self._writing.send(b"\0")
+
+    def take(self) -> list[Sighting]:
+        with self._lock:
+            with suppress(BlockingIOError):
+                while self._reading.recv(4_096):
+                    pass
+            sightings = list(self._waiting.values())
+            self._waiting.clear()
+        return sightings
+
+    def close(self) -> None:
+        with self._lock:
+            self._reading.close()
+            self._writing.close()

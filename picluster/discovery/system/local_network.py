@@ -1,0 +1,158 @@
+"""Reads the kernel's view of the local network (man 5 proc: /proc/net/route, /proc/net/arp), and checks which addresses are
+in use.
+
+Addresses are checked by ARP, from this machine's own address: some access points mistake the sender of a probe from 0.0.0.0
+(RFC 5227) for the address's owner, and send its traffic there. That needs CAP_NET_RAW. Without it, the kernel sends the ARP
+query: a datagram goes to the address's discard port, and the neighbour table then shows whether a machine has answered. IPv4
+only.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import select
+import socket
+import time
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import closing, suppress
+from pathlib import Path
+from zoneinfo import available_timezones
+
+import ifaddr
+
+from picluster.core.model.local_network import Neighbour, Uplink
+from picluster.errors import KernelError
+from picluster.failover.system.arp_ndp import Neighbours
+
+__all__ = ["near", "neighbours", "nudge", "occupied", "time_zone", "uplink"]
+
+NETWORK = Path("/proc/thread-self/net")
+RTF_UP, RTF_GATEWAY = 0x1, 0x2
+ATF_COM = 0x2
+"""linux/if_arp.h: the entry is complete, since the machine has answered."""
+DISCARD_PORT = 9
+ROUNDS = 3
+MOST_NEAR = 256
+"""The largest network whose addresses are checked one by one: a home network."""
+ZONES = "/zoneinfo/"
+
+
+def uplink() -> Uplink | None:
+    """The connection of the default route with the smallest metric; None without one."""
+    routes = sorted(_default_routes(), key=lambda route: route[0])
+    for _, interface, gateway in routes:
+        for adapter in ifaddr.get_adapters():
+            for own in adapter.ips:
+                if adapter.name == interface and isinstance(own.ip, str):
+                    address = ipaddress.IPv4Interface(f"{own.ip}/{own.network_prefix}")
+                    if gateway in address.network:
+                        return Uplink(interface, address, gateway)
+    return None
+
+
+def _default_routes() -> Iterator[tuple[int, str, ipaddress.IPv4Address]]:
+    """Metric, interface and gateway. Addresses are little-endian numbers on all machines that picluster supports."""
+    for words in _rows("route"):
+        interface, target, gateway, flags, metric, mask = words[0], *words[1:4], words[6], words[7]
+        if int(target, 16) == int(mask, 16) == 0 and int(flags, 16) & RTF_UP and int(flags, 16) & RTF_GATEWAY:
+            yield int(metric), interface, ipaddress.IPv4Address(bytes.fromhex(gateway)[::-1])
+
+
+def neighbours() -> tuple[Neighbour, ...]:
+    """Neighbours that have answered recently."""
+    return tuple(
+        Neighbour(ipaddress.IPv4Address(words[0]), words[3].lower()) for words in _rows("arp") if int(words[2], 16) & ATF_COM
+    )
+
+
+def _rows(table: str) -> list[list[str]]:
+    """The rows without the heading; empty if there is no such table."""
+    try:
+        text = (NETWORK / table).read_text(encoding="ascii", errors="replace")
+    except OSError:
+        return []
+    return [line.split() for line in text.splitlines()[1:] if line.split()]
+
+
+def near() -> tuple[ipaddress.IPv4Address, ...]:
+    """All possible addresses of other machines in this machine's own networks, except for large ones."""
+    networks = (
+        ipaddress.IPv4Network(f"{own.ip}/{own.network_prefix}", strict=False)
+        for adapter in ifaddr.get_adapters()
+        for own in adapter.ips
+        if isinstance(own.ip, str)
+    )
+    small = {one for one in networks if not one.is_loopback and one.num_addresses <= MOST_NEAR}
+    return tuple(address for network in sorted(small) for address in network.hosts())
+
+
+def nudge(addresses: Collection[ipaddress.IPv4Address], seconds: float) -> None:
+    """Have the kernel look up these addresses by ARP, which fills its neighbour table; waits until all are known, at most
+    `seconds`. The machines receive one empty datagram at the discard port."""
+    _poked(addresses, seconds)
+
+
+def occupied(
+    interface: str, addresses: Sequence[ipaddress.IPv4Address], seconds: float
+) -> tuple[frozenset[ipaddress.IPv4Address], bool]:
+    """The addresses that are in use, as far as they answer within `seconds`; and whether they were checked by our own ARP
+    queries. Otherwise the kernel's ARP queries find machines behind a firewall as well."""
+    try:
+        return frozenset(_asked(interface, addresses, seconds)), True
+    except KernelError:
+        return frozenset(_poked(addresses, seconds)), False
+
+
+def _asked(interface: str, addresses: Sequence[ipaddress.IPv4Address], seconds: float) -> Collection[ipaddress.IPv4Address]:
+    """Raises KernelError without permission for ARP, and if this machine has no own address there."""
+    own = _own_address(interface)
+    if own is None:
+        raise KernelError(f"{interface} has no own IPv4 address as a source for ARP")
+    found: set[ipaddress.IPv4Address] = set()
+    with closing(Neighbours()) as link:
+        link.listen(interface, addresses)
+        for _ in range(ROUNDS):
+            for address in addresses:
+                link.ask(interface, address, own)
+            deadline = time.monotonic() + seconds / ROUNDS
+            while (left := deadline - time.monotonic()) > 0:
+                select.select(link.filenos(), [], [], left)
+                heard = {speech.address for speech in link.heard()}
+                found.update(address for address in addresses if address in heard)
+    return found
+
+
+def _own_address(interface: str) -> ipaddress.IPv4Address | None:
+    """An own address on the interface, with a network's prefix, which a floating address has not."""
+    for adapter in ifaddr.get_adapters():
+        for own in adapter.ips:
+            if adapter.name == interface and isinstance(own.ip, str) and own.network_prefix < ipaddress.IPV4LENGTH:
+                return ipaddress.IPv4Address(own.ip)
+    return None
+
+
+def _poked(addresses: Collection[ipaddress.IPv4Address], seconds: float) -> Collection[ipaddress.IPv4Address]:
+    for address in addresses:
+        # One socket for each: datagrams that wait for ARP count as unsent, and would fill a single socket's buffer.
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as own, suppress(OSError):  # there may be no route
+            own.sendto(b"", (str(address), DISCARD_PORT))
+    deadline = time.monotonic() + seconds
+    while True:
+        found = {one.address for one in neighbours()}.intersection(addresses)
+        if len(found) == len(addresses) or time.monotonic() >= deadline:
+            return found
+        time.sleep(0.02)
+
+
+def time_zones() -> Collection[str]:
+    """All names in this machine's time zone database; empty if it has none."""
+    return available_timezones()
+
+
+def time_zone() -> str | None:
+    """This machine's time zone, by its name in the database; None if unknown."""
+    with suppress(OSError):
+        _, found, name = str(Path("/etc/localtime").resolve()).partition(ZONES)
+        if found:
+            return name
+    return None

@@ -1,0 +1,455 @@
+"""Announces and finds agents by mDNS, in sessions that each use the machine's present interfaces.
+
+A session lasts until the machine's addresses or carriers change. Then it ends without a goodbye, and the next one announces
+the new addresses at once. This works with every version of zeroconf, also with those that cannot follow a change. Peers
+replace the old addresses by the new ones (RFC 6762 section 10.2). A peer's goodbye between two sessions is missed; then its
+sighting expires as if it had lost its power.
+
+Three rules differ from a usual mDNS browser:
+
+- Queries ask for multicast answers only. If avahi runs as well, two programs use port 5353, and the kernel passes a unicast
+  answer to only one of them.
+- The query is repeated after pauses that double, up to an hour (RFC 6762 section 5.2), and lists as known answers only those
+  agents whose address is still cached, which lasts two minutes. So agents that were separated at their start find each other
+  after about the same time again. Known agents are asked for their address shortly before it expires: so a change that was
+  announced while the cable was unplugged is still noticed. One multicast answer serves all.
+- When a second run of an agent appears, the first one is asked whether it is still there. An ended run is silent, a second
+  machine answers. The cache cannot tell: a run that lost its power stays in it for an hour.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import random
+import socket
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Protocol, TypeVar
+
+from zeroconf import DNSOutgoing, DNSPointer, DNSQuestion, RecordUpdate, RecordUpdateListener, Zeroconf, current_time_millis
+from zeroconf import Error as ZeroconfError
+
+# zeroconf exports these names, but does not declare them for type checkers.
+from zeroconf.asyncio import AsyncServiceInfo, AsyncZeroconf
+
+from picluster.core.model.inventory import IPAddress
+from picluster.core.model.sighting import Sighting
+from picluster.core.system.network.own_addresses import AddressWatch, OwnInterface, own_interfaces
+from picluster.discovery.records import SERVICE_TYPE, Announcement, is_instance, read, worth_announcing
+
+# RFC 1035 section 3.2, RFC 2782, RFC 3596
+A, PTR, TXT, AAAA, SRV, IN = 1, 12, 16, 28, 33, 1
+QUERY = 0
+
+FIRST_QUESTIONS = 3
+"""The number of queries after which the agent announces itself again."""
+LONGEST_PAUSE_S = 3_600.0
+REFRESHED_AT = (80, 85, 90, 95)
+"""When a needed record is requested again, in percent of its time to live (RFC 6762 section 5.2)."""
+SPREAD_S = 2.4
+"""The longest random delay, so that one query serves all: 2 % of an address's two minutes."""
+LONGEST_LOOK_S = 60.0
+"""The longest pause between checks for expiring records: shorter than any record's time to live."""
+DEBOUNCE_S = 0.05
+"""Addresses rarely change alone: DHCP removes one and adds another."""
+RETRY_S = 5.0
+POLL_S = 1.0
+"""The interval of checks on systems that do not report changes."""
+SETTLE_S = 1.2
+"""Addresses that are missing in a new announcement stay cached for a second (RFC 6762 section 10.2)."""
+BELATED_S = 2.0
+"""How long records of an instance are ignored after its goodbye: an answer that it had queued may follow up to half a second
+later, and zeroconf treats the repetitions of the goodbye as copies of the first."""
+AGAIN_S = 60.0
+"""After this time, an agent that is still received is reported again."""
+MOST_INSTANCES = 64
+
+log = logging.getLogger(__name__)
+
+Value = TypeVar("Value")
+
+
+def question_pauses(between: Callable[[float, float], float]) -> Iterator[float]:
+    """The pause before each query, in seconds: a short one, then a second, then at least twice as long each time, up to an
+    hour (RFC 6762 section 5.2). `between` returns a random number from a range."""
+    yield between(0.02, 0.12)
+    pause_s = between(1.0, 1.2)
+    while True:
+        yield pause_s
+        pause_s = min(pause_s * between(2.0, 2.2), LONGEST_PAUSE_S)
+
+
+class Report(Protocol):
+    """Receives all sightings, in the mDNS thread."""
+
+    def put(self, sighting: Sighting) -> None: ...
+
+
+def run(
+    announcement: Announcement,
+    interfaces: Collection[str],
+    leave_out: Collection[IPAddress],
+    report: Report,
+    stop: socket.socket,
+) -> None:
+    """Announce and browse until the other end of `stop` is closed."""
+    # zeroconf's own warnings (an interface without multicast, a failed send) are replaced by a single one from this module.
+    logging.getLogger("zeroconf").setLevel(logging.CRITICAL)
+    asyncio.run(Sessions(announcement, interfaces, leave_out, report).run(stop))
+
+
+class Sessions:
+    """Keeps a session open, and replaces it when this machine's addresses change."""
+
+    def __init__(
+        self, announcement: Announcement, interfaces: Collection[str], leave_out: Collection[IPAddress], report: Report
+    ) -> None:
+        self._announcement = announcement
+        self._interfaces = interfaces
+        self._leave_out = leave_out
+        self._report = report
+        self._wake = asyncio.Event()
+        self.stopping = False
+        self._said: set[str] = set()
+
+    async def run(self, stop: socket.socket) -> None:
+        loop = asyncio.get_running_loop()
+        loop.add_reader(stop, self._stop, stop)
+        watch = self._watch()
+        if watch is not None:
+            loop.add_reader(watch.fileno(), self._look, watch)
+        goodbye_due = False
+        while not self.stopping or goodbye_due:
+            self._wake.clear()  # before reading the interfaces, so that no change is missed
+            interfaces = self._present()
+            session = await self._open(interfaces)
+            failed = session is None and bool(interfaces)
+            await self._until_changed(interfaces, RETRY_S if failed else None if watch else POLL_S)
+            # If the stop came while a session ended for another reason, one more session sends the goodbye.
+            goodbye_due = session is not None and not self.stopping
+            if session is not None:
+                await session.close(goodbye=not goodbye_due)
+        if watch is not None:
+            loop.remove_reader(watch.fileno())
+            watch.close()
+
+    async def _open(self, interfaces: tuple[OwnInterface, ...]) -> Session | None:
+        """A session on these interfaces, or None if there are none or mDNS does not work on them."""
+        if not interfaces:
+            self._say_once("no interface has a carrier and an address yet; waiting for one")
+            return None
+        session = Session(self._announcement, interfaces, self._report)
+        try:
+            await session.open()
+        except (OSError, RuntimeError, ZeroconfError) as error:
+            self._say_once(f"multicast DNS does not work on {', '.join(i.name for i in interfaces)}: {error}; trying again")
+            await session.close(goodbye=False)
+            return None
+        self._said.clear()
+        return session
+
+    async def _until_changed(self, interfaces: tuple[OwnInterface, ...], patience_s: float | None) -> None:
+        """Wait for the stop or for changed interfaces, and check again after `patience_s` at the latest."""
+        while not self.stopping:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._wake.wait(), patience_s)
+            if self._wake.is_set() and not self.stopping:
+                await asyncio.sleep(DEBOUNCE_S)
+            self._wake.clear()
+            if patience_s == RETRY_S or self._present() != interfaces:
+                return
+
+    def _watch(self) -> AddressWatch | None:
+        try:
+            return AddressWatch(self._leave_out)
+        except (OSError, AttributeError):
+            return None
+
+    def _present(self) -> tuple[OwnInterface, ...]:
+        try:
+            return own_interfaces(self._interfaces, self._leave_out)
+        except OSError as error:
+            self._say_once(f"cannot read this system's addresses: {error}; trying again")
+            return ()
+
+    def _look(self, watch: AddressWatch) -> None:
+        if watch.changed():
+            self._wake.set()
+
+    def _stop(self, stop: socket.socket) -> None:
+        asyncio.get_running_loop().remove_reader(stop)
+        self.stopping = True
+        self._wake.set()
+
+    def _say_once(self, sentence: str) -> None:
+        if sentence not in self._said:
+            self._said.add(sentence)
+            log.warning("discovery: %s", sentence)
+
+
+@dataclass(frozen=True, slots=True)
+class Instance:
+    """The last reported sighting of an instance, and when it was reported, in milliseconds of zeroconf's clock."""
+
+    sighting: Sighting
+    told_ms: float
+
+
+class Session(RecordUpdateListener):
+    """One announcement on fixed interfaces, and all instances that are received on them.
+
+    Instances are identified by their full name in lower case, as DNS compares names.
+    """
+
+    def __init__(self, announcement: Announcement, interfaces: Sequence[OwnInterface], report: Report) -> None:
+        self._incarnation = announcement.incarnation
+        self._loopback = all(address.is_loopback for interface in interfaces for address in interface.addresses)
+        self._sources = _sources(interfaces)
+        self._service = _service(announcement, interfaces)
+        self._report = report
+        self._zeroconf: AsyncZeroconf | None = None
+        self._tasks: list[asyncio.Future[None]] = []
+        self._instances: dict[str, Instance] = {}
+        self._touched: set[str] = set()
+        self._heard: set[str] = set()
+        self._gone: set[str] = set()
+        self._settling: dict[str, asyncio.TimerHandle] = {}
+        self._farewells: dict[str, float] = {}
+        """When each instance sent its goodbye, in milliseconds of zeroconf's clock."""
+
+    async def open(self) -> None:
+        """Announce, and start the queries. Raises OSError, RuntimeError or zeroconf's own error if multicast does not
+        work."""
+        self._zeroconf = AsyncZeroconf(interfaces=self._sources)
+        zeroconf = self._zeroconf.zeroconf
+        await zeroconf.async_wait_for_start()
+        if not zeroconf.engine.senders:
+            raise OSError("no interface can join the multicast group")
+        zeroconf.async_add_listener(self, None)
+        # The name is unique, since it contains the incarnation, so no probe is needed.
+        announcing = await self._zeroconf.async_register_service(self._service, cooperating_responders=True)
+        talking = announcing, self._keep_asking(), self._keep_fresh()
+        self._tasks = [asyncio.ensure_future(task) for task in talking]
+
+    async def close(self, *, goodbye: bool) -> None:
+        """End the session. A goodbye takes a quarter of a second, since it is sent three times."""
+        for task in self._tasks:
+            task.cancel()
+        if self._zeroconf is None:
+            return
+        closing, self._zeroconf = self._zeroconf, None
+        if not goodbye:
+            # This removes the service from the registry; the goodbye that it returns is not sent.
+            closing.zeroconf.generate_unregister_all_services()
+        # Ignored: the session may not have opened completely, or its interface is gone.
+        with suppress(OSError, RuntimeError, ZeroconfError):
+            await closing.async_close()
+
+    # Receiving. zeroconf calls these two methods for every datagram of answers.
+
+    def async_update_records(self, zc: Zeroconf, now: float, records: list[RecordUpdate]) -> None:
+        """These records have arrived or expired; the cache does not contain them yet."""
+        for update in records:
+            record = update.new
+            if isinstance(record, DNSPointer):
+                if record.key == SERVICE_TYPE and is_instance(record.alias):
+                    (self._gone if record.is_expired(now) else self._touched).add(record.alias.lower())
+            elif record.is_expired(now):
+                continue
+            elif record.type in (A, AAAA):
+                self._touched.update(service.key for service in zc.cache.async_entries_with_server(record.name))
+            elif record.type in (SRV, TXT):
+                self._touched.add(record.key)
+                if record.type == SRV:
+                    self._heard.add(record.key)
+
+    def async_update_records_complete(self) -> None:
+        """Now the cache contains them."""
+        for name in self._gone:
+            self._forget(name)
+        for name in filter(is_instance, self._touched - self._gone):
+            self._consider(name, heard=name in self._heard)
+        for names in (self._gone, self._touched, self._heard):
+            names.clear()
+
+    def _consider(self, name: str, *, heard: bool) -> None:
+        """Report an instance if it is new or changed. `heard`: it has just sent a record itself."""
+        sighting = self._sighting(name)
+        if sighting is None or sighting.incarnation == self._incarnation:
+            return
+        now_ms = current_time_millis()
+        if now_ms - self._farewells.get(name, -math.inf) < BELATED_S * 1_000:
+            return
+        if self._is_news(name, sighting, now_ms, heard=heard):
+            if name not in self._instances:
+                self._ask_rival(sighting)
+            self._remember(name, Instance(sighting, now_ms))
+            self._report.put(sighting)
+        if heard:
+            self._settle_later(name)
+
+    def _is_news(self, name: str, sighting: Sighting, now_ms: float, *, heard: bool) -> bool:
+        """After a later run of the same node, an earlier one is only reported if it has just answered: then both exist."""
+        known = self._instances.get(name)
+        if known is None:
+            return True
+        is_latest = self._latest(sighting) == name
+        if known.sighting != sighting:
+            return heard or is_latest
+        return heard and (not is_latest or now_ms - known.told_ms > AGAIN_S * 1_000)
+
+    def _sighting(self, name: str) -> Sighting | None:
+        """The sighting of an instance according to the cache; None if it is incomplete, or no agent."""
+        if self._zeroconf is None:
+            return None
+        service = AsyncServiceInfo(SERVICE_TYPE, name)
+        if not service.load_from_cache(self._zeroconf.zeroconf):
+            return None
+        hosts = map(_with_zone_name, service.parsed_scoped_addresses())
+        return read(service.text, service.port or 0, hosts, loopback=self._loopback)
+
+    def _settle_later(self, name: str) -> None:
+        """Check the instance again when it has been silent long enough for its old addresses to expire."""
+        if name in self._settling:
+            self._settling[name].cancel()
+        self._settling[name] = asyncio.get_running_loop().call_later(SETTLE_S, self._settle, name)
+
+    def _settle(self, name: str) -> None:
+        del self._settling[name]
+        if name in self._instances:
+            self._consider(name, heard=False)
+
+    def _remember(self, name: str, instance: Instance) -> None:
+        _put_last(self._instances, name, instance)
+
+    def _forget(self, name: str) -> None:
+        _put_last(self._farewells, name, current_time_millis())
+        known = self._instances.pop(name, None)
+        if known is not None:
+            self._report.put(replace(known.sighting, endpoints=()))
+
+    def _latest(self, sighting: Sighting) -> str | None:
+        """The name of the run of this node that was reported last."""
+        who = sighting.cluster, sighting.node
+        same = (name for name, known in self._instances.items() if (known.sighting.cluster, known.sighting.node) == who)
+        return next(reversed(list(same)), None)
+
+    # Sending.
+
+    async def _keep_asking(self) -> None:
+        for number, pause_s in enumerate(question_pauses(random.uniform), start=1):
+            await asyncio.sleep(pause_s)
+            self._ask()
+            if number == FIRST_QUESTIONS:
+                self._announce_again()
+
+    async def _keep_fresh(self) -> None:
+        while True:
+            since_ms = current_time_millis()
+            later = [moment for moments in self._refreshes().values() for moment in moments if moment > since_ms]
+            pause_s = (min(later) - since_ms) / 1_000 + random.uniform(0, SPREAD_S) if later else math.inf
+            await asyncio.sleep(min(pause_s, LONGEST_LOOK_S))
+            now_ms = current_time_millis()
+            # Instances that have answered meanwhile have later times now.
+            for name, moments in self._refreshes().items():
+                if any(since_ms < moment <= now_ms for moment in moments):
+                    self._ask_whether_there(name)
+
+    def _refreshes(self) -> dict[str, list[float]]:
+        """When each known instance is asked for its address again, in milliseconds of zeroconf's clock."""
+        if self._zeroconf is None:
+            return {}
+        cache = self._zeroconf.zeroconf.cache
+        services = {name: cache.get_by_details(name, SRV, IN) for name in self._instances}
+        return {
+            name: [service.created + service.ttl * 10 * percent for percent in REFRESHED_AT]
+            for name, service in services.items()
+            if service is not None
+        }
+
+    def _announce_again(self) -> None:
+        """zeroconf announces three times within half a second. Another announcement a second later (RFC 6762 section 8.3)
+        also removes records that were younger than a second before, after two changes in quick succession."""
+        if self._zeroconf is not None:
+            zeroconf = self._zeroconf.zeroconf
+            zeroconf.async_send(zeroconf.generate_service_broadcast(self._service, None))
+
+    def _ask(self) -> None:
+        """Ask for all agents. Those whose address is still known need not answer (RFC 6762 section 7.1)."""
+        if self._zeroconf is None:
+            return
+        zeroconf, now_ms = self._zeroconf.zeroconf, current_time_millis()
+        question = DNSOutgoing(QUERY)
+        question.add_question(DNSQuestion(SERVICE_TYPE, PTR, IN))
+        question.add_answer_at_time(self._service.dns_pointer(), 0)
+        for record in zeroconf.cache.get_all_by_details(SERVICE_TYPE, PTR, IN):
+            if isinstance(record, DNSPointer) and self._is_known(zeroconf, record, now_ms):
+                question.add_answer_at_time(record, now_ms)
+        zeroconf.async_send(question)
+
+    def _is_known(self, zeroconf: Zeroconf, pointer: DNSPointer, now_ms: float) -> bool:
+        if pointer.alias.lower() not in self._instances or pointer.is_stale(now_ms):
+            return False
+        service = zeroconf.cache.get_by_details(pointer.alias, SRV, IN)
+        return service is not None and not service.is_expired(now_ms)
+
+    def _ask_rival(self, sighting: Sighting) -> None:
+        """Called before a new run of a node is stored: ask the previous run whether it still exists."""
+        rival = self._latest(sighting)
+        if rival is not None:
+            asyncio.get_running_loop().call_later(random.uniform(0.1, 0.5), self._ask_whether_there, rival)
+
+    def _ask_whether_there(self, name: str) -> None:
+        if self._zeroconf is None or name not in self._instances:
+            return
+        question = DNSOutgoing(QUERY)
+        question.add_question(DNSQuestion(name, SRV, IN))
+        self._zeroconf.zeroconf.async_send(question)
+
+
+def _put_last(entries: dict[str, Value], name: str, value: Value) -> None:
+    """Store it as the latest entry, and drop the oldest one over the limit."""
+    entries.pop(name, None)
+    entries[name] = value
+    if len(entries) > MOST_INSTANCES:
+        del entries[next(iter(entries))]
+
+
+def _service(announcement: Announcement, interfaces: Sequence[OwnInterface]) -> AsyncServiceInfo:
+    own = (str(address) for interface in interfaces for address in interface.addresses)
+    return AsyncServiceInfo(
+        SERVICE_TYPE,
+        announcement.instance,
+        port=announcement.port,
+        properties=announcement.text,
+        server=announcement.host,
+        parsed_addresses=list(worth_announcing(own)),
+    )
+
+
+def _sources(interfaces: Sequence[OwnInterface]) -> list[str | int | tuple[tuple[str, int, int], int]]:
+    """The addresses to send from: for each interface one of each family, for IPv6 a link-local one if possible.
+
+    zeroconf identifies interfaces by address: if two have the same one, the second only uses its other family.
+    """
+    sources: dict[str, None] = {}
+    for interface in interfaces:
+        for version in (4, 6):
+            own = [address for address in interface.addresses if address.version == version]
+            best = sorted(own, key=lambda address: address.version == 6 and not address.is_link_local)
+            sources.update(dict.fromkeys(map(str, best[:1])))
+    return list(sources)
+
+
+def _with_zone_name(host: str) -> str:
+    """`fe80::1%2` as `fe80::1%eth0`, the form of endpoints; unchanged if the interface is gone."""
+    address, percent, index = host.partition("%")
+    if not percent:
+        return host
+    try:
+        return f"{address}%{socket.if_indextoname(int(index))}"
+    except (OSError, ValueError):
+        return host

@@ -1,0 +1,224 @@
+"""The link to one peer: which datagrams are accepted, the peer's endpoint, and the quality of the link in both directions.
+
+Acceptance. Every run of an agent is an *incarnation*, a random number. A datagram of the current incarnation is accepted if
+its sequence number is new. Another incarnation becomes the current one only when it echoes the challenge that this node
+sends in its heartbeats. Each time this happens a new challenge is drawn, so a recorded datagram never fits again. Nothing
+is stored of a rejected datagram, with one exception: while the peer is silent, its challenge is echoed and its source is
+used as an endpoint, since one of the two nodes has to begin.
+
+    pi1 (just started)                                  pi2 (just started)
+      heartbeat, challenge 17, echo –          ───▶     rejects it, and will echo 17
+      accepts pi2: it echoed 17                ◀───     heartbeat, challenge 42, echo 17
+      heartbeat, challenge 17', echo 42        ───▶     accepts pi1
+
+A faulty datagram with a number far ahead would make all later ones look like replays. So if only apparent replays arrive
+from a silent peer, a new challenge is drawn, too: a datagram that echoes it was sent just now, and its sequence number is
+accepted.
+
+Endpoint. The source of an accepted datagram is the peer's endpoint from then on (as in WireGuard's roaming), so a changed
+address is known with the first datagram. While the peer is silent, heartbeats go to all endpoints from mDNS and the
+inventory.
+
+Order. Datagrams can arrive out of order. Endpoint, age and heartbeat are those of the highest sequence number; of a datagram
+with a lower one only the message is used.
+
+Quality. Heartbeats carry, for every peer, the highest sequence number received, how long ago that was, and the loss. With
+the sending times that this node keeps, this gives the round trip and the loss of each direction without synchronised clocks.
+The jitter needs none either, since each heartbeat has its sender's uptime: the difference between two counts (RFC 3550,
+section 6.4.1).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from random import Random
+
+from picluster.core.model.endpoint import Endpoint
+from picluster.core.model.membership import PeerView
+from picluster.core.model.messages import Envelope, Hearing, Heartbeat, Services
+from picluster.failover.membership.replay_window import ReplayWindow
+
+SENDING_TIMES_KEPT = 256
+MOST_HINTS = 8
+ROUND_TRIP_WEIGHT = 0.2
+"""Weight of a new measurement in the smoothed round trip."""
+JITTER_WEIGHT = 1 / 16
+"""Weight of a new measurement in the smoothed jitter (RFC 3550, appendix A.8)."""
+SILENT_AFTER_HEARTBEATS = 5
+"""A peer counts as silent after so many missing heartbeats in a row: at 20 % loss this happens by chance once in 3,000."""
+
+
+class Link:
+    """What this node knows of one peer. Times are nanoseconds of this node's clock."""
+
+    def __init__(self, peer: str, configured: Endpoint | None, silent_ns: int, chance: Random) -> None:
+        self.peer = peer
+        self.configured = configured
+        """Its endpoint in the inventory; None where that has none."""
+        self.silent_ns = silent_ns
+        """After so long without a datagram it counts as silent."""
+        self.incarnation: int | None = None
+        """The current run of the peer's agent; None: none was accepted yet."""
+        self.endpoint: Endpoint | None = None
+        """The source of its newest accepted datagram."""
+        self.heard_ns: int | None = None
+        """When that datagram arrived."""
+        self.heartbeat: Heartbeat | None = None
+        """The newest accepted heartbeat."""
+        self.heartbeat_ns = 0
+        self.services = Services()
+        """The peer's latest report on its services."""
+        self.round_trip_ns = 0
+        self.jitter_ns = 0
+        self.loss_to_percent: int | None = None
+        """The loss from this node to the peer, as the peer reports it."""
+        self.well_since_ns = 0
+        self.twin_ns: int | None = None
+        """When an earlier incarnation last returned: then two machines run with the peer's name."""
+        self._hints: tuple[Endpoint, ...] = ()
+        self._caller: Endpoint | None = None
+        """The source of a rejected heartbeat that may come from a new incarnation of the peer."""
+        self._chance = chance
+        self._window = ReplayWindow()
+        self._sequence = 0
+        self._sent_ns: dict[int, int] = {}
+        self.challenge = self._draw()
+        """The number that a new incarnation of the peer must echo to be accepted."""
+        self.echo = 0
+        """The peer's own challenge, from its latest heartbeat."""
+        self._retired: list[int] = []
+        self._doubts_window = False
+        """Only apparent replays arrive from a silent peer. One that echoes the present challenge is not a replay."""
+
+    # ── sending ─────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def next_sequence(self, now_ns: int) -> int:
+        """The number of the next datagram to the peer; its sending time is kept for measuring the round trip."""
+        self._sequence += 1
+        self._sent_ns[self._sequence] = now_ns
+        self._sent_ns.pop(self._sequence - SENDING_TIMES_KEPT, None)
+        return self._sequence
+
+    def hint(self, endpoints: Iterable[Endpoint]) -> None:
+        """Endpoints of the peer that mDNS announced."""
+        self._hints = tuple(endpoints)[:MOST_HINTS]
+
+    def targets(self, now_ns: int, *, search: bool) -> tuple[Endpoint, ...]:
+        """Where to send: to the peer's endpoint; with `search`, while it is silent, to all endpoints where it may be."""
+        if not search or self.is_heard(now_ns):
+            return (self.endpoint,) if self.endpoint is not None else ()
+        places = (self.endpoint, self.configured, self._caller, *self._hints)
+        return tuple(dict.fromkeys(place for place in places if place is not None))
+
+    # ── receiving ───────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def accept(self, now_ns: int, source: Endpoint, envelope: Envelope) -> str:
+        """Empty where the datagram is accepted; else the name of the counter for the reason to drop it."""
+        if envelope.incarnation == self.incarnation:
+            newest = self._window.newest
+            if not self._window.accept(envelope.sequence):
+                if not self._is_there_now(now_ns, envelope):
+                    return "replayed"
+                self._window.restart(envelope.sequence)
+                self.challenge = self._draw()
+            elif envelope.sequence < newest:
+                return ""
+        elif envelope.echo == self.challenge:
+            self._believe(now_ns, envelope)
+        else:
+            if isinstance(envelope.message, Heartbeat) and not self.is_heard(now_ns):
+                self._caller, self.echo = source, envelope.message.challenge
+            return "not-believed"
+        if self.heard_ns is not None and now_ns - self.heard_ns > self.silent_ns:
+            self.well_since_ns = now_ns
+        self._doubts_window = False
+        self.heard_ns, self.endpoint = now_ns, source
+        if isinstance(envelope.message, Heartbeat):
+            self._take_heartbeat(now_ns, envelope.message)
+        elif isinstance(envelope.message, Services):
+            self.services = envelope.message
+        return ""
+
+    def learn_hearing(self, now_ns: int, hearing: Hearing) -> None:
+        """Take over what the peer reports about its last datagrams from this node."""
+        self.loss_to_percent = hearing.loss_percent
+        sent_ns = self._sent_ns.get(hearing.sequence)
+        if sent_ns is None:
+            return
+        measured_ns = max(0, now_ns - sent_ns - hearing.age_us * 1_000)
+        known = self.round_trip_ns
+        self.round_trip_ns = round(known + ROUND_TRIP_WEIGHT * (measured_ns - known)) if known else measured_ns
+
+    def _is_there_now(self, now_ns: int, envelope: Envelope) -> bool:
+        """Whether a datagram that the window refuses was sent after the peer had fallen silent."""
+        if self._doubts_window:
+            return envelope.echo == self.challenge
+        if self.heard_ns is None or now_ns - self.heard_ns > self.silent_ns:
+            self._doubts_window = True
+            self.challenge = self._draw()
+        return False
+
+    def _believe(self, now_ns: int, envelope: Envelope) -> None:
+        if self.incarnation is not None:
+            self._retired = [*self._retired[-7:], self.incarnation]
+            if envelope.incarnation in self._retired:
+                self.twin_ns = now_ns
+        self.incarnation = envelope.incarnation
+        self._caller = None
+        self._window = ReplayWindow()
+        self._window.accept(envelope.sequence)
+        self.challenge = self._draw()
+        self.round_trip_ns, self.jitter_ns, self.loss_to_percent = 0, 0, None
+        self.well_since_ns = now_ns
+        self.heartbeat, self.services = None, Services()
+
+    def _take_heartbeat(self, now_ns: int, heartbeat: Heartbeat) -> None:
+        before = self.heartbeat
+        was_well = before is not None and before.fit and not before.standby and not before.leaving
+        if not was_well or not heartbeat.fit or heartbeat.standby or (before and before.unable != heartbeat.unable):
+            self.well_since_ns = now_ns
+        if before is not None:
+            sent_apart_ns = (heartbeat.uptime_us - before.uptime_us) * 1_000
+            off_ns = abs(now_ns - self.heartbeat_ns - sent_apart_ns)
+            self.jitter_ns += round(JITTER_WEIGHT * (off_ns - self.jitter_ns))
+        self.heartbeat, self.heartbeat_ns = heartbeat, now_ns
+        self.echo = heartbeat.challenge
+
+    def _draw(self) -> int:
+        return self._chance.getrandbits(64) or 1
+
+    # ── judging ─────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    @property
+    def loss_from_percent(self) -> int | None:
+        """The loss from the peer to this node."""
+        return self._window.loss_percent if self.incarnation is not None else None
+
+    @property
+    def left(self) -> bool:
+        """Whether its last heartbeat announced its stop."""
+        return self.heartbeat is not None and self.heartbeat.leaving
+
+    def is_heard(self, now_ns: int) -> bool:
+        """Whether it is alive: a datagram arrived lately, and it has not announced its stop."""
+        return self.heard_ns is not None and now_ns - self.heard_ns <= self.silent_ns and not self.left
+
+    def view(self, now_ns: int) -> PeerView | None:
+        """The peer as the failover rules see it; None where it is not alive."""
+        if self.heartbeat is None or not self.is_heard(now_ns):
+            return None
+        holds = frozenset(held.address for held in self.heartbeat.holds)
+        unable = self.heartbeat.unable.union(self.services.unable)
+        return PeerView(self.heartbeat.fit, self.heartbeat.standby, holds, self.well_since_ns, unable)
+
+    def hearing(self, now_ns: int) -> Hearing | None:
+        """What this node's heartbeats report about datagrams from the peer; None where none were accepted."""
+        if self.incarnation is None or self.heard_ns is None:
+            return None
+        age_us = (now_ns - self.heard_ns) // 1_000
+        return Hearing(self.peer, self._window.newest, age_us, self._window.loss_percent, self.round_trip_ns // 1_000)
+
+
+def silent_after_ns(heartbeat_ns: int) -> int:
+    """After so long without a datagram a peer counts as silent, in nanoseconds."""
+    return SILENT_AFTER_HEARTBEATS * heartbeat_ns

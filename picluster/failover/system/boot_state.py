@@ -1,0 +1,171 @@
+"""Files that survive restarts of a node's agent within one boot: the longest terms that it granted as a voter, and orders of
+users: standby, maintenance and stopped services.
+
+Five files in the run directory:
+
+    longest-term    BOOT-ID TERM, the longest of all; agents of 0.1.0 only know this file
+    terms           BOOT-ID, then a line `TERM ADDRESS` for each address with its own longer lease, and one without an
+                    address for all others. It is valid only if its longest term is the one in `longest-term`: else an
+                    older agent, which does not write this file, has granted since.
+    standby         BOOT-ID
+    service-orders  BOOT-ID, then a line `NUMBER stopped|started NAME` for each service that a user stopped or started
+    maintenance     BOOT-ID, then a line `NUMBER on|off SECOND NAME` for each node that a user put in maintenance or took
+                    out of it, with the second of this boot; without a name for all nodes
+
+Each begins with the kernel's random number for this boot (man 4 random, boot_id), so a file of an earlier boot is ignored.
+It is replaced as a whole (man 2 rename), so a reader sees the old or the new content. It is not synced, since it is useless
+after a crash of the machine.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from pathlib import Path
+
+from picluster.core.model.services import ORDERS_FILE_NAME, MaintenanceOrder, ServiceOrder
+from picluster.core.model.timing import LONGEST_LEASE_MS
+from picluster.core.ports import Clock
+
+__all__ = ["STANDBY_FILE_NAME", "FileBootRecord", "this_boot"]
+
+BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+FILE_NAME = "longest-term"
+TERMS_FILE_NAME = "terms"
+STANDBY_FILE_NAME = "standby"
+MAINTENANCE_FILE_NAME = "maintenance"
+LONGEST_US = LONGEST_LEASE_MS * 1_000
+TERM = re.compile(r"[0-9]{1,9}\n?")
+
+
+class FileBootRecord:
+    """A `picluster.core.ports.BootRecord` in the agent's run directory, which no other agent uses."""
+
+    def __init__(self, run_dir: Path, clock: Clock, boot_id: str | None = None) -> None:
+        """`boot_id`: the boot's id, if the caller knows a better one. Reads the files once."""
+        self._file = run_dir / FILE_NAME
+        self._terms_file = run_dir / TERMS_FILE_NAME
+        self._standby_file = run_dir / STANDBY_FILE_NAME
+        self._orders_file = run_dir / ORDERS_FILE_NAME
+        self._maintenance_file = run_dir / MAINTENANCE_FILE_NAME
+        self._clock = clock
+        self._boot_id = this_boot() if boot_id is None else boot_id
+        self._longest_us = self._read()
+        self._terms_us = self._read_terms()
+
+    def longest_term_us(self) -> int | None:
+        """In microseconds; None if nothing was granted in this boot."""
+        return self._longest_us
+
+    def terms_us(self) -> dict[str, int]:
+        """The longest term by address; the empty name stands for all addresses without their own."""
+        return dict(self._terms_us)
+
+    def remember_term(self, term_us: int, address: str = "") -> None:
+        """Written only if it is longer than before, usually once in a boot for an address. Raises OSError if that fails."""
+        if term_us <= max(self._terms_us.get(address, 0), self._terms_us.get("", 0)):
+            return
+        terms_us = {**self._terms_us, address: term_us}
+        longest_us = max(terms_us.values())
+        # In this order: after a crash in between the longer term counts for all addresses, which is safe.
+        if longest_us != self._longest_us:
+            _replace(self._file, f"{self._boot_id} {longest_us}\n")
+            self._longest_us = longest_us
+        if terms_us.keys() != {""}:
+            lines = [f"{known_us} {name}".rstrip() for name, known_us in terms_us.items()]
+            _replace(self._terms_file, "\n".join([self._boot_id, *lines, ""]))
+        self._terms_us = terms_us
+
+    def standby(self) -> bool:
+        """An unreadable file is ignored: at worst the node takes part."""
+        try:
+            return self._standby_file.read_text(encoding="ascii").strip() == self._boot_id
+        except (OSError, UnicodeDecodeError):
+            return False
+
+    def remember_standby(self, standby: bool) -> None:
+        """Raises OSError if it cannot be written."""
+        if standby:
+            _replace(self._standby_file, f"{self._boot_id}\n")
+        else:
+            self._standby_file.unlink(missing_ok=True)
+
+    def service_orders(self) -> tuple[ServiceOrder, ...]:
+        """An unreadable file is ignored, since the other nodes know the orders as well."""
+        try:
+            boot_id, *lines = self._orders_file.read_text(encoding="utf-8").splitlines()
+            words = [line.split() for line in lines]
+            orders = tuple(ServiceOrder(service, int(number), what == "stopped") for number, what, service in words)
+        except (OSError, ValueError):
+            return ()
+        return orders if boot_id == self._boot_id else ()
+
+    def remember_service_orders(self, orders: Iterable[ServiceOrder]) -> None:
+        """Raises OSError if they cannot be written."""
+        lines = [f"{one.number} {'stopped' if one.stopped else 'started'} {one.service}" for one in orders]
+        _replace(self._orders_file, "\n".join([self._boot_id, *lines, ""]))
+
+    def maintenance(self) -> tuple[MaintenanceOrder, ...]:
+        """An unreadable file is ignored, as above."""
+        try:
+            boot_id, *lines = self._maintenance_file.read_text(encoding="utf-8").splitlines()
+            words = [line.split(" ", 3) for line in lines]
+            now_s = self._now_s()
+            orders = tuple(
+                MaintenanceOrder(node, int(number), what == "on", now_s - int(at_s)) for number, what, at_s, node in words
+            )
+        except (OSError, ValueError):
+            return ()
+        return orders if boot_id == self._boot_id else ()
+
+    def remember_maintenance(self, orders: Iterable[MaintenanceOrder]) -> None:
+        """Raises OSError if it cannot be written."""
+        now_s = self._now_s()
+        lines = [f"{one.number} {'on' if one.on else 'off'} {now_s - one.for_s} {one.node}" for one in orders]
+        _replace(self._maintenance_file, "\n".join([self._boot_id, *lines, ""]))
+
+    def _now_s(self) -> int:
+        return self._clock.now_ns() // 1_000_000_000
+
+    def uptime_ns(self) -> int:
+        """The boot clock starts with the machine."""
+        return self._clock.now_ns()
+
+    def _read(self) -> int | None:
+        try:
+            boot_id, _, term = self._file.read_text(encoding="ascii").partition(" ")
+        except FileNotFoundError:
+            return None
+        except (OSError, UnicodeDecodeError):
+            return LONGEST_US
+        if not TERM.fullmatch(term) or int(term) > LONGEST_US:
+            # Damaged, perhaps in this boot: assume the longest term that can have been granted.
+            return LONGEST_US
+        return int(term) if boot_id == self._boot_id else None
+
+    def _read_terms(self) -> dict[str, int]:
+        if self._longest_us is None:
+            return {}
+        cautious = {"": self._longest_us}
+        try:
+            boot_id, *lines = self._terms_file.read_text(encoding="utf-8").splitlines()
+            terms_us = {name: int(term) for term, _, name in (line.partition(" ") for line in lines)}
+        except (OSError, ValueError):
+            return cautious
+        whole = boot_id == self._boot_id and "" in terms_us and max(terms_us.values()) == self._longest_us
+        return terms_us if whole else cautious
+
+
+def _replace(file: Path, text: str) -> None:
+    fresh = file.with_suffix(".new")
+    fresh.write_text(text, encoding="utf-8")
+    fresh.replace(file)
+
+
+def this_boot() -> str:
+    """The kernel's id of this boot."""
+    try:
+        return BOOT_ID.read_text(encoding="ascii").strip()
+    except OSError:
+        # Not Linux. Then files of earlier boots count as well, which is safe.
+        return "unknown"

@@ -1,0 +1,452 @@
+"""The gate: a copy of each lease in the kernel, which ends the lease even if this process never runs again.
+
+nftables drops all packets to and from a floating address outside its lease:
+
+    table inet picluster {
+        set web { type time; flags interval, timeout; elements = { 0 - <the lease's end> timeout 142ms } }
+        set web.2 { … }
+        chain incoming { type filter hook prerouting priority -500;
+            ip daddr 10.0.0.5 fib daddr type local meta time != @web meta time != @web.2 drop }
+        chain outgoing { type filter hook output priority -500;
+            ip saddr 10.0.0.5 meta time != @web meta time != @web.2 drop }
+    }
+    table arp picluster {
+        chain outgoing { type filter hook output priority -500;
+            arp saddr ip 10.0.0.5 meta time != @web meta time != @web.2 drop }
+    }
+
+Why these hooks
+- *They see every interface.* Linux answers ARP for any of its addresses on any interface (arp_ignore = 0), so a Pi with
+  cable
+  and Wi-Fi in one network would continue to answer on the one that a rule for `eth0` does not cover. Protocol hooks also
+  survive when an interface is replaced by another of the same name; device hooks do not.
+- *ARP is filtered on its way out.* Dropping incoming ARP for the address would also drop the next holder's announcement, and
+  so
+  this machine's route to it. Outgoing ARP includes answers, and the kernel's own queries, whose sender field would direct
+  the neighbours' traffic here. Neighbour advertisements (IPv6) have the address as their source.
+- *prerouting* sees the address before it is translated, and `fib daddr type local` excludes packets that this machine only
+  routes
+  to the present holder. Translated packets have their own rules (`nat_rules`).
+- *output* also drops answers that a service sends too late.
+
+The lease is enforced twice. The set's element is the lease as an interval of time, and it has a timeout:
+- The interval is absolute, by the wall clock (`meta time`, nanoseconds). If the process is frozen between reading the clocks
+  and
+  calling the kernel, for however long, nothing is open when it continues. But a clock that is set back would extend the
+  interval.
+- The timeout is relative, by the kernel's tick, so setting the clock does not change it. But if the process is frozen just
+  before
+  the call, the timeout starts too late.
+So the gate is open too long only if the process is frozen within those microseconds *and* the clock is set back meanwhile.
+If the clock is set forward, as once after the boot of a Pi without a battery, the gate is closed until the next renewal.
+
+Both end early, never late. The interval ends with the lease. The kernel rounds the timeout down to ticks, counted from the
+previous tick; two more ticks are subtracted in case a tick is late, but never more than a quarter, so that a lease of a few
+ticks is still useful. Kernels before October 2024 treat a timeout of less than a tick as none (nf_msecs_to_jiffies64), so
+then the gate is not opened.
+
+A renewal empties one of the address's two sets and fills it again, in one datagram of 360 bytes; the next renewal uses the
+other set. Linux 6.1 to 6.12 replace an interval in steps that a packet can see: a lookup may find an element that is not
+valid yet, or no longer (net/netfilter/nft_set_rbtree.c). Meanwhile the other set has the previous lease. All of this needs
+Linux 5.4; the kernels of Raspberry Pi OS support it, down to the Pi Zero's.
+
+Another program may flush the ruleset (`nft flush ruleset` is the first line of many firewall files), or only our table. The
+kernel numbers the generations of its ruleset, and a transaction may name the one that it expects. So every renewal names the
+generation after our last transaction, at no cost. If another program has changed anything, the kernel refuses it, and then
+we compare our rules with the original ones. If they differ, they are created again, and all valid leases are opened in the
+same transaction. (Notifications, NFNLGRP_NFTABLES, would arrive sooner; but with a listener the kernel also writes one for
+each of our renewals, which takes 0.007 ms more.)
+"""
+
+from __future__ import annotations
+
+import errno
+import ipaddress
+import itertools
+import struct
+import time
+from collections.abc import Collection
+from dataclasses import dataclass
+from typing import NamedTuple, Self
+
+from picluster.core.model.inventory import FloatingAddress
+from picluster.core.model.timing import NANOSECONDS_PER_MS
+from picluster.core.system.network.netlink import Netlink
+from picluster.core.system.network.nftables import (
+    DROP,
+    NETLINK_NETFILTER,
+    NFPROTO_ARP,
+    NFPROTO_INET,
+    NFT_META_NFPROTO,
+    NFT_META_TIME_NS,
+    batch,
+    chain,
+    delete_table,
+    equal,
+    fib_type,
+    fill_set,
+    flush_set,
+    generation,
+    is_rule,
+    load,
+    meta,
+    network_order,
+    new_set,
+    new_table,
+    not_in,
+    rule,
+    rules_of,
+    trial,
+)
+from picluster.errors import KernelError
+from picluster.failover.system.nat_rules import is_tracking, translation_rules
+
+__all__ = ["Gate", "Moment", "tick_ns"]
+
+TABLE, TRIAL_TABLE = "picluster", "picluster-trial"
+PRIORITY = -500
+"""Before connection tracking (-200), address translation (-100) and the user's filters (0)."""
+FAMILIES = (NFPROTO_INET, NFPROTO_ARP)
+NF_INET_PRE_ROUTING, NF_INET_LOCAL_OUT, NF_ARP_OUT = 0, 3, 1
+NFPROTO_IPV4, NFPROTO_IPV6 = 2, 10
+RTN_LOCAL = 2
+CLOCK_MONOTONIC_COARSE = 6
+"""linux/time.h; Python does not define it."""
+TIME = struct.Struct(">Q")
+LAST_MOMENT = (1 << 63) - 1
+"""Nanoseconds of the wall clock: in the year 2262."""
+TRIAL = tuple(
+    FloatingAddress(f"trial{version}", ipaddress.ip_address(address), "", ())
+    for version, address in ((4, "192.0.2.1"), (6, "2001:db8::1"))
+)
+"""Covered once at the start, to test all parts of the kernel: documentation addresses (RFC 5737, RFC 3849)."""
+# Placeholders in a prepared batch, found by their bytes, which no other attribute contains.
+END_MARK, TIMEOUT_MARK, GENERATION_MARK = b"\xfe-until-", b"\xfe-times-", b"\xfe-g-"
+NUMBER = struct.Struct(">I")
+LAST_GENERATION = 0xFFFFFFFF
+UNKNOWN_GENERATION = 0
+"""The kernel never uses this number, and treats it as "any"."""
+ATTEMPTS = 3
+"""How often a renewal may find a changed ruleset before it is sent without the check."""
+
+
+class Moment(NamedTuple):
+    """A time on both clocks, in nanoseconds."""
+
+    wall_ns: int
+    boot_ns: int
+    """CLOCK_BOOTTIME."""
+
+    @classmethod
+    def now(cls) -> Self:
+        """The wall clock is read first: if the process is frozen in between, the gate closes too early, not too late."""
+        wall_ns = time.time_ns()
+        return cls(wall_ns, time.clock_gettime_ns(time.CLOCK_BOOTTIME))
+
+
+def tick_ns() -> int:
+    """The length of the kernel's tick: the step of CLOCK_MONOTONIC_COARSE (4 ms with CONFIG_HZ=250)."""
+    return round(time.clock_getres(CLOCK_MONOTONIC_COARSE) * 1e9)
+
+
+@dataclass(slots=True)
+class Renewal:
+    """The batch that opens the gate for one address, complete except for its numbers."""
+
+    batch: bytearray
+    ends: tuple[int, ...]
+    """Offsets of the lease's end, eight bytes each."""
+    timeouts: tuple[int, ...]
+    generation: int
+    """Offset of the ruleset's generation, four bytes."""
+
+    def fill(self, end: bytes, timeout_ms: bytes) -> None:
+        for at in self.ends:
+            self.batch[at : at + TIME.size] = end
+        for at in self.timeouts:
+            self.batch[at : at + TIME.size] = timeout_ms
+
+
+def _places(data: bytearray, mark: bytes) -> tuple[int, ...]:
+    return tuple(at for at in range(len(data)) if data.startswith(mark, at))
+
+
+def _families(floating: FloatingAddress) -> tuple[int, ...]:
+    return FAMILIES if floating.address.version == 4 else (NFPROTO_INET,)
+
+
+def _sets(floating: FloatingAddress) -> tuple[str, str]:
+    """The names of the two sets; a name in an inventory contains no full stop."""
+    return floating.name, f"{floating.name}.2"
+
+
+def _renewal(floating: FloatingAddress, filled: str, *emptied: str, start: bytes = b"") -> Renewal:
+    """A batch that fills one set again, and empties others."""
+    changes = []
+    for family in _families(floating):
+        changes += [flush_set(family, TABLE, name) for name in (*emptied, filled)]
+        changes.append(fill_set(family, TABLE, filled, END_MARK, TIMEOUT_MARK, start))
+    prepared = bytearray(batch(*changes, if_still=GENERATION_MARK))
+    (generation_at,) = _places(prepared, GENERATION_MARK)
+    return Renewal(prepared, _places(prepared, END_MARK), _places(prepared, TIMEOUT_MARK), generation_at)
+
+
+def _internet_rules(floating: FloatingAddress, set_id: int, table: str) -> list[bytes]:
+    """The two rules for IP: outside the lease, packets to and from the address are dropped."""
+    ipv4 = floating.address.version == 4
+    packed = floating.address.packed
+    family = meta(NFT_META_NFPROTO) + equal(bytes([NFPROTO_IPV4 if ipv4 else NFPROTO_IPV6]))
+    source = load(12 if ipv4 else 8, len(packed)) + equal(packed)
+    destination = load(16 if ipv4 else 24, len(packed)) + equal(packed)
+    is_local = fib_type() + equal(struct.pack("=I", RTN_LOCAL))
+    outside = _outside(floating, set_id)
+    return [
+        rule(NFPROTO_INET, table, "incoming", family, destination, is_local, outside, DROP),
+        rule(NFPROTO_INET, table, "outgoing", family, source, outside, DROP),
+    ]
+
+
+def _arp_rule(floating: FloatingAddress, set_id: int, table: str) -> bytes:
+    """The sender's protocol address is at offset 14 of ARP for IPv4 on Ethernet (RFC 826)."""
+    sender = load(14, 4) + equal(floating.address.packed)
+    return rule(NFPROTO_ARP, table, "outgoing", sender, _outside(floating, set_id), DROP)
+
+
+def _outside(floating: FloatingAddress, set_id: int) -> bytes:
+    """Continue only outside the lease. `set_id` is the first set's; the second has the next one."""
+    first, second = _sets(floating)
+    return meta(NFT_META_TIME_NS) + network_order(TIME.size) + not_in(first, set_id) + not_in(second, set_id + 1)
+
+
+def _rules(floating: FloatingAddress, set_id: int, table: str = TABLE) -> list[bytes]:
+    rules = _internet_rules(floating, set_id, table)
+    return [*rules, _arp_rule(floating, set_id, table)] if floating.address.version == 4 else rules
+
+
+class Gate:
+    """Closed for every covered address, except for the leases that `open` has opened."""
+
+    def __init__(self, tick: int | None = None) -> None:
+        """Keeps the tables of a killed agent until `cover` replaces them: they block its addresses, which may still be
+        configured. Raises KernelError if nftables is not available.
+
+        `tick` is the kernel's tick in nanoseconds, if the caller knows a better value.
+        """
+        self._tick_ns = tick_ns() if tick is None else tick
+        self._renewals: dict[str, tuple[Renewal, Renewal]] = {}
+        """The batches that fill each address's first and second set."""
+        self._turn: dict[str, int] = {}
+        """The set to fill next: the one without the latest lease."""
+        self._resets: dict[str, Renewal] = {}
+        self._closings: dict[str, Renewal] = {}
+        """The batches that fill an address's first set and empty the second, so that nothing of a longer lease remains."""
+        self._covered: dict[str, FloatingAddress] = {}
+        self._until_ns: dict[str, int] = {}
+        """When the leases of open addresses end (CLOCK_BOOTTIME), by name."""
+        self._wall_end_ns: dict[str, int] = {}
+        """When the latest lease of each address ends, by the wall clock."""
+        self._generation = UNKNOWN_GENERATION
+        """The ruleset's generation after our last transaction."""
+        self._standing: list[bytes] = []
+        """Our rules as the kernel reported them after their creation."""
+        self._translation = False
+        """Whether there are rules for address translation."""
+        self._restored = False
+        try:
+            self._netlink = Netlink(NETLINK_NETFILTER)
+        except OSError as error:
+            raise KernelError(f"the kernel has no nftables ({error.strerror})") from error
+        try:
+            unmade = (delete_table(family, TRIAL_TABLE) for family in FAMILIES)
+            self._netlink.commit(batch(*self._tables(TRIAL, Moment.now(), TRIAL_TABLE), *unmade))
+        except OSError as error:
+            self._netlink.close()
+            raise _refused(error) from error
+        self._translation = self._can_translate()
+
+    def cover(self, *addresses: FloatingAddress) -> None:
+        """Block these addresses from now on, in one transaction; those that are covered already do not change. Raises
+        KernelError."""
+        fresh = [floating for floating in addresses if not self._covers(floating)]
+        self._covered.update((floating.name, floating) for floating in addresses)
+        for floating in fresh:
+            self._until_ns.pop(floating.name, None)
+            first, second = _sets(floating)
+            self._renewals[floating.name] = _renewal(floating, first), _renewal(floating, second)
+            self._resets[floating.name] = _renewal(floating, first, second)
+            self._closings[floating.name] = _renewal(floating, first, second, start=TIME.pack(LAST_MOMENT - 1))
+            self._closings[floating.name].fill(TIME.pack(LAST_MOMENT), self._tick())
+            self._turn[floating.name] = 1
+        if fresh:
+            self._build(self._covered.values())
+
+    def uncover(self, floating: FloatingAddress) -> None:
+        """Remove the rules for this address, so that any program may use it. Raises KernelError."""
+        if self._covered.pop(floating.name, None) is not None:
+            self._until_ns.pop(floating.name, None)
+            del self._renewals[floating.name], self._resets[floating.name], self._closings[floating.name]
+            del self._turn[floating.name]
+            self._build(self._covered.values())
+
+    def open(self, floating: FloatingAddress, now: Moment, until_ns: int) -> None:
+        """Open until the remaining time of the lease has passed, by the wall clock or by the kernel's tick, whichever is
+        first. `until_ns` is the lease's end (CLOCK_BOOTTIME). Raises KernelError.
+
+        If another program has flushed the ruleset, it is created again in the same call, with all open leases.
+        """
+        name = floating.name
+        if self._covered.get(name) is not floating:
+            self.cover(floating)
+        end_ns = now.wall_ns + until_ns - now.boot_ns
+        # By either clock: the other set must not stay open longer than this lease.
+        shorter = until_ns < self._until_ns.get(name, 0) or end_ns < self._wall_end_ns.get(name, 0)
+        self._until_ns[name], self._wall_end_ns[name] = until_ns, end_ns
+        turn = 0 if shorter else self._turn[name]
+        renewal = self._resets[name] if shorter else self._renewals[name][turn]
+        renewal.fill(*self._interval(now, until_ns))
+        self._renew(renewal, now)
+        self._turn[name] = 1 - turn
+
+    def shut(self, floating: FloatingAddress) -> None:
+        """Close at once. Does nothing if it is closed or not covered. Raises KernelError.
+
+        The set is filled with an interval in the far future: it has the usual form, and counts as a change even if nothing
+        was open. An interval in the past could match while the kernel still has the end of a later lease beside it.
+        """
+        if floating.name in self._covered:
+            self._until_ns.pop(floating.name, None)
+            self._renew(self._closings[floating.name], None)
+
+    def follow_translation(self) -> None:
+        """Also filter translated packets after another program has begun to translate addresses, as Docker does at its
+        start. Raises KernelError."""
+        if not self._translation and self._can_translate():
+            self._translation = True
+            self._build(self._covered.values())
+
+    def restored(self) -> bool:
+        """Whether our rules were removed by another program since the last call, and created again."""
+        restored, self._restored = self._restored, False
+        return restored
+
+    def close(self) -> None:
+        """Delete our tables, and nothing else."""
+        for family in FAMILIES:
+            try:
+                self._netlink.commit(batch(delete_table(family, TABLE)))
+            except FileNotFoundError:
+                continue
+            except OSError as error:
+                raise _refused(error) from error
+        self._netlink.close()
+
+    def _renew(self, renewal: Renewal, now: Moment | None) -> None:
+        """Commit the batch, after checking that our rules exist."""
+        for attempt in range(1, ATTEMPTS + 1):
+            if self._generation == UNKNOWN_GENERATION and not self._stands():
+                self._build(self._covered.values(), now)
+                self._restored = True
+            expected = self._generation if attempt < ATTEMPTS else UNKNOWN_GENERATION
+            NUMBER.pack_into(renewal.batch, renewal.generation, expected)
+            try:
+                self._netlink.commit(renewal.batch)
+            except OSError as error:
+                self._generation = UNKNOWN_GENERATION
+                if error.errno not in (errno.ERESTART, errno.ENOENT) or attempt == ATTEMPTS:
+                    raise _refused(error) from error
+            else:
+                self._generation = expected % LAST_GENERATION + 1 if expected else UNKNOWN_GENERATION
+                return
+
+    def _stands(self) -> bool:
+        """Whether our rules are unchanged; False if they were never read. The generation is read first, so that the renewal
+        detects later changes."""
+        try:
+            self._generation = generation(self._netlink)
+            return rules_of(self._netlink, FAMILIES, TABLE) == self._standing != []
+        except OSError as error:
+            raise _refused(error) from error
+
+    def _interval(self, now: Moment, until_ns: int) -> tuple[bytes, bytes]:
+        """The end by the wall clock, and the timeout in milliseconds."""
+        left_ns = until_ns - now.boot_ns
+        shortened_ms = (left_ns - min(2 * self._tick_ns, left_ns // 4)) // NANOSECONDS_PER_MS
+        if shortened_ms * NANOSECONDS_PER_MS < self._tick_ns:
+            return self._never()
+        return TIME.pack(now.wall_ns + left_ns), TIME.pack(shortened_ms)
+
+    def _never(self) -> tuple[bytes, bytes]:
+        """An interval that ended in 1970, for a remaining time of less than a tick."""
+        return TIME.pack(1), self._tick()
+
+    def _tick(self) -> bytes:
+        """In whole milliseconds, rounded up."""
+        return TIME.pack(-(-self._tick_ns // NANOSECONDS_PER_MS))
+
+    def _can_translate(self) -> bool:
+        """Whether connections are tracked here, and the kernel supports the rules for them."""
+        if not is_tracking():
+            return False
+        tables = [new_table(NFPROTO_INET, TRIAL_TABLE)]
+        tables += [
+            new_set(NFPROTO_INET, TRIAL_TABLE, name, at, TIME.size) for at, name in enumerate(_sets(TRIAL[0]), start=1)
+        ]
+        try:
+            self._netlink.commit(trial(*tables, *translation_rules(TRIAL_TABLE, [(TRIAL[0], _outside(TRIAL[0], 1))])))
+        except OSError:
+            return False
+        return True
+
+    def _covers(self, floating: FloatingAddress) -> bool:
+        covered = self._covered.get(floating.name)
+        place = floating.address, floating.interface
+        return covered is not None and (covered.address, covered.interface) == place
+
+    def _tables(self, addresses: Collection[FloatingAddress], now: Moment, table: str = TABLE) -> list[bytes]:
+        """The changes that create the tables, including the leases that are open. A table must exist to be deleted, so it is
+        created, deleted and created again."""
+        changes = []
+        for family in FAMILIES:
+            changes += [new_table(family, table), delete_table(family, table), new_table(family, table)]
+        changes.append(chain(NFPROTO_INET, table, "incoming", NF_INET_PRE_ROUTING, PRIORITY))
+        changes.append(chain(NFPROTO_INET, table, "outgoing", NF_INET_LOCAL_OUT, PRIORITY))
+        changes.append(chain(NFPROTO_ARP, table, "outgoing", NF_ARP_OUT, PRIORITY))
+        numbered = list(zip(addresses, itertools.count(1, 2), strict=False))
+        for floating, set_id in numbered:
+            for family in _families(floating):
+                changes += [new_set(family, table, name, set_id + at, TIME.size) for at, name in enumerate(_sets(floating))]
+            changes += _rules(floating, set_id, table)
+            until_ns = self._until_ns.get(floating.name, 0)
+            if until_ns > now.boot_ns:
+                interval = self._interval(now, until_ns)
+                changes += [fill_set(family, table, floating.name, *interval) for family in _families(floating)]
+        if self._translation:
+            changes += translation_rules(table, [(floating, _outside(floating, set_id)) for floating, set_id in numbered])
+        return changes
+
+    def _build(self, addresses: Collection[FloatingAddress], now: Moment | None = None) -> None:
+        changes = self._tables(addresses, Moment.now() if now is None else now)
+        try:
+            self._netlink.commit(batch(*changes))
+            self._turn = dict.fromkeys(self._covered, 1)
+            self._remember(sum(map(is_rule, changes)))
+        except OSError as error:
+            raise _refused(error) from error
+
+    def _remember(self, rules: int) -> None:
+        """Remember the present rules for later comparison, unless another program has changed them already."""
+        self._generation = generation(self._netlink)
+        self._standing = rules_of(self._netlink, FAMILIES, TABLE)
+        if len(self._standing) != len(FAMILIES) + rules:
+            self._generation, self._standing = UNKNOWN_GENERATION, []
+
+
+def _refused(error: OSError) -> KernelError:
+    if error.errno == errno.EPERM:
+        return KernelError("no permission to use nftables: needs CAP_NET_ADMIN")
+    if error.errno in (errno.ENOENT, errno.EOPNOTSUPP, errno.EPROTONOSUPPORT, errno.EAFNOSUPPORT):
+        return KernelError(
+            f"the kernel lacks a part of nftables ({error.strerror}): needs the modules nf_tables, with INET and ARP, "
+            f"and nft_fib_inet"
+        )
+    return KernelError(f"nftables refuses the gate: {error.strerror}")

@@ -1,0 +1,229 @@
+"""Checks what this machine's kernel supports, and what depends on it, for `picluster agent --check`.
+
+Each check tries the feature itself, without lasting changes, instead of reading a version number or the kernel's
+configuration. For nftables it sends a transaction without an end, which the kernel checks completely and then discards, like
+`nft --check`. (Modules that the kernel loads for it stay loaded.)
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+
+from picluster.core.model.inventory import AUTO, FloatingAddress
+from picluster.core.model.timing import NANOSECONDS_PER_MS, Timing
+from picluster.core.system.network.links import Links
+from picluster.core.system.network.netlink import Netlink
+from picluster.core.system.network.nftables import (
+    DROP,
+    NETLINK_NETFILTER,
+    NFPROTO_ARP,
+    NFPROTO_INET,
+    NFT_META_TIME_NS,
+    chain,
+    equal,
+    fib_type,
+    fill_set,
+    generation,
+    meta,
+    network_order,
+    new_set,
+    new_table,
+    not_in,
+    rule,
+    trial,
+)
+from picluster.core.system.privileges import CAPABILITIES, missing_capabilities
+from picluster.errors import KernelError
+from picluster.failover.system.gate import (
+    NF_ARP_OUT,
+    NF_INET_LOCAL_OUT,
+    NF_INET_PRE_ROUTING,
+    PRIORITY,
+    RTN_LOCAL,
+    TIME,
+    tick_ns,
+)
+from picluster.failover.system.tcp_reset import Connections
+
+__all__ = ["Finding", "examine", "examine_gate", "examine_place", "examine_timing", "gate_holds_ms"]
+
+TABLE = "picluster-check"
+AS_ROOT = "run it as root, or give it CAP_NET_ADMIN and CAP_NET_RAW"
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """One feature of the kernel, and what depends on it."""
+
+    part: str
+    covers: str
+    """What depends on it."""
+    why_not: str = ""
+    """Empty if it is supported."""
+    mend: str = ""
+
+    @property
+    def line(self) -> str:
+        if not self.why_not:
+            return f"✓ {self.part}: {self.covers}"
+        return f"✗ {self.part}: {self.why_not}. {self.mend}. Without it, this fails: {self.covers}"
+
+
+def examine() -> Iterator[Finding]:
+    """All checks that do not depend on the cluster."""
+    yield _clock()
+    yield _capabilities()
+    yield _addresses()
+    yield _raw_sockets()
+    yield from examine_gate()
+    yield _connections()
+
+
+def examine_place(floating: FloatingAddress, problem: str) -> Finding:
+    """Whether the address can be held on the interface that was chosen for it; `problem` is the reason why not."""
+    part = f"interface for {floating.name}" if floating.interface == AUTO else f"interface {floating.interface}"
+    mend = "Plug in its cable, check its network settings, or correct `interface` in the inventory"
+    return Finding(part, f"{floating.name} ({floating.address}) can be held here", problem, mend)
+
+
+def examine_timing(timing: Timing, tick: int | None = None) -> Finding:
+    """Whether the kernel's tick is fine enough for the lease; `tick` is its length in nanoseconds, if known better."""
+    tick = tick_ns() if tick is None else tick
+    holds_ms = gate_holds_ms(timing, tick)
+    made_up_ms = timing.renewal_ms + timing.retry_ms
+    part = f"tick of {tick / NANOSECONDS_PER_MS:g} ms, lease of {timing.lease_ms} ms"
+    why_not = f"the gate may close {holds_ms} ms after a renewal, but a lost one is repeated after {made_up_ms} ms"
+    covers = f"the gate stays open when a renewal is lost: for at least {holds_ms} ms after the last one"
+    mend = "This is safe, but a lost renewal may cause an outage of some milliseconds: use a longer lease"
+    return Finding(part, covers, why_not if holds_ms < made_up_ms else "", mend)
+
+
+def gate_holds_ms(timing: Timing, tick: int) -> int:
+    """The shortest time in ms that the gate is open after a renewal that was granted at once: the lease minus two ticks or a
+    quarter, rounded down to ticks, without the present tick."""
+    shortened_ns = timing.lease_ns - min(2 * tick, timing.lease_ns // 4)
+    return max(0, shortened_ns // tick - 1) * tick // NANOSECONDS_PER_MS
+
+
+def _clock() -> Finding:
+    covers = "a lease expires while the machine sleeps, and setting the clock does not extend it"
+    try:
+        time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+    except (AttributeError, OSError) as error:
+        return Finding("CLOCK_BOOTTIME", covers, f"cannot be read ({error})", "It needs Linux")
+    return Finding("CLOCK_BOOTTIME", covers)
+
+
+def _capabilities() -> Finding:
+    part, covers = " and ".join(CAPABILITIES), "the agent has permission for the rest"
+    try:
+        missing = missing_capabilities()
+    except (OSError, ValueError):
+        return Finding(part, covers, "/proc does not show them", "It needs Linux with /proc mounted")
+    return Finding(part, covers, f"{' and '.join(missing)} missing" if missing else "", f"To fix it, {AS_ROOT}")
+
+
+def _addresses() -> Finding:
+    covers = "addresses are added and removed, and removals by other programs are detected"
+    try:
+        with Links() as links:
+            links.addresses()
+    except (AttributeError, OSError) as error:
+        return Finding("netlink", covers, str(error), "It needs Linux, and a unit that allows AF_NETLINK")
+    return Finding("netlink", covers)
+
+
+def _raw_sockets() -> Finding:
+    covers = "neighbours learn where an address has moved, and other machines that use it are detected"
+    try:
+        socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0).close()
+    except PermissionError:
+        return Finding("raw sockets", covers, "needs CAP_NET_RAW", f"To fix it, {AS_ROOT}")
+    except (AttributeError, OSError) as error:
+        return Finding(
+            "raw sockets", covers, str(error), "It needs Linux with CONFIG_PACKET, and a unit that allows AF_PACKET"
+        )
+    return Finding("raw sockets", covers)
+
+
+def examine_gate() -> Iterator[Finding]:
+    """The parts of nftables, each by itself, since a kernel may lack any of them."""
+    inet = new_table(NFPROTO_INET, TABLE)
+    arp = new_table(NFPROTO_ARP, TABLE)
+    lease = new_set(NFPROTO_INET, TABLE, "lease", 1, TIME.size)
+    incoming = chain(NFPROTO_INET, TABLE, "incoming", NF_INET_PRE_ROUTING, PRIORITY)
+    outgoing = chain(NFPROTO_INET, TABLE, "outgoing", NF_INET_LOCAL_OUT, PRIORITY)
+    answers = chain(NFPROTO_ARP, TABLE, "outgoing", NF_ARP_OUT, PRIORITY)
+    opened = fill_set(NFPROTO_INET, TABLE, "lease", TIME.pack(2), TIME.pack(1))
+    local = rule(NFPROTO_INET, TABLE, "incoming", fib_type(), equal(struct.pack("=I", RTN_LOCAL)), DROP)
+    timed = meta(NFT_META_TIME_NS) + network_order(TIME.size) + not_in("lease", 1)
+    yield _part("nftables for IPv4 and IPv6", "the kernel stops answering after the agent", inet, incoming, outgoing)
+    yield _part("nftables for ARP", "it also stops answering ARP", arp, answers)
+    yield _part("sets with timeouts", "that happens at the lease's end, by the kernel's tick", inet, lease, opened)
+    yield _part(
+        "rules that know the time",
+        "and by the wall clock, if the agent freezes during a renewal",
+        inet,
+        lease,
+        outgoing,
+        rule(NFPROTO_INET, TABLE, "outgoing", timed, DROP),
+    )
+    yield _part(
+        "rules that ask the routes (nft_fib)",
+        "packets that are only routed through this machine are not dropped",
+        inet,
+        incoming,
+        local,
+    )
+    yield _generation()
+
+
+def _part(part: str, covers: str, *changes: bytes) -> Finding:
+    try:
+        with Netlink(NETLINK_NETFILTER) as netlink:
+            netlink.commit(trial(*changes))
+    except PermissionError:
+        return Finding(part, covers, "needs CAP_NET_ADMIN", f"To fix it, {AS_ROOT}")
+    except (AttributeError, OSError) as error:
+        return Finding(part, covers, f"the kernel refuses it ({error})", MODULES)
+    return Finding(part, covers)
+
+
+MODULES = (
+    "It needs Linux 5.4 or newer with NF_TABLES, NF_TABLES_INET, NF_TABLES_ARP and NFT_FIB_INET; check with "
+    "`modprobe -a nf_tables nft_fib_inet`"
+)
+
+
+def _generation() -> Finding:
+    part, covers = "numbered rulesets", "a flushed ruleset is detected at the next renewal"
+    try:
+        with Netlink(NETLINK_NETFILTER) as netlink:
+            generation(netlink)
+    except PermissionError:
+        return Finding(part, covers, "needs CAP_NET_ADMIN", f"To fix it, {AS_ROOT}")
+    except (AttributeError, OSError) as error:
+        return Finding(part, covers, f"the kernel refuses it ({error})", MODULES)
+    return Finding(part, covers)
+
+
+def _connections() -> Finding:
+    part, covers = "sock_diag", "TCP clients that wait for an answer are disconnected when an address moves"
+    try:
+        connections = Connections()
+    except (AttributeError, KernelError) as error:
+        return Finding(part, covers, str(error), "It needs Linux with CONFIG_INET_DIAG")
+    try:
+        why_not = connections.why_not()
+    finally:
+        connections.close()
+    # The kernel looks up the connection before it checks the permission.
+    with suppress(OSError, ValueError):
+        if not why_not and "CAP_NET_ADMIN" in missing_capabilities():
+            return Finding(part, covers, "needs CAP_NET_ADMIN", f"To fix it, {AS_ROOT}")
+    return Finding(part, covers, why_not, "It needs CONFIG_INET_DIAG_DESTROY; without it, clients need TCP keepalives")

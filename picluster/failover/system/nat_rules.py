@@ -1,0 +1,117 @@
+"""The gate's rules for address translation (NAT): published ports of containers, port forwards, services of k3s.
+
+Connection tracking remembers a connection to a floating address that was translated to a container, and continues to
+translate it after the address has moved. The gate's other rules compare the addresses in packets, and so miss it. These
+rules compare the address to which the connection was made (`ct original ip daddr`):
+
+    chain requests-through { type filter hook forward priority -150;
+        iifname eth0 ct original ip daddr 10.0.0.5 ct direction original ip daddr != 10.0.0.5 <outside the lease> drop
+        iifkind bridge accept
+        iifkind veth accept
+        ct original ip daddr 10.0.0.5 ct direction original ip daddr != 10.0.0.5 <outside the lease> drop }
+
+and the same for packets that are translated to a port of this machine (hook input), and for answers (hooks forward and
+output).
+
+Packets that pass:
+- *Packets without translation*: this machine may be a router for others.
+- *Packets from this machine's containers*, which come from a bridge or a veth: k3s answers them on their own node for every
+  address of its services, regardless of the holder. The floating address's own interface may be a bridge, so it comes first.
+
+Rules with `ct` activate connection tracking, which takes time for each packet, and has a table that can be full. So they are
+only created if another program uses it already, as all address translation does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from picluster.core.model.inventory import FloatingAddress
+from picluster.core.system.network.nftables import (
+    ACCEPT,
+    DROP,
+    IP_CT_DIR_ORIGINAL,
+    IP_CT_DIR_REPLY,
+    NFPROTO_INET,
+    NFT_CT_DIRECTION,
+    NFT_CT_DST_IP,
+    NFT_CT_DST_IP6,
+    NFT_META_IIFKIND,
+    NFT_META_IIFNAME,
+    NFT_META_OIFKIND,
+    NFT_META_OIFNAME,
+    chain,
+    connection,
+    different,
+    equal,
+    load,
+    meta,
+    rule,
+)
+
+__all__ = ["is_tracking", "translation_rules"]
+
+TRACKED = Path("/proc/sys/net/netfilter/nf_conntrack_count")
+"""The number of tracked connections in this network namespace (Documentation/networking/nf_conntrack-sysctl.rst)."""
+PRIORITY = -150
+"""After connection tracking (-200); then requests are translated already, but answers are not (linux/netfilter_ipv4.h)."""
+NF_INET_LOCAL_IN, NF_INET_FORWARD, NF_INET_LOCAL_OUT = 1, 2, 3
+NAME_BYTES = 16
+"""IFNAMSIZ, for names and types of interfaces."""
+CONTAINERS = ("bridge", "veth")
+
+
+class Way(NamedTuple):
+    """One path of translated packets through this machine."""
+
+    chain: str
+    hook: int
+    direction: int
+    interface: int
+    """The key for the name of the interface towards the client."""
+    kind: int
+
+
+WAYS = (
+    Way("requests-in", NF_INET_LOCAL_IN, IP_CT_DIR_ORIGINAL, NFT_META_IIFNAME, NFT_META_IIFKIND),
+    Way("requests-through", NF_INET_FORWARD, IP_CT_DIR_ORIGINAL, NFT_META_IIFNAME, NFT_META_IIFKIND),
+    Way("replies-through", NF_INET_FORWARD, IP_CT_DIR_REPLY, NFT_META_OIFNAME, NFT_META_OIFKIND),
+    Way("replies-out", NF_INET_LOCAL_OUT, IP_CT_DIR_REPLY, NFT_META_OIFNAME, NFT_META_OIFKIND),
+)
+
+
+def is_tracking() -> bool:
+    """Whether connections are tracked in this network namespace."""
+    try:
+        return int(TRACKED.read_text(encoding="ascii")) > 0
+    except (OSError, ValueError):
+        return False
+
+
+def translation_rules(table: str, addresses: Collection[tuple[FloatingAddress, bytes]]) -> Iterator[bytes]:
+    """The changes that create the chains. Each address has an expression that continues only outside its lease."""
+    for way in WAYS:
+        yield chain(NFPROTO_INET, table, way.chain, way.hook, PRIORITY)
+        for floating, outside in addresses:
+            near = meta(way.interface) + equal(_name(floating.interface))
+            yield rule(NFPROTO_INET, table, way.chain, near, _translated(floating, way.direction), outside, DROP)
+        for kind in CONTAINERS:
+            yield rule(NFPROTO_INET, table, way.chain, meta(way.kind), equal(_name(kind)), ACCEPT)
+        for floating, outside in addresses:
+            yield rule(NFPROTO_INET, table, way.chain, _translated(floating, way.direction), outside, DROP)
+
+
+def _translated(floating: FloatingAddress, direction: int) -> bytes:
+    """Continue only if the connection was made to the address, and the packet has another one in its place."""
+    packed = floating.address.packed
+    ipv4 = floating.address.version == 4
+    requests = direction == IP_CT_DIR_ORIGINAL
+    at = (16 if requests else 12) if ipv4 else (24 if requests else 8)
+    made_to = connection(NFT_CT_DST_IP if ipv4 else NFT_CT_DST_IP6, direction=IP_CT_DIR_ORIGINAL) + equal(packed)
+    return made_to + connection(NFT_CT_DIRECTION) + equal(bytes([direction])) + load(at, len(packed)) + different(packed)
+
+
+def _name(name: str) -> bytes:
+    return name.encode().ljust(NAME_BYTES, b"\0")

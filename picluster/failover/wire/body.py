@@ -1,0 +1,190 @@
+"""What is inside a sealed datagram: the fields of an `Envelope`, byte by byte.
+
+All integers are big-endian and unsigned; u8, u32 and u64 have 1, 4 and 8 bytes. Durations are whole microseconds. A `text`
+is one byte of length and so many bytes of UTF-8 without control characters; a `name` is a text of 1 to 32 bytes, a `name?`
+may be empty. The fixed fields of a part come first, so that one precompiled struct reads them all; its texts follow.
+
+    every body    u8 kind, u64 incarnation, u64 sequence (from 1), u64 echo, name sender, name receiver; then, for each kind:
+    1 heartbeat   u8 role, u8 flags, u32 epoch, u64 uptime, u64 challenge, name? version, vitals, text note (up to 100),
+                  u8 count and names: previous holders, u8 count and the helds, u8 count and the hearings
+      held        u32 lease left, u64 held for, u64 outage, u8 cause, u8 previous, name address
+      hearing     u64 sequence, u32 age, u32 round trip, u8 loss percent (0 to 100), name node
+      vitals      `picluster.failover.wire.vitals`
+    2 claim       u64 number, u32 term, u32 epoch, u8 ask, u8 cause, name address
+    3 grant       u64 number, u8 ask, name address
+    4 refusal     u64 number, u32 remaining, u8 reason, name address, name? holder
+    5 release     u64 number, u8 cause, name address, name? successor
+    6 offer       u8 cause, name address
+    7 services    u8 count and names: addresses that other nodes should take; u8 count and the reports, the same for orders
+                  and maintenances
+      report      u8 state, u32 for so many seconds, name service, text note (up to 100)
+      order       u32 number, u8 stopped, name service
+      maintenance u32 number, u8 on, u32 for so many seconds, name? node
+    8 unheard     name node
+    9 dead        u64 incarnation, name node
+
+`flags` are the sum of 1 fit, 2 standby, 4 leaving, 8 identifying. `ask` is 0 or 1. `previous` is a place in the list of
+previous holders, counted from 1; 0 is none. That list has every name once, in the order of first use, so that twenty
+addresses taken from one node need its name only once. Ages and round trips of more than 71 minutes are sent as 71 minutes.
+
+Each message has exactly one valid encoding. A body is malformed if it has an unknown code or flag, an unused or repeated
+name, a count that exceeds the data, or extra bytes.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable
+
+from picluster.core.model.messages import (
+    Claim,
+    Dead,
+    Envelope,
+    Grant,
+    Heartbeat,
+    Message,
+    Offer,
+    Refusal,
+    Release,
+    Services,
+    Unheard,
+)
+from picluster.failover.wire.fields import (
+    ASKS,
+    CAUSE_CODES,
+    CAUSES,
+    REASON_CODES,
+    REASONS,
+    malformed,
+    read_name,
+    read_text,
+    write_name,
+    write_optional_name,
+)
+from picluster.failover.wire.heartbeat import read_heartbeat, write_heartbeat
+from picluster.failover.wire.services import read_services, write_services
+
+_FRAME = struct.Struct("!BQQQ")
+_CLAIM = struct.Struct("!QIIBB")
+_GRANT = struct.Struct("!QB")
+_REFUSAL = struct.Struct("!QIB")
+_RELEASE = struct.Struct("!QB")
+_OFFER = struct.Struct("!B")
+_DEAD = struct.Struct("!Q")
+
+_MOST_U64 = (1 << 64) - 1
+_KIND_HEARTBEAT, _KIND_CLAIM, _KIND_GRANT, _KIND_REFUSAL, _KIND_RELEASE, _KIND_OFFER, _KIND_SERVICES = range(1, 8)
+_KIND_UNHEARD, _KIND_DEAD = 8, 9
+
+
+def write_body(envelope: Envelope, room: int) -> bytes:
+    """The body, in at most `room` bytes. Raises ValueError for a field that the format cannot encode, which is a bug
+    here."""
+    if not 1 <= envelope.sequence <= _MOST_U64:
+        raise ValueError(f"sequence numbers count from 1 to {_MOST_U64}, and this is {envelope.sequence}")
+    names = write_name(envelope.sender) + write_name(envelope.receiver)
+    try:
+        kind, message = _write_message(envelope.message, room - _FRAME.size - len(names), envelope.sequence)
+        frame = _FRAME.pack(kind, envelope.incarnation, envelope.sequence, envelope.echo)
+    except struct.error as error:
+        raise ValueError(f"a number of {envelope} does not go into its field: {error}") from error
+    return frame + names + message
+
+
+def read_body(body: bytes) -> Envelope:
+    """The envelope in a body with a valid seal. Raises `WireError` of the kind `malformed` for anything that `write_body`
+    does not write."""
+    try:
+        kind, incarnation, sequence, echo = _FRAME.unpack_from(body)
+        sender, at = read_name(body, _FRAME.size)
+        receiver, at = read_name(body, at)
+        message, at = _READERS[kind](body, at)
+    except (struct.error, LookupError, UnicodeDecodeError) as error:
+        raise malformed(f"{type(error).__name__}: {error}") from error
+    if at != len(body):
+        raise malformed(f"{len(body) - at} bytes too many")
+    if not sequence:
+        raise malformed("sequence number 0")
+    return Envelope(sender, incarnation, receiver, sequence, echo, message)
+
+
+def _write_message(message: Message, room: int, sequence: int) -> tuple[int, bytes]:
+    match message:
+        case Claim():
+            number, cause = message.number, CAUSE_CODES[message.cause]
+            fixed = _CLAIM.pack(number, message.term_us, message.epoch, message.ask, cause)
+            return _KIND_CLAIM, fixed + write_name(message.address)
+        case Grant():
+            return _KIND_GRANT, _GRANT.pack(message.number, message.ask) + write_name(message.address)
+        case Refusal():
+            fixed = _REFUSAL.pack(message.number, message.remaining_us, REASON_CODES[message.reason])
+            return _KIND_REFUSAL, fixed + write_name(message.address) + write_optional_name(message.holder)
+        case Release():
+            fixed = _RELEASE.pack(message.number, CAUSE_CODES[message.cause])
+            return _KIND_RELEASE, fixed + write_name(message.address) + write_optional_name(message.successor)
+        case Offer():
+            return _KIND_OFFER, _OFFER.pack(CAUSE_CODES[message.cause]) + write_name(message.address)
+        case Heartbeat():
+            return _KIND_HEARTBEAT, write_heartbeat(message, room, sequence)
+        case Services():
+            return _KIND_SERVICES, write_services(message, room)
+        case Unheard():
+            return _KIND_UNHEARD, write_name(message.node)
+        case Dead():
+            return _KIND_DEAD, _DEAD.pack(message.incarnation) + write_name(message.node)
+
+
+def _read_claim(body: bytes, at: int) -> tuple[Claim, int]:
+    number, term_us, epoch, ask, cause = _CLAIM.unpack_from(body, at)
+    address, at = read_name(body, at + _CLAIM.size)
+    return Claim(address, number, term_us, epoch, ASKS[ask], CAUSES[cause]), at
+
+
+def _read_grant(body: bytes, at: int) -> tuple[Grant, int]:
+    number, ask = _GRANT.unpack_from(body, at)
+    address, at = read_name(body, at + _GRANT.size)
+    return Grant(address, number, ASKS[ask]), at
+
+
+def _read_refusal(body: bytes, at: int) -> tuple[Refusal, int]:
+    number, remaining_us, reason = _REFUSAL.unpack_from(body, at)
+    address, at = read_name(body, at + _REFUSAL.size)
+    holder, at = read_text(body, at)
+    return Refusal(address, number, REASONS[reason], holder, remaining_us), at
+
+
+def _read_release(body: bytes, at: int) -> tuple[Release, int]:
+    number, cause = _RELEASE.unpack_from(body, at)
+    address, at = read_name(body, at + _RELEASE.size)
+    successor, at = read_text(body, at)
+    return Release(address, number, successor, CAUSES[cause]), at
+
+
+def _read_offer(body: bytes, at: int) -> tuple[Offer, int]:
+    (cause,) = _OFFER.unpack_from(body, at)
+    address, at = read_name(body, at + _OFFER.size)
+    return Offer(address, CAUSES[cause]), at
+
+
+def _read_unheard(body: bytes, at: int) -> tuple[Unheard, int]:
+    node, at = read_name(body, at)
+    return Unheard(node), at
+
+
+def _read_dead(body: bytes, at: int) -> tuple[Dead, int]:
+    (incarnation,) = _DEAD.unpack_from(body, at)
+    node, at = read_name(body, at + _DEAD.size)
+    return Dead(node, incarnation), at
+
+
+_READERS: dict[int, Callable[[bytes, int], tuple[Message, int]]] = {
+    _KIND_HEARTBEAT: read_heartbeat,
+    _KIND_CLAIM: _read_claim,
+    _KIND_GRANT: _read_grant,
+    _KIND_REFUSAL: _read_refusal,
+    _KIND_RELEASE: _read_release,
+    _KIND_OFFER: _read_offer,
+    _KIND_SERVICES: read_services,
+    _KIND_UNHEARD: _read_unheard,
+    _KIND_DEAD: _read_dead,
+}

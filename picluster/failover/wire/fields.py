@@ -1,0 +1,101 @@
+"""The common fields of bodies: texts, and the codes for the members of enums.
+
+The readers raise `malformed` for the faults that they test for. Where the body ends early, a code is unknown or a text is
+not UTF-8, they raise IndexError, struct.error, KeyError or UnicodeDecodeError, which `read_body` turns into `malformed`.
+"""
+
+from __future__ import annotations
+
+import re
+from functools import lru_cache
+
+from picluster.core.model.inventory import Role
+from picluster.core.model.messages import Cause, RefusalReason
+from picluster.errors import WireError
+from picluster.failover.wire.decode_errors import WireFault
+
+LONGEST_NAME = 32
+"""Bytes of UTF-8 in the name of a node or an address, and in a version."""
+LONGEST_NOTE = 100
+"""Bytes of UTF-8 in a note; a longer one is cut."""
+TEXTS_KEPT = 512
+"""Size of the caches for encoding and decoding: datagrams repeat the same names and notes."""
+
+# Texts are printed on terminals, where control characters have effects. `str.isprintable` is not suitable: its result
+# depends on Python's version of Unicode, and nodes may have different versions.
+_CONTROLS = re.compile("[\x00-\x1f\x7f-\x9f]")
+
+# The codes are part of the format, so they are explicit: they must not change when a member is added to an enum.
+ROLE_CODES = {Role.MEMBER: 1, Role.WITNESS: 2, Role.OBSERVER: 3}
+CAUSE_CODES = {
+    Cause.FIRST: 1,
+    Cause.SILENCE: 2,
+    Cause.STOPPED: 3,
+    Cause.STANDBY: 4,
+    Cause.UNFIT: 5,
+    Cause.MOVED: 6,
+    Cause.FAILBACK: 7,
+    Cause.EXPIRED: 8,
+}
+REASON_CODES = {
+    RefusalReason.HELD: 1,
+    RefusalReason.RESTARTED: 2,
+    RefusalReason.EPOCH: 3,
+    RefusalReason.TERM: 4,
+}
+ROLES = {code: role for role, code in ROLE_CODES.items()}
+CAUSES = {code: cause for cause, code in CAUSE_CODES.items()}
+REASONS = {code: reason for reason, code in REASON_CODES.items()}
+ASKS = {0: False, 1: True}
+
+
+def malformed(detail: str) -> WireError:
+    return WireError(WireFault.MALFORMED, detail)
+
+
+@lru_cache(TEXTS_KEPT)
+def write_name(name: str) -> bytes:
+    if not name:
+        raise ValueError("a name is missing")
+    return write_optional_name(name)
+
+
+@lru_cache(TEXTS_KEPT)
+def write_optional_name(name: str) -> bytes:
+    data = name.encode()
+    if len(data) > LONGEST_NAME or _CONTROLS.search(name):
+        raise ValueError(f"{name!r} is no name: at most {LONGEST_NAME} bytes, and no control characters")
+    return bytes((len(data),)) + data
+
+
+def write_note(note: str) -> bytes:
+    """The note, cut to the longest length. It may quote any error or file name, so invalid characters are replaced."""
+    data = _CONTROLS.sub(" ", note).encode(errors="replace")
+    if len(data) > LONGEST_NOTE:
+        data = data[:LONGEST_NOTE].decode(errors="ignore").encode()  # never half a character
+    return bytes((len(data),)) + data
+
+
+def read_text(body: bytes, at: int, longest: int = LONGEST_NAME) -> tuple[str, int]:
+    """A text, and where the next field begins."""
+    length = body[at]
+    end = at + 1 + length
+    if length > longest or end > len(body):
+        raise malformed(f"a text of {length} bytes at byte {at}")
+    return _text(body[at + 1 : end]), end
+
+
+def read_name(body: bytes, at: int) -> tuple[str, int]:
+    """A text that is not empty, and where the next field begins."""
+    end = at + 1 + body[at]
+    if not at + 1 < end <= min(len(body), at + 1 + LONGEST_NAME):
+        raise malformed(f"a name of {body[at]} bytes at byte {at}")
+    return _text(body[at + 1 : end]), end
+
+
+@lru_cache(TEXTS_KEPT)
+def _text(data: bytes) -> str:
+    text = data.decode()
+    if _CONTROLS.search(text):
+        raise malformed(f"a control character in the text {text!r}")
+    return text

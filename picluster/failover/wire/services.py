@@ -1,0 +1,77 @@
+"""Encodes and decodes a node's report on its services (`picluster.failover.wire.body` has the table).
+
+Agents of 0.1.0 refuse this kind, so it is sent only to later versions (`picluster.agent.messenger`).
+"""
+
+from __future__ import annotations
+
+import struct
+
+from picluster.core.model.messages import Services
+from picluster.core.model.services import MaintenanceOrder, ServiceOrder, ServiceReport, ServiceState
+from picluster.failover.wire.fields import LONGEST_NOTE, read_name, read_text, write_name, write_note, write_optional_name
+
+_REPORT = struct.Struct("!BI")
+_ORDER = struct.Struct("!IB")
+_MAINTENANCE = struct.Struct("!IBI")
+_MOST_U32 = (1 << 32) - 1
+STATE_CODES = {
+    ServiceState.STOPPED: 1,
+    ServiceState.STARTING: 2,
+    ServiceState.RUNNING: 3,
+    ServiceState.UNWELL: 4,
+    ServiceState.STOPPING: 5,
+    ServiceState.FAILED: 6,
+    ServiceState.MISSING: 7,
+}
+"""The codes are part of the format, so they are explicit."""
+STATES = {code: state for state, code in STATE_CODES.items()}
+
+
+def write_services(services: Services, room: int) -> bytes:
+    """The report in at most `room` bytes: notes are left out first, and then the last of the services."""
+    unable = [write_name(address) for address in services.unable]
+    orders = [_ORDER.pack(order.number, order.stopped) + write_name(order.service) for order in services.orders]
+    maintenance = [
+        _MAINTENANCE.pack(one.number, one.on, min(one.for_s, _MOST_U32)) + write_optional_name(one.node)
+        for one in services.maintenance
+    ]
+    room -= 4  # the counts
+    for notes in (True, False):
+        reports = [_write_report(report, notes=notes) for report in services.reports]
+        if sum(map(len, [*unable, *reports, *orders, *maintenance])) <= room:
+            break
+    while sum(map(len, [*unable, *reports, *orders, *maintenance])) > room:
+        (reports or unable or orders or maintenance).pop()
+    return b"".join(part for pieces in (unable, reports, orders, maintenance) for part in (bytes([len(pieces)]), *pieces))
+
+
+def _write_report(report: ServiceReport, *, notes: bool) -> bytes:
+    fixed = _REPORT.pack(STATE_CODES[report.state], min(report.for_s, _MOST_U32))
+    return fixed + write_name(report.service) + write_note(report.note if notes else "")
+
+
+def read_services(body: bytes, at: int) -> tuple[Services, int]:
+    """The report that begins there, and where it ends."""
+    unable, reports, orders, maintenance = [], [], [], []
+    count, at = body[at], at + 1
+    for _ in range(count):
+        address, at = read_name(body, at)
+        unable.append(address)
+    count, at = body[at], at + 1
+    for _ in range(count):
+        state, for_s = _REPORT.unpack_from(body, at)
+        service, at = read_name(body, at + _REPORT.size)
+        note, at = read_text(body, at, LONGEST_NOTE)
+        reports.append(ServiceReport(service, STATES[state], for_s, note))
+    count, at = body[at], at + 1
+    for _ in range(count):
+        number, stopped = _ORDER.unpack_from(body, at)
+        service, at = read_name(body, at + _ORDER.size)
+        orders.append(ServiceOrder(service, number, (False, True)[stopped]))
+    count, at = body[at], at + 1
+    for _ in range(count):
+        number, on, for_s = _MAINTENANCE.unpack_from(body, at)
+        node, at = read_text(body, at + _MAINTENANCE.size)
+        maintenance.append(MaintenanceOrder(node, number, (False, True)[on], for_s))
+    return Services(tuple(reports), tuple(unable), tuple(orders), tuple(maintenance)), at

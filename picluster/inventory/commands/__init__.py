@@ -1,0 +1,1 @@
+"""`picluster check`, and how every command finds the inventory."""

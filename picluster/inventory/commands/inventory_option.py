@@ -1,0 +1,105 @@
+"""Finds the inventory, by the same rule for every verb.
+
+    picluster up inventory/home.toml    this file
+    picluster up home                   home.toml, here or in the directory `inventory`
+    picluster up                        the one in PICLUSTER_INVENTORY; otherwise the only one with secrets beside it, here
+                                        or in `inventory`; otherwise, if none has secrets, the only one
+
+The choice is not stored: the same command in the same directory always means the same inventory.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+from contextlib import suppress
+from pathlib import Path
+
+from picluster.core.model.encoding import decode
+from picluster.errors import PiclusterError
+
+__all__ = ["ENVIRONMENT", "ONLY_ONE", "add_inventory", "add_inventory_option", "find_inventory", "inventories", "named"]
+
+ENVIRONMENT = "PICLUSTER_INVENTORY"
+PLACES = (Path(), Path("inventory"))
+FORMS = "its name, such as home, or its file"
+ONLY_ONE = "the only one, here or in inventory/"
+
+
+def named(word: str) -> Path:
+    """The file that a word on the command line means; a parser's `type`. Raises PiclusterError if there is none."""
+    is_bare = Path(word).name == word
+    for place in PLACES if is_bare else PLACES[:1]:
+        for path in (place / word, place / f"{word}.toml"):
+            if path.exists() and not path.is_dir():
+                return path
+    found = ", ".join(map(str, inventories()))
+    there = f"There are {found}" if found else "There is none; make one with `picluster new NAME`"
+    raise PiclusterError(f'there is no inventory "{word}"{", neither here nor in inventory/" if is_bare else ""}. {there}')
+
+
+class _Once(argparse.Action):
+    """Accepts the inventory as a word or as an option, but not two different ones."""
+
+    def __call__(
+        self,
+        parser: argparse.ArgumentParser,
+        namespace: argparse.Namespace,
+        values: object,
+        _option: str | None = None,
+    ) -> None:
+        if values is None:
+            return  # no word; the option may be given
+        if getattr(namespace, self.dest, None) not in (None, values):
+            parser.error("two inventories are named; name one")
+        setattr(namespace, self.dest, values)
+
+
+def add_inventory(parser: argparse.ArgumentParser, what: str = "the inventory", default: str = ONLY_ONE) -> None:
+    """Add the inventory as a positional word, and as the option that all verbs have."""
+    help_text = f"{what}: {FORMS} (default: {default})"
+    parser.add_argument("inventory", type=named, nargs="?", action=_Once, metavar="INVENTORY", help=help_text)
+    _add_option(parser, "the same, as an option")
+
+
+def add_inventory_option(parser: argparse.ArgumentParser, what: str = "the inventory", default: str = ONLY_ONE) -> None:
+    """Add only the option, for verbs with other positional words."""
+    _add_option(parser, f"{what}: {FORMS} (default: {default})")
+
+
+def _add_option(parser: argparse.ArgumentParser, help_text: str) -> None:
+    parser.add_argument("-i", "--inventory", type=named, action=_Once, metavar="INVENTORY", help=help_text)
+
+
+def find_inventory(given: Path | None) -> Path:
+    """The named inventory, or the one that the rule finds. Raises PiclusterError if there is none, or more than one."""
+    if given is not None:
+        return given
+    if said := os.environ.get(ENVIRONMENT):
+        return named(said)
+    found = inventories()
+    candidates = [path for path in found if _has_secrets(path)] or found
+    if len(candidates) == 1:
+        return candidates[0]
+    if candidates:
+        raise PiclusterError(f"which inventory? There are {', '.join(map(str, candidates))}; name one")
+    raise PiclusterError("no inventory is here or in inventory/; make one with `picluster new NAME`, or name its file")
+
+
+def inventories() -> list[Path]:
+    """All inventories here and in the directory `inventory`, without other TOML files."""
+    found = (path for place in PLACES for path in sorted(place.glob("[!.]*.toml")))
+    return [path for path in found if _has_secrets(path) or _is_inventory(path)]
+
+
+def _has_secrets(path: Path) -> bool:
+    return path.with_suffix(".secrets").is_dir()
+
+
+def _is_inventory(path: Path) -> bool:
+    """Whether the file has a section `[cluster]`, even if it has mistakes."""
+    with suppress(OSError):
+        if path.is_file():
+            lines = decode(path.read_bytes(), str(path), lenient=True).text.splitlines()
+            return any(line.lstrip().startswith("[cluster]") for line in lines)
+    return False

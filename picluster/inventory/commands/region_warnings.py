@@ -1,0 +1,21 @@
+"""Checks that the countries and time zones of an inventory exist, before a verb changes anything."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from picluster.agent.configuration import read_document
+from picluster.discovery.system.local_network import time_zones
+from picluster.errors import InventoryError, Mistake
+from picluster.inventory.regions import misplaced
+
+
+def require_places(path: Path) -> None:
+    """Raises InventoryError with unknown values, and similar ones that exist."""
+    if mistakes := doubtful_places(path):
+        raise InventoryError(mistakes)
+
+
+def doubtful_places(path: Path) -> list[Mistake]:
+    """The same as warnings, for clusters that already run with such an inventory."""
+    return misplaced(read_document(path).text, str(path), time_zones())

@@ -1,0 +1,60 @@
+"""The progress of a job: what each node does, how far it is, and how much faster than one node alone.
+
+● pi1  4 of 4   31 done  holiday.mov 12 s, garden.mov 8 s, cat.mov 3 s, …
+● pi2  2 of 4   29 done  beach.mov 9 s, snow.mov 1 s                                     hot: 81 °C
+✕ pi3            7 done  no answer
+━━━━━━━━━━━━━━━────────────────── 87 of 200  3 min, about 4 min left  5.8 times as fast as one
+"""
+
+from __future__ import annotations
+
+from rich.console import Console
+
+from picluster.core.console.canvas import Frame, Line, Piece
+from picluster.core.console.live_lines import MovingLines
+from picluster.core.console.palette import BAD, FILLING, GOOD, PLAIN, QUIET, STRONG, WARNING
+from picluster.core.texts.amounts import duration
+from picluster.jobs.commands.spread_progress import NodeState, State, View
+from picluster.jobs.slots import CONNECTING
+
+__all__ = ["Picture", "rows"]
+
+BAR_CELLS = 32
+
+
+def rows(state: State, frame: Frame) -> list[Line]:
+    """A line for each node, and one for the whole job."""
+    names = max((len(node.name) for node in state.nodes), default=0)
+    empty, full = frame.glyphs.bar[0], frame.glyphs.bar[-1]
+    filled = BAR_CELLS * min(state.done, state.total) // max(1, state.total)
+    bar: tuple[Piece, ...] = (full * filled, FILLING), (empty * (BAR_CELLS - filled), QUIET)
+    count = f" {state.done} of {state.total}  "
+    return [*(_row(node, frame, names) for node in state.nodes), frame.row(*bar, (count, STRONG), (state.words, QUIET))]
+
+
+def _row(node: NodeState, frame: Frame, names: int) -> Line:
+    sign = (f"{frame.glyphs.voter_alive} ", GOOD) if node.slots else (f"{frame.glyphs.bad} ", BAD)
+    if node.note == CONNECTING:
+        sign = (f"{frame.glyphs.dot} ", QUIET)
+    busy = f"{len(node.running)} of {node.slots}" if node.slots else ""
+    head = f"{busy:<8} {node.done:>4} done  "
+    note = f"  {node.note}" if node.slots and node.note else ""
+    room = max(0, frame.inner - 2 - names - 2 - len(head) - len(note))
+    doing = ", ".join(f"{label} {duration(for_s)}" for label, for_s in node.running) if node.slots else node.note
+    words = (frame.fit(doing, room), PLAIN if node.slots else QUIET if node.note == CONNECTING else BAD)
+    return frame.row(sign, (f"{node.name:<{names}}  ", STRONG), (head, QUIET), words, (note, WARNING))
+
+
+class Picture(View):
+    """Lines that are redrawn in place."""
+
+    def __init__(self, console: Console | None = None) -> None:
+        self._state: State | None = None
+        self._lines = MovingLines(lambda frame: rows(self._state, frame) if self._state else [], console)
+
+    def show(self, state: State) -> None:
+        self._state = state
+        self._lines.draw()
+
+    def leave(self) -> None:
+        self._lines.leave()

@@ -1,0 +1,28 @@
+"""The program that runs pieces of a big job on a node, as the user who logs in: standard library, Python 3.9 or newer.
+
+Like `picluster.provision.remote`, it is not installed: the controller's command line has its text.
+"""
+
+from __future__ import annotations
+
+import base64
+import functools
+import shlex
+import zlib
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+__all__ = ["command"]
+
+
+def command(programs: Sequence[str], addresses: Mapping[str, str], sensor: str) -> str:
+    """The shell line that starts `runner` on a node: see its `main`."""
+    settings = f"{list(programs)!r},{list(addresses.items())!r},{sensor!r}"
+    return f"exec {shlex.join(['python3', '-IS', '-c', f'{_boot()};main({settings})'])}"
+
+
+@functools.cache
+def _boot() -> str:
+    text = Path(__file__).with_name("runner.py").read_bytes()
+    packed = base64.b64encode(zlib.compress(text, 9)).decode()
+    return f'import binascii,zlib;exec(zlib.decompress(binascii.a2b_base64("{packed}")))'

@@ -1,0 +1,233 @@
+"""The disk of a virtual Pi that boots. It has three layers:
+
+    the Pi's own        all that the Pi writes; it survives a power cut, and is deleted with the lab
+    shared by all       this picluster with the packages that it imports, its unit, and a service for the client; not on a
+                        fresh card (`picluster.lab.booted.stock_system`)
+    the root system     Debian or Ubuntu, `picluster.lab.booted.root_system`
+
+The software is a copy of the packages that this process uses, in the layout of `pip install` into /opt/picluster:
+`picluster.lab.booted.software`.
+"""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from collections.abc import Collection, Mapping
+from ipaddress import ip_interface
+from pathlib import Path
+
+import picluster
+from picluster.errors import LabError
+from picluster.lab.booted.root_system import System
+from picluster.lab.booted.software import write_library
+
+__all__ = [
+    "CONFIGURATION",
+    "HOME",
+    "STAND_IN",
+    "UNIT",
+    "add_user",
+    "copy_picluster",
+    "let_network_manager_run",
+    "put",
+    "write_files",
+    "write_settings",
+    "write_software",
+]
+
+HOME = Path("opt/picluster")
+"""The path of picluster in its unit."""
+CONFIGURATION = Path("etc/picluster")
+UNIT = "picluster.service"
+PROGRAM = """#!/usr/bin/python3
+import sys
+sys.path.insert(0, "/opt/picluster/lib")
+from picluster.cli.main import main
+sys.exit(main())
+"""
+RESPONDER = """[Unit]
+Description=the service behind the floating address
+[Service]
+ExecStart=/usr/bin/python3 -m picluster.lab.responder %H {port} {addresses}
+Environment=PYTHONPATH=/opt/picluster/lib
+DynamicUser=yes
+[Install]
+WantedBy=multi-user.target
+"""
+STAND_IN = f"{UNIT}.d/stand-in.conf"
+PRIVILEGES = """# On a Pi the unit's limits are enough. Here nobody can raise limits.
+[Service]
+CapabilityBoundingSet=CAP_SYS_NICE CAP_IPC_LOCK
+AmbientCapabilities=CAP_SYS_NICE CAP_IPC_LOCK
+"""
+CAP_SYS_RESOURCE = 24
+"""The capability to raise limits (linux/capability.h)."""
+JOURNAL = """[Journal]
+Storage=volatile
+ForwardToConsole=yes
+MaxLevelConsole=info
+"""
+"""In the lab, the output of a Pi's console is its log."""
+IDLE = ("apt-daily.timer", "apt-daily-upgrade.timer", "dpkg-db-backup.timer", "e2scrub_all.timer", "console-getty.service")
+"""Units that would only disturb tests."""
+GENERATORS = (
+    *("bless-boot", "cryptsetup", "getty", "gpt-auto", "hibernate-resume", "integritysetup", "rc-local", "system-update"),
+    *("ssh", "tpm2", "veritysetup"),
+)
+"""Programs for which these Pis have no work; systemd runs each of them whenever it reads its units (man 7
+systemd.generator)."""
+NETWORK_MANAGER = ("NetworkManager.service", "NetworkManager-wait-online.service")
+"""The second one would delay `network-online.target` for a minute where the first one does not run."""
+PODMAN = {
+    "containers.conf": '[containers]\nkeyring = false\ncgroups = "disabled"\n',
+    "storage.conf": '[storage]\ndriver = "overlay"\nrunroot = "/run/containers/storage"\n'
+    'graphroot = "/var/lib/containers/storage"\n',
+}
+"""Inside of systemd-nspawn: no keyrings and no control groups."""
+LOOPS = "lab-loops.service"
+MAKE_LOOPS = """[Unit]
+Description=loop devices, which udev makes on a Pi
+DefaultDependencies=no
+Before=sysinit.target
+[Service]
+Type=oneshot
+ExecStart=systemd-tmpfiles --create /etc/lab-loops.conf
+[Install]
+WantedBy=sysinit.target
+"""
+LOOP_NODES = ("c /dev/loop-control 0660 - - - 10:237", *(f"b /dev/loop{n} 0660 - - - 7:{n}" for n in range(256)))
+"""All Pis of all labs share this machine's loop devices (man 5 tmpfiles.d)."""
+REACHABLE = ("ssh.service", "ssh.socket", "avahi-daemon.service", "avahi-daemon.socket")
+"""The services by which users find a Pi and log in; Pis with picluster need neither."""
+PROFILE = """[connection]
+id=Wired connection 1
+uuid=5a8c1e0e-0c8e-4d4f-9d6b-7069636c7573
+type=ethernet
+interface-name=eth0
+
+[ipv4]
+method=manual
+{ipv4}
+
+[ipv6]
+method=manual
+{ipv6}
+"""
+"""A keyfile (man 5 nm-settings-keyfile) as on Raspberry Pi OS, but with fixed addresses, since there is no DHCP server."""
+
+
+def write_software(layer: Path, port: int, addresses: Mapping[str, str], systems: Collection[System]) -> None:
+    """Write picluster and the service into the shared layer. `port` and `addresses` are those of the service; `systems` are
+    those that the Pis boot."""
+    write_library(layer / HOME / "lib", systems)
+    program = layer / HOME / "bin" / "picluster"
+    put(program, PROGRAM)
+    program.chmod(0o755)
+    link = layer / "usr/local/bin/picluster"
+    link.parent.mkdir(parents=True)
+    link.symlink_to(f"/{program.relative_to(layer)}")
+    _write_units(layer, RESPONDER.format(port=port, addresses=" ".join(addresses.values())))
+    write_settings(layer, REACHABLE)
+
+
+def copy_picluster(target: Path) -> None:
+    """Copy this picluster with its compiled files, except those that another process may be writing now: these are temporary
+    files that are renamed soon."""
+    shutil.copytree(Path(picluster.__file__).parent, target, ignore=shutil.ignore_patterns("*.pyc.*"))
+
+
+def write_settings(layer: Path, masked: Collection[str] = ()) -> None:
+    """Write the settings that any Pi of a lab needs. Units in `masked` never start, nor do those in `IDLE` and
+    NetworkManager, unless `let_network_manager_run` is called."""
+    put(layer / "etc/systemd/journald.conf.d/lab.conf", JOURNAL)
+    units = layer / "etc/systemd/system"
+    units.mkdir(parents=True, exist_ok=True)
+    if not _limits_can_be_raised():
+        put(units / STAND_IN, PRIVILEGES)
+    for unit in (*IDLE, *NETWORK_MANAGER, *masked):
+        (units / unit).symlink_to("/dev/null")
+    for name in GENERATORS:
+        generator = layer / f"etc/systemd/system-generators/systemd-{name}-generator"
+        generator.parent.mkdir(exist_ok=True)
+        generator.symlink_to("/dev/null")
+    put(units / LOOPS, MAKE_LOOPS)
+    put(layer / "etc/lab-loops.conf", "\n".join([*LOOP_NODES, ""]))
+    (units / "sysinit.target.wants").mkdir(exist_ok=True)
+    (units / "sysinit.target.wants" / LOOPS).symlink_to(f"/etc/systemd/system/{LOOPS}")
+    for name, text in PODMAN.items():
+        put(layer / "etc/containers" / name, text)
+
+
+def write_files(root: Path, name: str, inventory: Path, key: Path) -> None:
+    """Write the files of one Pi: its name, and the agent's configuration. The agent's user has to exist."""
+    put(root / "etc/hostname", f"{name}\n")
+    put(root / "etc/hosts", f"127.0.0.1 localhost\n127.0.1.1 {name}\n")
+    place = root / CONFIGURATION
+    put(place / "agent.toml", f'node = "{name}"\n')
+    shutil.copy(inventory, place / "cluster.toml")
+    shutil.copy(key, place / "cluster.key")
+    user = _user_of(root)
+    shutil.chown(place / "cluster.key", user, user)
+    history = root / "var/lib/picluster-history"
+    history.mkdir(parents=True, exist_ok=True)
+    shutil.chown(history, user, user)
+
+
+def let_network_manager_run(root: Path, addresses: Collection[str]) -> None:
+    """Enable NetworkManager from the next boot, with a profile that gives `eth0` these addresses. It ignores profiles that
+    other users can read.
+
+    There is no udev here, since /sys is read-only. So its rule that excludes veth interfaces does not apply, and
+    NetworkManager manages `eth0` without further settings. It makes a boot 85 ms longer.
+    """
+    for unit in NETWORK_MANAGER:
+        (root / "etc/systemd/system" / unit).unlink()
+    lines: dict[int, list[str]] = {4: [], 6: []}
+    for address in addresses:
+        found = lines[ip_interface(address).version]
+        found.append(f"address{len(found) + 1}={address}")
+    profile = root / "etc/NetworkManager/system-connections/wired.nmconnection"
+    put(profile, PROFILE.format(ipv4="\n".join(lines[4]), ipv6="\n".join(lines[6])))
+    profile.chmod(0o600)
+
+
+def add_user(root: Path) -> None:
+    """Create the agent's user. A boot would do so as well, but the key's owner has to be set before."""
+    added = subprocess.run(["systemd-sysusers", f"--root={root}"], capture_output=True, text=True, check=False)
+    if added.returncode != 0:
+        raise LabError(f"cannot create the agent's user. systemd-sysusers reports: {added.stderr.strip()}")
+
+
+def _write_units(layer: Path, responder: str) -> None:
+    data = Path(picluster.__file__).parent / "agent" / "systemd"
+    units = layer / "etc/systemd/system"
+    put(units / UNIT, (data / UNIT).read_text(encoding="utf-8"))
+    put(layer / "usr/lib/sysusers.d/picluster.conf", (data / "sysusers.conf").read_text(encoding="utf-8"))
+    put(units / "responder.service", responder)
+    wanted = units / "multi-user.target.wants"
+    wanted.mkdir()
+    for unit in (UNIT, "responder.service"):
+        (wanted / unit).symlink_to(f"/etc/systemd/system/{unit}")
+
+
+def _limits_can_be_raised() -> bool:
+    """Whether the systemd of a virtual Pi can raise limits, as on a real one."""
+    status = Path("/proc/self/status").read_text(encoding="ascii", errors="replace")
+    bounding = next(line.split()[1] for line in status.splitlines() if line.startswith("CapBnd:"))
+    return bool(int(bounding, 16) >> CAP_SYS_RESOURCE & 1)
+
+
+def _user_of(root: Path) -> int:
+    for line in (root / "etc/passwd").read_text(encoding="utf-8").splitlines():
+        name, _, number, *_ = line.split(":")
+        if name == "picluster":
+            return int(number)
+    raise LabError(f"{root} has no user picluster")
+
+
+def put(path: Path, text: str) -> None:
+    """Write a file that all users can read, and create its directory if needed."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text, encoding="utf-8")
+    path.chmod(0o644)

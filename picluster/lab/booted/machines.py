@@ -1,0 +1,334 @@
+"""A lab of Pis that really boot, with the agent as a systemd service, as on a real Pi. It needs root.
+
+The network between them, the client and the auditor are those of `picluster.lab.namespaces`. Only here, systemd starts the
+agent from its unit, with its user, capabilities and sandbox, and restarts it; the watchdog kills a hung agent; a Pi shuts
+down and boots again; and `cgroup.freeze` suspends all processes of a Pi at once while its kernel answers ARP.
+
+It runs within `run_isolated(…, users=False)`, so a lab that is killed leaves only empty control groups behind, which the
+next lab removes.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+import shutil
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TypeVar
+
+from picluster.core.system.network.links import Links
+from picluster.core.system.network.namespaces import mount_memory, run_isolated
+from picluster.errors import ControlError, LabError
+from picluster.lab.backend import memory_place
+from picluster.lab.booted import control_groups, disk, root_system
+from picluster.lab.booted.card_storage import CardStorage
+from picluster.lab.booted.control_groups import ControlGroup
+from picluster.lab.booted.hardware import SLOW_BYTES_PER_S, USUAL, Hardware
+from picluster.lab.booted.machine import REBOOTS, Machine
+from picluster.lab.cluster_files import SERVICE_PORT, Stack
+from picluster.lab.namespaces import NamespaceWorld
+
+__all__ = ["CONTROLLER", "MachineWorld", "machines_refused", "run_machines", "run_world"]
+
+CONTROLLER = "controller"
+"""The user's own machine, which is connected to the switch like all others."""
+ROUTER = "10.77.0.1"
+"""The default route leads to the switch; there is no network behind it."""
+CONTROLLER_MAC, CONTROLLER_ADDRESSES = "02:00:00:00:00:04", ("10.77.0.4/24", "fd77::4/64")
+
+PROGRAMS = {
+    "mkfs.ext4": "e2fsprogs",
+    "nsenter": "util-linux",
+    "systemd-nspawn": "systemd-container",
+    "systemd-sysusers": "systemd",
+    "tc": "iproute2",
+}
+"""The required programs, and the packages that have them."""
+UNIT = disk.UNIT
+SLOW_LINK = ("tbf", "rate", f"{SLOW_BYTES_PER_S}bps", "burst", "64kb", "latency", "20ms")
+"""A queue as short as that of a switch (man 8 tc-tbf); tc's `bps` are bytes."""
+REBOOTING_S = 30.0
+STEP_S = 0.01
+
+
+class MachineWorld(NamespaceWorld):
+    description = "booted Debians with systemd (systemd-nspawn), on one switch"
+
+    def __init__(self, stack: Stack, directory: Path, hardware: Hardware, *, network_manager: bool = False) -> None:
+        """`hardware` has to be prepared. With `network_manager`, NetworkManager and not the lab
+        enables each Pi's `eth0` and sets its addresses, as on Raspberry Pi OS."""
+        self._token = secrets.token_hex(4)
+        self.hardware = hardware
+        self._slow = hardware.slow
+        self._storage: dict[str, CardStorage] = {}
+        """Of each Pi's present card."""
+        self._network_manager = network_manager
+        self._pis: dict[str, Machine] = {}
+        super().__init__(stack, directory)
+        self._shared = directory / "shared"
+        """The layer of the disks that all Pis share."""
+        self._shared.mkdir(mode=0o755)
+        self._write_shared()
+        with Links(self.join(CONTROLLER, CONTROLLER_MAC, CONTROLLER_ADDRESSES)) as board:
+            board.add_default_route("eth0", ROUTER)
+
+    def pi(self, name: str) -> Machine:
+        """A Pi that has had power at least once."""
+        return self._pis[name]
+
+    def layers(self, name: str) -> tuple[Path, ...]:
+        """The layers below a Pi's own files, the topmost first."""
+        return self._shared, root_system.place(self.hardware.system(name)) / "root"
+
+    def cut_all(self) -> None:
+        """Cut the power of all Pis at once: none of them notices that another one is gone."""
+        names = list(self.powered)
+        for name in names:
+            self._pis[name].kill(wait=False)
+        for name in names:
+            self.cut(name)
+
+    def plug_all(self) -> None:
+        """Give power to all Pis that have none; they boot side by side."""
+        for name in self.stack.names:
+            if name not in self.powered:
+                self.plug(name)
+
+    def slow_down(self) -> None:
+        """Limit each card, and each direction of each Pi's link, to `SLOW_BYTES_PER_S`, also after later boots. Raises
+        LabError where this machine cannot."""
+        self._set_speed(slow=True)
+
+    def speed_up(self) -> None:
+        """Undo `slow_down`."""
+        self._set_speed(slow=False)
+
+    def replug(self, name: str) -> None:
+        super().replug(name)
+        if self._slow:
+            self._limit(name, slow=True)
+
+    def run_dir(self, name: str) -> Path:
+        try:
+            return self._pis[name].inside("/run/picluster")
+        except (KeyError, LabError):
+            return self.directory / name / "without power"
+
+    def freeze(self, name: str, *, whole: bool = False) -> None:
+        if whole:
+            self._pis[name].freeze()
+            self.frozen.add(name)
+        else:
+            # This does not last long, since the unit has a watchdog.
+            self.signal_agent(name, signal.SIGSTOP)
+
+    def thaw(self, name: str) -> None:
+        self._pis[name].thaw()
+        # The watchdog may have restarted the agent meanwhile, or be about to; then this signal has no effect.
+        with suppress(LabError):
+            self.signal_agent(name, signal.SIGCONT)
+        self.frozen.discard(name)
+
+    def signal_agent(self, name: str, number: signal.Signals) -> None:
+        """Send the agent a signal; its unit decides what follows."""
+        self._pis[name].run("systemctl", "kill", f"--signal={number.value}", "--kill-whom=main", UNIT)
+
+    def end_agent(self, name: str, number: signal.Signals = signal.SIGTERM) -> int:
+        """Stop the agent with this signal, without a restart. Returns its exit code, or the negative number of the signal
+        that ended it."""
+        self._agentless.add(name)
+        pi = self._pis[name]
+        if number is not signal.SIGTERM:
+            self.signal_agent(name, number)
+        pi.run("systemctl", "stop", UNIT)
+        shown = pi.run("systemctl", "show", "--property=ExecMainCode,ExecMainStatus", UNIT)
+        found = dict(line.split("=") for line in shown.splitlines())
+        status = int(found["ExecMainStatus"])
+        return status if found["ExecMainCode"] == str(os.CLD_EXITED) else -status
+
+    def start_agent(self, name: str) -> None:
+        self._pis[name].run("systemctl", "start", UNIT)
+        self._agentless.discard(name)
+
+    def reboot(self, name: str) -> None:
+        """Reboot the Pi cleanly."""
+        self._pis[name].run("systemctl", "reboot")
+        deadline = time.monotonic() + REBOOTING_S
+        while not self.tend():
+            if time.monotonic() > deadline:
+                raise LabError(f"{name} did not shut down within {REBOOTING_S:.0f} s. See its log")
+            self.client.pump(STEP_S)
+
+    def tend(self) -> list[str]:
+        """Boot the Pis that have asked for a reboot, and cut the power of those that have shut down; returns their names."""
+        ended = []
+        for name, (process,) in list(self._powered.items()):
+            if process.poll() is None:
+                continue
+            ended.append(name)
+            self.cut(name)
+            if process.returncode == REBOOTS:
+                self.plug(name)
+        return ended
+
+    def state(self, name: str) -> str:
+        """The state that a Pi with power reports for itself; empty where it is not known, or where the Pi does not know all
+        others yet."""
+        try:
+            seen = self.status(name)
+        except ControlError:
+            return self._without_agent(name)
+        return seen[name] if all(other in seen for other in self.powered) else ""
+
+    def crashed(self) -> tuple[str, ...]:
+        return tuple(name for name, (process,) in self._powered.items() if process.poll() not in (None, 0, REBOOTS))
+
+    def close(self) -> None:
+        super().close()
+        for pi in self._pis.values():
+            pi.close()
+
+    def _boot(self, name: str) -> list[subprocess.Popen[bytes]]:
+        pi = self.stack.pi(name)
+        managed = self._is_managed(name)
+        self._machines[name] = self._plugged_in(name, self._mac(name), () if managed else pi.addresses)
+        if managed:
+            with Links(self._machines[name]) as board:
+                board.down("eth0")
+        if name not in self._pis:
+            self._pis[name] = self._installed(name)
+        if self._slow:
+            self._limit(name, slow=True)
+        return [self._pis[name].boot(self._machines[name], self.log(name), self._kernel_words(name))]
+
+    def _set_speed(self, *, slow: bool) -> None:
+        if slow != self._slow:
+            for name in self.powered:
+                self._limit(name, slow=slow)
+            self._slow = slow
+
+    def _limit(self, name: str, *, slow: bool) -> None:
+        self._pis[name].limit_disk(self._storage[name].device, SLOW_BYTES_PER_S if slow else None)
+        _limit_link(name, slow=slow)
+        with self._machines[name].entered():
+            _limit_link("eth0", slow=slow)
+
+    def _write_shared(self) -> None:
+        disk.write_software(self._shared, SERVICE_PORT, self.stack.floating, self.hardware.systems)
+
+    def _without_agent(self, name: str) -> str:  # noqa: ARG002  here each has one
+        """The state of a Pi whose agent does not answer."""
+        return ""
+
+    def _is_managed(self, name: str) -> bool:  # noqa: ARG002  a world of cards knows each
+        """Whether NetworkManager configures a Pi's network."""
+        return self._network_manager
+
+    def _kernel_words(self, name: str) -> Sequence[str]:  # noqa: ARG002  a world of images has a boot partition for each
+        """The command line that a Pi's firmware passes to its kernel."""
+        return ()
+
+    def _mac(self, name: str) -> str:
+        return self.stack.pi(name).mac
+
+    def _installed(self, name: str) -> Machine:
+        """A Pi with its disk, before its first boot."""
+        machine = self._assembled(name, self._new_card(name))
+        disk.add_user(machine.root)
+        disk.write_files(machine.root, name, self.directory / "cluster.toml", self.directory / "cluster.key")
+        if self._network_manager:
+            disk.let_network_manager_run(machine.root, self.stack.pi(name).addresses)
+        return machine
+
+    def _new_card(self, name: str) -> Path:
+        """The directory of an empty card for this Pi. That of an old card stays, since the kernel may still use it."""
+        number = sum(1 for _ in self.directory.glob(f"{name}-card-*"))
+        self._storage[name] = CardStorage(self.directory / f"{name}-card-{number}", root_system.place().parent)
+        return self._storage[name].home
+
+    def _assembled(self, name: str, home: Path) -> Machine:
+        """A Pi with its disk below this directory; the disk has only the shared layers yet."""
+        return Machine(name, home, list(self.layers(name)), ControlGroup(f"{self._token}-{name}"))
+
+    def _cut(self, name: str, programs: list[subprocess.Popen[bytes]]) -> None:  # noqa: ARG002  the Pi knows its process
+        self._switch.down(name)
+        if self._slow:
+            # The kernel writes out the Pi's volumes when it unmounts them, and the Pi is not gone before that.
+            self._pis[name].limit_disk(self._storage[name].device, None)
+        self._pis[name].kill()
+        self._switch.unplug(name)
+        self._machines.pop(name).close()
+
+
+def _limit_link(interface: str, *, slow: bool) -> None:
+    """Limit what an interface in this thread's network namespace sends, or end that."""
+    words = ["replace", "dev", interface, "root", *SLOW_LINK] if slow else ["delete", "dev", interface, "root"]
+    done = subprocess.run(["tc", "qdisc", *words], capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise LabError(f"cannot change the speed of a link. tc reports: {done.stderr.strip()}")
+
+
+AnyWorld = TypeVar("AnyWorld", bound=MachineWorld)
+
+
+def machines_refused(hardware: Hardware = USUAL) -> str:
+    """Why this machine cannot boot such Pis, as the end of a sentence; empty where it can."""
+    if os.geteuid() != 0:
+        return "Pis that boot need root"
+    missing = sorted({package for program, package in PROGRAMS.items() if shutil.which(program) is None})
+    try:
+        if not all(map(root_system.is_made, hardware.systems)) and shutil.which("mmdebstrap") is None:
+            missing.append("mmdebstrap")
+    except LabError as error:
+        return str(error)
+    if missing:
+        return f"programs are missing. Run: apt install {' '.join(missing)}"
+    return control_groups.why_not(disks=hardware.slow)
+
+
+def run_machines(
+    stack: Stack,
+    body: Callable[[MachineWorld], int],
+    tell: Callable[[str], None],
+    *,
+    network_manager: bool = False,
+    hardware: Hardware = USUAL,
+) -> int:
+    """Start a lab, call `body` with it, end the lab, and return the body's exit code. `tell` receives a text for each step
+    that may take long. Raises LabError where this machine cannot run it."""
+
+    def made(place: Path, prepared: Hardware) -> MachineWorld:
+        return MachineWorld(stack, place, prepared, network_manager=network_manager)
+
+    return run_world(made, body, tell, hardware)
+
+
+def run_world(
+    make: Callable[[Path, Hardware], AnyWorld],
+    body: Callable[[AnyWorld], int],
+    tell: Callable[[str], None],
+    hardware: Hardware = USUAL,
+) -> int:
+    """The same for any kind of lab. `make` gets a directory for its files, and the prepared hardware."""
+    refused = machines_refused(hardware)
+    if refused:
+        raise LabError(f"this machine cannot boot virtual Pis: {refused}")
+    hardware.prepare(tell)
+    control_groups.sweep()
+
+    def inside() -> int:
+        place = memory_place()
+        # nspawn writes the state of its containers to /run; it has to be deleted with them.
+        mount_memory(Path("/run"))
+        with make(place, hardware) as world:
+            return body(world)
+
+    try:
+        return run_isolated(inside, users=False)
+    finally:
+        control_groups.sweep()

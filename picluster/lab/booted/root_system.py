@@ -1,0 +1,290 @@
+"""The root file systems from which virtual Pis boot: a small Debian or Ubuntu with a real systemd.
+
+mmdebstrap builds each of them once, and it is kept for later labs under a name that depends on its recipe:
+
+    /var/cache/picluster/trixie-x86_64-<hash of the recipe>/           (or below $XDG_CACHE_HOME)
+        root        the root file system
+        packages    the apt repository for the Pis, `picluster.lab.booted.apt_repository`: in a lab there is no internet
+
+The mirrors are those of this machine's apt, so nothing is downloaded from other places. `LAB` is the release of Debian
+that Raspberry Pi OS is based on, and `lab_system` gives another one. `CARD` is for images of cards: it has cloud-init. The
+mirrors of Ubuntu have no Debian, so there the Pis get this machine's own release.
+
+Pis never write there. Their changes go into overlays, `picluster.lab.booted.disk`.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import os
+import platform
+import shlex
+import shutil
+import subprocess
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from picluster.errors import LabError
+from picluster.lab.booted import apt_repository
+
+__all__ = [
+    "CARD",
+    "CARD_ARM64",
+    "DEBIAN",
+    "LAB",
+    "RELEASES",
+    "System",
+    "code_name",
+    "is_made",
+    "lab_system",
+    "mounts_below",
+    "place",
+    "root_system",
+    "served_packages",
+    "source_lines",
+]
+
+RELEASES = {12: "bookworm", 13: "trixie"}
+"""The code names of the releases of Debian that a Pi can boot."""
+DEBIAN = 13
+PACKAGES = (
+    "avahi-daemon",
+    "ca-certificates",
+    "dbus",
+    "iproute2",
+    "iputils-arping",
+    "iputils-ping",
+    "network-manager",
+    "nftables",
+    "openssh-server",
+    "procps",
+    "python3",
+    "python3-venv",
+    "sudo",
+    "systemd",
+    "systemd-sysv",
+    "systemd-timesyncd",
+    "udev",
+)
+SERVED = (
+    "aardvark-dns",
+    "btrfs-progs",
+    "busybox-static",
+    "catatonit",
+    "crun",
+    "dnsmasq",
+    "drbd-utils",
+    "e2fsprogs",
+    "haproxy",
+    "iptables",
+    "locales",
+    "mosquitto",
+    "munge",
+    "netavark",
+    "nfs-ganesha-vfs",
+    "openmpi-bin",
+    "podman",
+    "postgresql",
+    "prometheus",
+    "restic",
+    "rsync",
+    "samba",
+    "samba-vfs-modules",
+    "slurm-client",
+    "slurmctld",
+    "slurmd",
+    "sqlite3",
+    "systemd-resolved",
+    "tree",
+)
+"""Packages of the distribution that a Pi can install, with their missing dependencies."""
+NO_HOST_KEYS = 'rm --force "$1"/etc/ssh/ssh_host_*'
+"""Each Pi generates its own host keys; keys in the root system would be the same on all."""
+DOWNLOAD = (
+    'rm --force "$1"/var/cache/apt/archives/*.deb; '
+    'APT_CONFIG="$MMDEBSTRAP_APT_CONFIG" apt-get --yes --download-only --no-install-recommends install {names} && '
+    'mv "$1"/var/cache/apt/archives/*.deb {target}'
+)
+LEFT_OUT = ("/usr/share/doc/*", "/usr/share/locale/*", "/usr/share/man/*")
+CACHE = Path("/var/cache")
+MOUNTS = Path("/proc/self/mountinfo")
+LAST_LINES = 8
+
+
+@dataclass(frozen=True, slots=True)
+class System:
+    """The recipe of a root system."""
+
+    packages: tuple[str, ...] = PACKAGES
+    served: tuple[str, ...] = ()
+    """Packages of the distribution for the apt repository beside it."""
+    debian: int = DEBIAN
+    """One of `RELEASES`."""
+    emulated: str | None = None
+    """Debian's name of the architecture, where it differs from this machine's. It needs qemu-user-static."""
+
+
+LAB = System(served=SERVED)
+CARD = System((*PACKAGES, "cloud-init", "netplan.io"))
+"""With the packages that Raspberry Pi OS has in addition, and that its first boot needs."""
+CARD_ARM64 = replace(CARD, debian=12, emulated="arm64")
+"""The same for the processor of a Pi. The systemd of later releases cannot start services under qemu-user: it creates
+processes directly in their control group (pidfd_spawn), which qemu-user does not support (seen with systemd 257 and qemu
+7.2)."""
+
+
+def lab_system(debian: int) -> System:
+    """The root system of labs with this release. Raises LabError where this machine cannot build it."""
+    if debian not in RELEASES:
+        raise LabError(f"a virtual Pi cannot boot Debian {debian}. Choose one of: {', '.join(map(str, RELEASES))}")
+    if debian != DEBIAN and not _has_debian_mirrors():
+        raise LabError("this machine is no Debian, so its mirrors have only its own release. Leave out the choice of one")
+    return replace(LAB, debian=debian)
+
+
+def root_system(tell: Callable[[str], None], system: System = LAB) -> Path:
+    """The root file system. If it does not exist yet, it is built first, and `tell` receives each step. Raises LabError."""
+    target = place(system)
+    if not is_made(system):
+        target.parent.mkdir(parents=True, exist_ok=True)
+        with _alone(target.parent / f"{target.name}.lock"):
+            if not is_made(system):
+                _make(target, system, tell)
+    return target / "root"
+
+
+def served_packages(system: System = LAB) -> Path:
+    """The apt repository beside the root system."""
+    return place(system) / "packages"
+
+
+def is_made(system: System = LAB) -> bool:
+    return place(system).is_dir()
+
+
+def place(system: System = LAB) -> Path:
+    """The directory of the root system and its repository, whether or not it exists yet."""
+    made_of = (*system.packages, *system.served, *LEFT_OUT, NO_HOST_KEYS, DOWNLOAD, *apt_repository.RECIPE)
+    recipe = hashlib.sha256(" ".join(made_of).encode()).hexdigest()[:12]
+    base = os.environ.get("XDG_CACHE_HOME")
+    name = f"{code_name(system)}-{system.emulated or platform.machine()}-{recipe}"
+    return (Path(base) if base else CACHE) / "picluster" / name
+
+
+def source_lines(indices: str, release: str, wanted: str | None = None) -> list[str]:
+    """Source lines for apt from this machine's `apt-get indextargets`: its release with updates and security, and no other
+    sources. Each line of `indices` has the site, the suite, the component and the kind of index. With `wanted` the lines are
+    for that release, which the same mirrors have."""
+    found = set()
+    for line in indices.splitlines():
+        site, suite, component, kind = line.split(" ")
+        if kind == "Packages" and (suite == release or suite.startswith(f"{release}-")):
+            found.add(f"deb {site} {(wanted or release) + suite.removeprefix(release)} {component}")
+    return sorted(found)
+
+
+def _make(target: Path, system: System, tell: Callable[[str], None]) -> None:
+    if shutil.which("mmdebstrap") is None:
+        raise LabError("mmdebstrap is missing, which builds the Pis' root file system. Run: apt install mmdebstrap")
+    sources = _sources(system)
+    unfinished = target.with_name(f"{target.name}.part")
+    _clear(unfinished)
+    for part in ("root", "packages"):
+        (unfinished / part).mkdir(parents=True)
+    tell(f"building the root file system of the Pis; later labs reuse it: {target}")
+    words: list[str] = []
+    with subprocess.Popen(
+        _command(unfinished, system), stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True
+    ) as process:
+        assert process.stdin is not None
+        assert process.stderr is not None
+        with suppress(BrokenPipeError):  # its standard error then has the reason
+            process.stdin.write("\n".join(sources) + "\n")
+            process.stdin.close()
+        for line in process.stderr:
+            words.append(line)
+            if line.startswith("I: "):
+                tell(line[3:].strip())
+    if process.returncode != 0:
+        _clear(unfinished)
+        raise LabError(f"mmdebstrap could not build the Pis' root file system:\n{''.join(words[-LAST_LINES:])}")
+    if system.served:
+        apt_repository.complete(unfinished / "packages")
+    unfinished.rename(target)
+
+
+def _clear(unfinished: Path) -> None:
+    """Remove an unfinished root system. Raises LabError where something is mounted in it: that belongs to this machine, and
+    its content would be deleted, too."""
+    mounts = mounts_below(unfinished.resolve(), MOUNTS.read_text(encoding="utf-8"))
+    if mounts:
+        raise LabError(f"something is mounted in {unfinished}, which is to be removed. Run: umount {' '.join(mounts)}")
+    shutil.rmtree(unfinished, ignore_errors=True)
+
+
+def mounts_below(place: Path, mounts: str) -> list[str]:
+    """The mount points below this directory, the latest first. `mounts` is the kernel's mountinfo (man 5 proc)."""
+    places = [line.split(" ")[4] for line in mounts.splitlines()]
+    return [one for one in reversed(places) if Path(one).is_relative_to(place)]
+
+
+def _command(target: Path, system: System) -> Sequence[str]:
+    """The command line of mmdebstrap, which reads apt's source lines from its standard input (`-`). It mounts this machine's
+    /proc, /sys and /dev/shm into the root system, and does not unmount them when it is killed. So it runs in a mount
+    namespace of its own."""
+    without = [f"--dpkgopt=path-exclude={path}" for path in LEFT_OUT]
+    included = f"--include={','.join(system.packages)}"
+    download = DOWNLOAD.format(names=" ".join(system.served), target=shlex.quote(str(target / "packages")))
+    hooks = [f"--customize-hook={hook}" for hook in (NO_HOST_KEYS, *((download,) if system.served else ()))]
+    foreign = [f"--architectures={system.emulated}"] if system.emulated else []
+    what = [code_name(system), str(target / "root"), "-"]
+    program = ["unshare", "--mount", "--", "mmdebstrap", "--variant=minbase", "--format=directory"]
+    return [*program, *foreign, included, *without, *hooks, *what]
+
+
+def _sources(system: System) -> list[str]:
+    """The source lines of this machine. Those with a key of their own are not mirrors of the distribution, whose keys
+    mmdebstrap finds itself."""
+    form = "$(REPO_URI) $(RELEASE) $(COMPONENT) $(CREATED_BY)"
+    try:
+        asked = subprocess.run(["apt-get", "indextargets", "--format", form], capture_output=True, text=True, check=True)
+    except (OSError, subprocess.CalledProcessError) as error:
+        raise LabError(f"cannot read the mirrors of this machine's apt ({error}). The lab needs Debian or Ubuntu") from error
+    lines = source_lines(asked.stdout, _own_release(), code_name(system))
+    if not lines:
+        raise LabError(f"this machine's apt has no mirror of {_own_release()}. Add one to its sources")
+    return lines
+
+
+def code_name(system: System) -> str:
+    """The code name of the release."""
+    return RELEASES[system.debian] if _has_debian_mirrors() else _own_release()
+
+
+def _has_debian_mirrors() -> bool:
+    return _os_release().get("ID") == "debian"
+
+
+def _own_release() -> str:
+    name = _os_release().get("VERSION_CODENAME", "")
+    if not name:
+        raise LabError("/etc/os-release has no VERSION_CODENAME. A lab of booted Pis needs Debian or Ubuntu")
+    return name
+
+
+def _os_release() -> dict[str, str]:
+    try:
+        return platform.freedesktop_os_release()
+    except OSError:
+        return {}
+
+
+@contextmanager
+def _alone(file: Path) -> Iterator[None]:
+    """Holds a lock, so that two labs that start at the same time build the root system only once."""
+    with file.open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield

@@ -1,0 +1,1 @@
+"""`picluster demo`, `lab` and `simulate`."""

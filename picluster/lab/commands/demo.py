@@ -1,0 +1,243 @@
+"""Run a cluster of virtual Pis on this machine. Pull a plug, and watch another Pi take over.
+
+It needs no Pi, no root and no configuration. In a terminal it opens the dashboard, where `?` lists the keys.
+Without a terminal, or with --script, it plays several faults by itself and prints the outages. See
+docs/start/demo.md.
+
+Exit code 0: all went well; 1: two Pis answered at once, or none took over.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from picluster.core.model.inventory import DEFAULT_PORT
+from picluster.core.model.snapshot import ClusterSnapshot, NodeState
+from picluster.core.system.network.http_server import Listener, listen, serving
+from picluster.core.system.terminal import Terminal
+from picluster.dashboard.animation import Frame, animated_svg
+from picluster.dashboard.asciicast import Recording
+from picluster.dashboard.export import svg
+from picluster.dashboard.live import run as show
+from picluster.dashboard.panels.footer import Key
+from picluster.dashboard.screen import View, lines
+from picluster.errors import KernelError, LabError, PiclusterError
+from picluster.lab import sample_service
+from picluster.lab.backend import Choice, Mode, choose, run_lab
+from picluster.lab.cluster_files import FEWEST_PIS, MOST_PIS, Stack
+from picluster.lab.demo import report as demo_report
+from picluster.lab.demo.keys import DemoOperator
+from picluster.lab.demo.script import SCENES, SERVICE_S, Director, Result, Scene
+from picluster.lab.fake_sensors import feeling
+from picluster.lab.world import World
+from picluster.monitoring.web.routes import Routes
+
+SETTLING_S = 3.5
+"""How long an observer needs until later changes count as new events."""
+LOOK_S = 0.1
+HERE = "127.0.0.1"
+PICTURE_WIDTH, PICTURE_HEIGHT = 96, 30
+"""The size of the drawn terminal, in cells and lines."""
+FRAME_S = 0.4
+BEFORE_CUT_S, AFTER_CUT_S = 3.0, 10.0
+"""How long the animation shows the healthy cluster, and the takeover."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--nodes", type=int, default=FEWEST_PIS, help=f"how many Pis, {FEWEST_PIS} to {MOST_PIS} (default: %(default)s)"
+    )
+    modes = [mode.value for mode in Mode]
+    parser.add_argument("--mode", choices=modes, default="auto", help="auto: namespaces if they work, otherwise loopback")
+    parser.add_argument("--script", action="store_true", help="run without keys, print the results, exit 0 or 1")
+    parser.add_argument("--json", action="store_true", help="like --script, with the results as JSON")
+    parser.add_argument("--picture", type=Path, metavar="FILE", help="like --script; draw the dashboard after the power cut")
+    parser.add_argument("--animation", type=Path, metavar="FILE", help="pull one plug, and save that as an animated SVG")
+    parser.add_argument(
+        "--record", type=Path, metavar="FILE", help="record the terminal, for `asciinema play` (asciicast v2)"
+    )
+    parser.add_argument("--keep-logs", type=Path, metavar="DIR", help="save the agents' logs there")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    stack = Stack(arguments.nodes, diary=True)
+    choice = choose(Mode(arguments.mode))
+    scripted = arguments.script or arguments.json or arguments.picture or not Terminal.usable()
+    # Resolved before the lab gets its own file system.
+    picture = arguments.picture.resolve() if arguments.picture else None
+    keep_logs = arguments.keep_logs.resolve() if arguments.keep_logs else None
+    play: Callable[[World, Choice], int] = partial(play_script, as_json=arguments.json, picture=picture)
+    if arguments.animation:
+        play = partial(play_animation, arguments.animation.resolve())
+    elif not scripted:
+        tape = Recording(arguments.record.open("w", encoding="utf-8"), "picluster demo") if arguments.record else None
+        play = partial(play_along, open_page(), tape)
+
+    def body(world: World) -> int:
+        try:
+            return play(world, choice)
+        except PiclusterError as error:
+            print(f"picluster demo: {error}\n{demo_report.last_words(world.logs)}", file=sys.stderr)
+            return 1
+        finally:
+            if keep_logs:
+                world.keep_logs(keep_logs)
+
+    return run_lab(choice.mode, stack, body)
+
+
+def open_page() -> Listener:
+    """Open the port of the status page, before the lab gets its own network: browsers are outside of it."""
+    try:
+        return listen(DEFAULT_PORT, HERE)
+    except KernelError:
+        return listen(0, HERE)
+
+
+def play_along(page: Listener, tape: Recording | None, world: World, choice: Choice) -> int:
+    """Run the demo with the dashboard and its keys."""
+    for name in world.stack.names:
+        world.plug(name)
+    where = f"for your browser: http://{HERE}:{page.getsockname()[1]}/"
+    operator = DemoOperator(world, (*notices_of(world, choice), where))
+    try:
+        with feeling(world), serving(page, Routes("", operator.observed, time.monotonic).page):
+            show(operator.snapshot, Keyboard(operator), tape)
+    finally:
+        operator.close()
+    return 0
+
+
+def notices_of(world: World, choice: Choice) -> tuple[str, ...]:
+    return (f"{choice.mode.value} mode: {world.description}",)
+
+
+class Keyboard:
+    """The keys of the demo for the dashboard. Each means one Pi, or the holder of the address, so no question is needed."""
+
+    asking = False
+    report: tuple[str, ...] = ()
+
+    def __init__(self, operator: DemoOperator) -> None:
+        self._operator = operator
+        self.keys = tuple(Key(key.keys, key.word, key.meaning) for key in operator.key_meanings)
+
+    @property
+    def prompt(self) -> str:
+        return self._operator.prompt
+
+    def turn(self) -> None:
+        """Nothing to do: the demo has its own loop."""
+
+    def press(self, key: str, _snapshot: ClusterSnapshot, _chosen: str) -> None:
+        self._operator.press(key)
+
+
+def photographed(scene: Scene, director: Director, operator: DemoOperator, file: Path) -> Result:
+    """Play the scene with a running observer, and draw the dashboard afterwards. Raises LabError if the file cannot be
+    written."""
+    try:
+        settled_s = time.monotonic() + SETTLING_S
+        while time.monotonic() < settled_s:
+            operator.snapshot()
+            time.sleep(LOOK_S)
+        operator.expect(director.title(scene))
+        result = director.play(scene)
+        # The address moves long before its last holder counts as silent.
+        seen, noticed_s = operator.snapshot(), time.monotonic() + SETTLING_S
+        while all(node.state is not NodeState.SILENT for node in seen.nodes) and time.monotonic() < noticed_s:
+            time.sleep(LOOK_S)
+            seen = operator.snapshot()
+        drawn = svg(seen, PICTURE_WIDTH, PICTURE_HEIGHT, View(keys=Keyboard(operator).keys))
+    finally:
+        operator.close()
+    save(file, drawn)
+    return result
+
+
+def play_animation(file: Path, world: World, _choice: Choice) -> int:
+    """Pull the plug of the Pi that runs the service, and save the dashboard's screens from before until after the takeover.
+    Raises LabError if no other Pi took over."""
+    director = Director(world)
+    director.start()
+    operator = DemoOperator(world)
+    view = View(keys=Keyboard(operator).keys)
+    screens: list[tuple[float, ClusterSnapshot]] = []
+
+    def service_node() -> str:
+        return sample_service.read(world.diary).running(time.monotonic_ns())
+
+    def record(seconds: float) -> None:
+        end_s = time.monotonic() + seconds
+        while time.monotonic() < end_s:
+            screens.append((time.monotonic(), operator.snapshot()))
+            director.wait(lambda: False, FRAME_S)
+
+    try:
+        if not director.wait(lambda: bool(service_node()), SERVICE_S):
+            raise LabError("the demo's service did not start")
+        record(SETTLING_S)
+        screens.clear()
+        record(BEFORE_CUT_S)
+        unplugged = service_node()
+        operator.press(str(world.stack.pi(unplugged).number % 10))
+        record(AFTER_CUT_S)
+    finally:
+        operator.close()
+    if service_node() in ("", unplugged):
+        raise LabError(f"no other Pi took over the service of {unplugged}")
+    frames = [Frame(at_s - screens[0][0], lines(seen, PICTURE_WIDTH, PICTURE_HEIGHT, view)) for at_s, seen in screens]
+    title = f"picluster demo: {unplugged} loses its power, and {service_node()} takes over"
+    save(file, animated_svg(frames, frames[-1].at_s + FRAME_S, PICTURE_WIDTH, title))
+    print(f"{title}; saved as {file}")
+    return 0
+
+
+def save(file: Path, drawn: str) -> None:
+    try:
+        file.write_text(drawn, encoding="utf-8")
+    except OSError as error:
+        raise LabError(f"{file} cannot be written: {error.strerror}. Name another file") from error
+
+
+def play_script(world: World, choice: Choice, *, as_json: bool, picture: Path | None = None) -> int:
+    """Run the demo without keys. With JSON on standard output, progress goes to standard error."""
+    out = sys.stderr if as_json else sys.stdout
+    results: list[Result] = []
+    started_s = 0.0
+    failure = ""
+
+    def say(words: str, end: str = "\n") -> None:
+        print(words, end=end, file=out, flush=True)
+
+    say(f"{world.stack.size} virtual Pis, {world.description}\n({choice.mode.value} mode: {choice.reason})")
+    director = Director(world)
+    try:
+        started_s = director.start()
+        say(f"ready after {started_s:.1f} s: {director.holder} holds web; a client asks 1,000 times a second\n")
+        say(demo_report.HEADING)
+        for scene in SCENES:
+            if out.isatty():
+                say(demo_report.progress(director.title(scene)), end="\r")
+            if picture and scene.name == "cut":
+                results.append(photographed(scene, director, DemoOperator(world, notices_of(world, choice)), picture))
+            else:
+                results.append(director.play(scene))
+            say(demo_report.row(results[-1]))
+            if results[-1].failure:
+                break
+        say(f"\n{demo_report.verdict(results)}")
+    except PiclusterError as error:
+        failure = str(error)
+        say(f"FAILED  {failure}")
+    failed = bool(failure) or any(result.failure for result in results)
+    if failed:
+        say(demo_report.last_words(world.logs))
+    if as_json:
+        print(demo_report.as_json(choice.mode.value, choice.reason, world.stack, started_s, results, failure))
+    return int(failed)

@@ -1,0 +1,1 @@
+"""The demo: its scripted scenes, its keys, and its report."""

@@ -1,0 +1,111 @@
+"""The results of the demo script: as a table, row by row, and as one JSON object for programs."""
+
+from __future__ import annotations
+
+import json
+import textwrap
+from collections.abc import Sequence
+from pathlib import Path
+
+from picluster.lab.cluster_files import Stack
+from picluster.lab.demo.script import Result
+
+__all__ = ["HEADING", "as_json", "last_words", "progress", "row", "verdict"]
+
+COLUMNS = ((28, "what happens"), (7, "held"), (10, "took over"), (9, "outage"), (15, "lost of asked"))
+"""The columns are wide enough for pi10 and for seconds; with the last one they fit into 80 characters."""
+ROW_WIDTH = 80
+HEADING = "".join(title.ljust(width) for width, title in COLUMNS) + "two at once"
+LAST_LINES = 12
+
+
+def progress(title: str) -> str:
+    return f"{title} …".ljust(len(HEADING))
+
+
+def row(result: Result) -> str:
+    if result.skipped:
+        return below(f"{result.title.ljust(COLUMNS[0][0])}not shown here:", result.skipped)
+    lost = f"{result.lost:,} of {result.requests:,}" if result.requests else ""
+    cells = (
+        result.title,
+        result.held or "nobody",
+        taker(result),
+        f"{result.outage_ms:,.0f} ms",
+        lost,
+    )
+    # A space follows each cell, however long it is.
+    body = "".join(cell.ljust(width - 1) + " " for cell, (width, _) in zip(cells, COLUMNS, strict=True))
+    line = f"{body}{result.double_ms:,.0f} ms"
+    if result.failure:
+        return below(line, f"FAILED: {result.failure}")
+    return below(line, result.remark) if result.remark else line
+
+
+def taker(result: Result) -> str:
+    """The holder after the scene; `itself` where the same one lost the address in between, or could not use it."""
+    if result.took_over != result.held:
+        return result.took_over or "nobody"
+    return "itself" if result.remark else "stays"
+
+
+def below(line: str, words: str) -> str:
+    """The line with an explanation under it."""
+    return line + "\n" + textwrap.fill(words, ROW_WIDTH, initial_indent="  ", subsequent_indent="  ")
+
+
+def verdict(results: Sequence[Result]) -> str:
+    failed = [result for result in results if result.failure]
+    if failed:
+        return "FAILED  " + "; ".join(f"{result.title}: {result.failure}" for result in failed)
+    services = [result for result in results if result.scene == "service"]
+    moves = [one for one in results if one not in services and not one.skipped and one.took_over != one.held]
+    worst = max((result.outage_ms for result in moves), default=0.0)
+    times = {1: "Once", 2: "Twice", 3: "Three times"}.get(len(moves), f"{len(moves)} times")
+    told = f"{times} another Pi took over, within {worst:.0f} ms, and never did two answer at once."
+    away = "".join(
+        f"\nThe service started on another Pi after {one.outage_ms / 1_000:.1f} s, and never ran twice." for one in services
+    )
+    return told + away
+
+
+def as_json(mode: str, reason: str, stack: Stack, started_s: float, results: Sequence[Result], failure: str = "") -> str:
+    """`failure` is why no scene could begin."""
+    scenes = [
+        {
+            "scene": result.scene,
+            "title": result.title,
+            "held": result.held or None,
+            "took_over": result.took_over or None,
+            "outage_ms": round(result.outage_ms, 1),
+            "lost": result.lost,
+            "requests": result.requests,
+            "double_ms": result.double_ms,
+            "failure": result.failure or None,
+            "skipped": result.skipped or None,
+            "remark": result.remark or None,
+        }
+        for result in results
+    ]
+    failures = [f"{result.scene}: {result.failure}" for result in results if result.failure]
+    failures += [failure] if failure else []
+    whole = {
+        "ok": not failures,
+        "mode": mode,
+        "reason": reason,
+        "nodes": stack.size,
+        "started_s": round(started_s, 2),
+        "scenes": scenes,
+        "failures": failures,
+    }
+    return json.dumps(whole, indent=2, ensure_ascii=False)
+
+
+def last_words(logs: Sequence[Path], most: int = LAST_LINES) -> str:
+    """The last lines of each log that is not empty."""
+    parts = []
+    for log in logs:
+        lines = log.read_text(encoding="utf-8", errors="replace").splitlines() if log.exists() else []
+        if lines:
+            parts.append("\n".join([f"── {log.name}", *lines[-most:]]))
+    return "\n".join(parts)

@@ -1,0 +1,272 @@
+"""One run of an agent's process on a simulated machine: it fetches a message, decides, and carries out the effects in order.
+
+It corresponds to the real agent's loop, with delays at the worst places: the process may be frozen or killed after it has
+fetched a message and read the clock but before it decides, and between any two effects. Meanwhile datagrams queue up.
+
+The failover rules depend on two properties of an agent, which this one has as well. It reads the clock *after* it has taken
+a message from the socket, never before, since a voter counts from that time. And where `LetGo` fails it skips the later
+effects of the same list, except for other `LetGo`.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from functools import partial
+from random import Random
+
+from picluster.core.model.inventory import Configuration
+from picluster.failover.effects import Effect, LetGo
+from picluster.failover.member import Member
+from picluster.failover.voter import Remembered
+from picluster.lab.simulation.effect_runner import EffectRunner, Host
+from picluster.lab.simulation.peer_views import PeerViews
+from picluster.lab.simulation.surroundings import Beat, Packet, Surroundings
+from picluster.lab.simulation.timeline import NEVER_NS, told
+
+__all__ = ["Process"]
+
+
+@dataclass(frozen=True, slots=True)
+class Order:
+    """A request to the process from a user, a timer or the kernel."""
+
+    name: str
+    give: Callable[[Member, int], list[Effect]]
+
+
+class Process:
+    """A process from start to stop, crash or power cut. Times named local are of the machine's clock, all others are
+    true."""
+
+    def __init__(
+        self, host: Host, shared: Surroundings, configuration: Configuration, run: int, remembered: Mapping[str, Remembered]
+    ) -> None:
+        """`remembered`: what the voter's previous run recorded, by address; the empty name is for all other addresses."""
+        self.host = host
+        self.run = run
+        self.alive = True
+        self.frozen_until_ns = 0
+        general = remembered[""]
+        self.votes_from_local_ns = max(one.votes_from_ns for one in remembered.values())
+        self._shared = shared
+        self._timeline = shared.timeline
+        self._clock = host.clock
+        self._inbox: deque[Packet | Order] = deque()
+        self._busy = False
+        self._turning = False
+        self._suspended: Callable[[], None] | None = None
+        self._timer_ns = NEVER_NS
+        self._timer_due = False
+        self._newest_run: dict[str, int] = {}
+        self.member = shared.member_kind(
+            host.name,
+            shared.chance.getrandbits(64),
+            configuration,
+            now_ns=self._local_ns(),
+            votes_from_ns=general.votes_from_ns,
+            remembered_term_us=general.term_us,
+            chance=Random(shared.chance.getrandbits(64)),
+            remembered={name: one for name, one in remembered.items() if name},
+        )
+        self.member.report_to(shared.oracle, shared.timeline, host.clock)
+        self._peers = PeerViews()
+        self.effects = EffectRunner(host, shared, run, self.member, self._peers, self.order)
+        self._beat()
+        self._set_timer()
+
+    # ── from outside ────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def deliver(self, packet: Packet) -> None:
+        """A datagram has arrived in the socket's buffer."""
+        if packet.run >= self._newest_run.get(packet.sender, 0):
+            self._newest_run[packet.sender] = packet.run
+            self._inbox.append(packet)
+            self._turn()
+
+    def order(self, name: str, give: Callable[[Member, int], list[Effect]]) -> None:
+        if not self.alive:
+            return
+        self._inbox.append(Order(name, give))
+        self._turn()
+
+    def freeze(self, until_ns: int) -> None:
+        """Suspend the process until then, as by SIGSTOP, swap or a slow machine."""
+        self.frozen_until_ns = max(self.frozen_until_ns, until_ns)
+        self._timeline.at(self.frozen_until_ns, self._wake)
+
+    def thaw(self) -> None:
+        """End the suspension now."""
+        self.frozen_until_ns = 0
+        self._wake()
+
+    @property
+    def busy(self) -> bool:
+        """Whether the process is suspended between two steps."""
+        return self._busy
+
+    def end(self) -> None:
+        """Kill the process, between any two steps. The kernel's gates stay as they are."""
+        self.alive = False
+        self._inbox.clear()
+
+    # ── one turn ────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _turn(self) -> None:
+        """Fetch and handle messages until none is left or the process is suspended."""
+        if self._turning:
+            return
+        self._turning = True
+        while self.alive and not self._busy and self._timeline.now_ns >= self.frozen_until_ns:
+            if self._inbox:
+                self._fetch(self._inbox.popleft())
+            elif self._timer_due:
+                self._timer_due = False
+                self._fetch(Order("tick", _tick))
+            else:
+                break
+        self._turning = False
+
+    def _fetch(self, item: Packet | Order) -> None:
+        """Read the clock after the message has left the buffer. Then there may be a delay."""
+        local_ns = self._local_ns()
+        if isinstance(item, Packet):
+            self._peers.heard(item.sender, local_ns)
+        self._busy = True
+        if self._shared.sluggishness and self._shared.chance.random() < self._shared.sluggishness:
+            self._timeline.after(self._hold_up_ns(), self._decide, item, local_ns)
+        else:
+            self._decide(item, local_ns)
+
+    def _decide(self, item: Packet | Order, local_ns: int) -> None:
+        if self._must_wait(self._decide, item, local_ns):
+            return
+        if isinstance(item, Order):
+            self._note(f"◆ {item.name}")
+            effects = item.give(self.member, local_ns)
+        elif isinstance(item.message, Beat):
+            effects = self._hear(local_ns, item.sender, item.message)
+        else:
+            self._note(f"◀ {item.sender}: {told(item.message)}" if self._shared.journal else "")
+            effects = self.member.receive(local_ns, item.sender, item.incarnation, item.message)
+        self._obey([effects[::-1]])
+
+    def _obey(self, frames: list[list[Effect]]) -> None:
+        """Carry out effects in order, with a possible delay after each. `frames` are lists of effects in reverse order: the
+        next one is the last of the last list. Effects that result from an effect come before the rest of its own list."""
+        if self._must_wait(self._obey, frames):
+            return
+        sluggishness, random = self._shared.sluggishness, self._shared.chance.random
+        while frames:
+            if not frames[-1]:
+                frames.pop()
+                continue
+            self._obey_one(frames[-1].pop(), frames)
+            if sluggishness and random() < sluggishness:
+                self._timeline.after(self._hold_up_ns(), self._obey, frames)
+                return
+        self._busy = False
+        self._obeyed()
+
+    def _obey_one(self, effect: Effect, frames: list[list[Effect]]) -> None:
+        if self._shared.journal:
+            self._note(f"  ▶ {told(effect)}")
+        if not isinstance(effect, LetGo):
+            frames.append(self.effects.carry_out(effect)[::-1])
+        elif not self.effects.let_go(effect.address):
+            # Giving up other addresses is always safe; sending anything is not.
+            frames[-1] = [later for later in frames[-1] if isinstance(later, LetGo)]
+
+    def _obeyed(self) -> None:
+        member = self.member
+        if member.stopping and member.finished:
+            self.end()
+            self.host.process_ended()
+            return
+        now_ns = self._timeline.now_ns
+        if member.standby and not member.offering and now_ns >= self.effects.stuck_until_ns:
+            self._shared.oracle.obeyed_standby(now_ns, self.host.name, self.host.kernel.open_addresses(now_ns))
+        self._set_timer()
+        self._turn()
+
+    def _must_wait(self, action: Callable[..., None], *arguments: object) -> bool:
+        """Whether the process is frozen or dead. If frozen, the action is stored and continues later; there is only one at a
+        time."""
+        if not self.alive:
+            return True
+        if self._timeline.now_ns < self.frozen_until_ns:
+            self._suspended = partial(action, *arguments)
+            return True
+        return False
+
+    def _wake(self) -> None:
+        if not self.alive or self._timeline.now_ns < self.frozen_until_ns:
+            return
+        suspended, self._suspended = self._suspended, None
+        if suspended is not None:
+            suspended()
+        self._turn()
+
+    # ── time and heartbeats ─────────────────────────────────────────────────────────────────────────────────────────
+
+    def _local_ns(self) -> int:
+        return self._clock.local_ns(self._timeline.now_ns)
+
+    def _hold_up_ns(self) -> int:
+        """A random delay between microseconds and a lease, mostly short."""
+        return int(self._shared.chance.random() ** 8 * self.member.configuration.timing.lease_ns)
+
+    def _set_timer(self) -> None:
+        if not self.alive:
+            return
+        due_ns = max(self._clock.true_ns(self.member.deadline_ns), self._timeline.now_ns)
+        if due_ns < self._timer_ns and due_ns < NEVER_NS // 2:
+            self._timer_ns = due_ns
+            self._timeline.at(due_ns, self._timer, due_ns)
+
+    def _timer(self, due_ns: int) -> None:
+        if not self.alive or due_ns != self._timer_ns:
+            return
+        self._timer_ns = NEVER_NS
+        if self._local_ns() < self.member.deadline_ns:
+            self._set_timer()
+            return
+        self._timer_due = True
+        self._turn()
+
+    def _beat(self) -> None:
+        """Send a heartbeat every `heartbeat_ms`, and remove peers that have fallen silent."""
+        if not self.alive:
+            return
+        self._timeline.after(self.member.configuration.timing.heartbeat_ns, self._beat)
+        if self._timeline.now_ns < self.frozen_until_ns:
+            return
+        self.effects.retry()
+        local_ns, member = self._local_ns(), self.member
+        heartbeat_ns = member.configuration.timing.heartbeat_ns
+        holds = frozenset(held.address for held in member.held(local_ns))
+        beat = Beat(member.fit, member.standby, holds)
+        for name in self._shared.post:
+            if name != self.host.name:
+                self.effects.send(name, beat)
+        self._peers.drop_silent(local_ns, heartbeat_ns)
+        self.order("see", self._see)
+        holders = [holder.node for holder in member.fenced_holders(local_ns)]
+        silent = [node for node in holders if self._peers.is_silent(node, local_ns, heartbeat_ns)]
+        if silent:
+            self.order("silence", lambda member, local_ns: member.unheard(local_ns, silent))
+
+    def _hear(self, local_ns: int, sender: str, beat: Beat) -> list[Effect]:
+        return self._see(self.member, local_ns) if self._peers.learn(sender, local_ns, beat) else []
+
+    def _see(self, member: Member, local_ns: int) -> list[Effect]:
+        return member.see(local_ns, self._peers.all())
+
+    def _note(self, text: str) -> None:
+        if self._shared.journal and text:
+            self._shared.journal.note(self.host.name, text)
+
+
+def _tick(member: Member, local_ns: int) -> list[Effect]:
+    return member.tick(local_ns)

@@ -1,0 +1,168 @@
+"""One simulated machine: power, clock, kernel, the files on its disk and in its /run, and the agent's process.
+
+A crash of the process does not change the kernel's gates and the boot record. A power cut deletes both; the disk stays.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from random import Random
+
+from picluster.core.model.inventory import Configuration
+from picluster.failover.effects import Effect
+from picluster.failover.member import Member
+from picluster.failover.voter import Remembered, quarantine_ns
+from picluster.lab.simulation.agent_process import Process
+from picluster.lab.simulation.clock import DriftingClock, draw_rate
+from picluster.lab.simulation.kernel import Kernel
+from picluster.lab.simulation.services import Executor
+from picluster.lab.simulation.surroundings import Packet, Surroundings
+
+
+class Machine:
+    """One node, over all its boots. All times are true ones, except where a name says local."""
+
+    def __init__(self, name: str, shared: Surroundings, configuration: Configuration, chance: Random) -> None:
+        self.name = name
+        self.on_disk = configuration
+        """The configuration with which the next process starts."""
+        self.terms_us: dict[str, int] = {}
+        """The boot record: the longest term of each address; the empty name is for all addresses without an entry."""
+        self.powered = True
+        self.process: Process | None = None
+        self._shared = shared
+        self._timeline = shared.timeline
+        self._chance = chance
+        self._runs = 0
+        self._restart_after_ns = 0
+        self._dark_until_ns = 0
+        """When its outlet is switched on again."""
+        self._switched_on_ns = -chance.randrange(6_000_000_000, 100_000_000_000)
+        self.clock = DriftingClock(self._switched_on_ns, draw_rate(chance))
+        self.kernel = Kernel(self.clock)
+        self.executor = Executor(
+            name, self.clock, self._timeline, shared.oracle, Random(chance.getrandbits(64)), shared.executor_rules
+        )
+        self.executor.guard(configuration)
+        self.executor.note = self._note
+        self.executor.on_left = self._left
+        self.executor.on_reset = self._reset
+        shared.post[name] = self.deliver
+
+    @property
+    def running(self) -> bool:
+        return self.process is not None
+
+    @property
+    def settled(self) -> bool:
+        """Whether the process runs and is not stopping."""
+        return self.process is not None and not self.process.member.stopping
+
+    @property
+    def votes_from_ns(self) -> int:
+        """When its voter's quarantine ends; only for a machine that runs."""
+        assert self.process is not None
+        return self.clock.true_ns(self.process.votes_from_local_ns)
+
+    def deliver(self, packet: Packet) -> None:
+        if self.process is not None:
+            self.process.deliver(packet)
+
+    def order(self, name: str, give: Callable[[Member, int], list[Effect]]) -> bool:
+        """Pass a request to the process; False where none runs."""
+        if self.process is not None:
+            self.process.order(name, give)
+        return self.process is not None
+
+    def start(self) -> None:
+        """Start the agent's process. All gates are closed before it sends its first datagram."""
+        if self.process is not None or not self.powered:
+            return
+        for address in self.kernel.open_addresses(self._timeline.now_ns):
+            self.kernel.let_go(address)
+            self._shared.oracle.shut(address, self.name)
+        local_ns = self.clock.local_ns(self._timeline.now_ns)
+        remembered = self._remembered(local_ns)
+        self._runs += 1
+        self._note(f"starts, run {self._runs}, epoch {self.on_disk.epoch}")
+        self.process = Process(self, self._shared, self.on_disk, self._runs, remembered)
+
+    def _remembered(self, local_ns: int) -> dict[str, Remembered]:
+        """What a voter that starts now has to know of its previous run. The boot record is updated."""
+        own = {"": self.on_disk.timing, **{one.name: one.timing for one in self.on_disk.addresses if one.timing}}
+        before_us, found = dict(self.terms_us), {}
+        for name in {**own, **before_us}:
+            earlier_us = max(before_us.get(name, 0), before_us.get("", 0)) or None
+            if name in own:
+                self.terms_us[name] = max(before_us.get(name, 0), own[name].lease_ms * 1_000)
+            found[name] = Remembered(self.terms_us[name], local_ns + quarantine_ns(earlier_us, local_ns))
+        return found
+
+    def _left(self, address: str, number: int) -> None:
+        if self.process is not None:
+            self.process.effects.services_left(address, number)
+
+    def _reset(self) -> None:
+        """A process survived SIGKILL: the board is reset, which has the same effect as a power cut."""
+        self.cut_power()
+        self._timeline.after(1_000_000_000, self.boot, 1_000_000_000)
+
+    def crash(self) -> None:
+        """The process ends; the kernel's gates stay open."""
+        if self.process is not None:
+            self._note("crashes")
+            self.process.end()
+            self.process = None
+
+    def stop(self, restart_after_ns: int) -> None:
+        """Stop the process cleanly, and start it again `restart_after_ns` after it has ended."""
+        self._restart_after_ns = restart_after_ns
+        self.order("stop", lambda member, local_ns: member.stop(local_ns))
+
+    def process_ended(self) -> None:
+        """The process has stopped as requested."""
+        self._note("has stopped")
+        self.process = None
+        self._timeline.after(self._restart_after_ns, self.start)
+
+    def cut_power(self) -> None:
+        self._note("loses power")
+        if self.process is not None:
+            self.process.end()
+            self.process = None
+        for address in self.kernel.open_addresses(self._timeline.now_ns):
+            self._shared.oracle.shut(address, self.name)
+        self.powered = False
+        self.terms_us = {}
+        self.executor.power_off()
+
+    def switch_off(self, dark_ns: int) -> None:
+        """Switch the outlet off for so long. A machine that had power boots afterwards."""
+        self._dark_until_ns = self._timeline.now_ns + dark_ns
+        if self.powered:
+            self.cut_power()
+            self._timeline.after(dark_ns, self.boot, 1_000_000_000)
+
+    def switch_on(self) -> None:
+        self._dark_until_ns = 0
+
+    def boot(self, until_agent_ns: int) -> None:
+        """Power the machine on; the agent starts after `until_agent_ns`."""
+        if self.powered:
+            return
+        if self._timeline.now_ns < self._dark_until_ns:
+            self._timeline.at(self._dark_until_ns, self.boot, until_agent_ns)
+            return
+        self._note(f"boots, {until_agent_ns / 1e6:.3f} ms until the agent starts")
+        self.powered = True
+        refuses_hold, refuses_let_go = self.kernel.refuses_hold, self.kernel.refuses_let_go
+        self.clock = DriftingClock(self._timeline.now_ns, draw_rate(self._chance))
+        self.kernel = Kernel(self.clock)
+        self.executor.power_on(self.clock)
+        self.executor.guard(self.on_disk)
+        self.kernel.refuses_hold, self.kernel.refuses_let_go = refuses_hold, refuses_let_go
+        self._timeline.after(until_agent_ns, self.start)
+
+    def _note(self, text: str) -> None:
+        if self._shared.journal:
+            self._shared.journal.note(self.name, f"■ {text}")

@@ -1,0 +1,48 @@
+"""The switched outlets of a simulated cluster: a companion switches a silent node off, and its power returns later."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from random import Random
+
+from picluster.lab.simulation.machine import Machine
+from picluster.lab.simulation.timeline import Timeline
+
+__all__ = ["Outlets"]
+
+OFF_NS = 5_000_000_000
+LONGEST_SUPPLY_NS = 900_000_000
+"""How long a board may continue to run after its outlet is off."""
+EMPTY_NS = 1_000_000_000
+"""How long the companion waits after the outlet has reported that it is off."""
+
+
+class Outlets:
+    """Times are true ones."""
+
+    def __init__(self, timeline: Timeline, machines: Mapping[str, Machine], chance: Random) -> None:
+        self._timeline = timeline
+        self._machines = machines
+        self._chance = chance
+        self._calms = self._idle_until_ns = 0
+
+    def calm_down(self) -> None:
+        """Switch all outlets on. Requests in progress are cancelled, and so are those that come before all nodes receive
+        each other's heartbeats again."""
+        self._calms += 1
+        self._idle_until_ns = self._timeline.now_ns + 2_000_000_000
+        for machine in self._machines.values():
+            machine.switch_on()
+
+    def cut(self, node: str, done: Callable[[], None]) -> None:
+        """Switch the node off, then call `done`. Sometimes the outlet cannot be reached, or is slow."""
+        if self._chance.random() < 0.1 or self._timeline.now_ns < self._idle_until_ns:
+            return
+        told_ns = int(self._chance.uniform(0.01, 0.3) * 1_000_000_000)
+        supply_ns = int(self._chance.random() ** 2 * LONGEST_SUPPLY_NS)
+        self._timeline.after(told_ns + supply_ns, self._off, node, OFF_NS - supply_ns, self._calms)
+        self._timeline.after(told_ns + EMPTY_NS, done)
+
+    def _off(self, node: str, for_ns: int, calms: int) -> None:
+        if calms == self._calms:
+            self._machines[node].switch_off(for_ns)

@@ -1,0 +1,131 @@
+"""Runs many simulations, one for each seed, on all processors, and reports the results in one table.
+
+A simulation is a `picluster.lab.simulation.world.World`. For each one with a violation the report has the seed and the
+command that repeats it.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from collections.abc import Callable, Iterator
+from concurrent.futures import ProcessPoolExecutor
+from dataclasses import dataclass, field
+from functools import partial
+
+from picluster.lab.simulation.world import Outcome, World
+
+NANOSECONDS_PER_HOUR = 3_600_000_000_000
+SEEDS_AT_ONCE = 8
+
+
+@dataclass(slots=True)
+class Report:
+    """The results of all simulations."""
+
+    seeds: int = 0
+    lasted_ns: int = 0
+    faults: Counter[str] = field(default_factory=Counter)
+    moves: Counter[str] = field(default_factory=Counter)
+    longest_dark: Outcome | None = None
+    """The simulation in which an address had no holder for the largest share of the promised time."""
+    failed: list[Outcome] = field(default_factory=list)
+
+    def add(self, outcome: Outcome) -> None:
+        self.seeds += 1
+        self.lasted_ns += outcome.lasted_ns
+        self.faults += outcome.faults
+        self.moves += outcome.moves
+        if outcome.violations:
+            self.failed.append(outcome)
+        elif self.longest_dark is None or dark_share(outcome) > dark_share(self.longest_dark):
+            self.longest_dark = outcome
+
+    @property
+    def virtual_hours(self) -> float:
+        return self.lasted_ns / NANOSECONDS_PER_HOUR
+
+
+def dark_share(outcome: Outcome) -> float:
+    """The longest time without a holder after the faults, as a share of the promised time."""
+    return outcome.dark_ns / outcome.promised_ns if outcome.promised_ns else 0.0
+
+
+def play(seed: int, *, services: bool = False, gateway: bool = False) -> Outcome:
+    """Run the simulation of one seed."""
+    return World(seed, services=services, gateway=gateway).run()
+
+
+def transcript(seed: int, write: Callable[[str], None], *, services: bool = False, gateway: bool = False) -> Outcome:
+    """Run one simulation with a transcript. Each line has the true time in ms, the node, and its input (◀ from a peer, ◆
+    from its own machine) or output (▶)."""
+    return World(seed, write=write, services=services, gateway=gateway).run()
+
+
+def outcomes(
+    first: int, seeds: int, jobs: int | None = None, *, services: bool = False, gateway: bool = False
+) -> Iterator[Outcome]:
+    """The results of these seeds, in their order, computed by so many processes (None: one for each processor)."""
+    every, play_one = range(first, first + seeds), partial(play, services=services, gateway=gateway)
+    jobs = jobs or os.cpu_count() or 1
+    if jobs == 1:
+        yield from map(play_one, every)
+        return
+    with ProcessPoolExecutor(jobs) as pool:
+        yield from pool.map(play_one, every, chunksize=SEEDS_AT_ONCE)
+
+
+def table(report: Report, *, services: bool = False, gateway: bool = False) -> str:
+    """The report as text."""
+    lines = [
+        f"{report.seeds} worlds, {report.virtual_hours:.2f} virtual hours",
+        "",
+        *_columns("faults", report.faults),
+        "",
+        *_columns("moves, by cause", report.moves),
+        "",
+    ]
+    longest = report.longest_dark
+    if longest is not None:
+        dark, promised = longest.dark_ns / 1e6, longest.promised_ns / 1e6
+        lines.append(f"longest dark time after calm: {dark:.1f} of {promised:.1f} ms promised (seed {longest.seed})")
+    lines.append(f"violations: {len(report.failed) or 'none'}")
+    for outcome in report.failed:
+        lines += [
+            f"  seed {outcome.seed}: {outcome.violations[0]}",
+            f"    {replay_command(outcome.seed, services=services, gateway=gateway)}",
+        ]
+    return "\n".join(lines)
+
+
+def as_dictionary(report: Report) -> dict[str, object]:
+    """The report for programs."""
+    longest = report.longest_dark
+    return {
+        "worlds": report.seeds,
+        "virtual_hours": report.virtual_hours,
+        "faults": dict(report.faults.most_common()),
+        "moves": dict(report.moves.most_common()),
+        "longest_dark": None
+        if longest is None
+        else {"seed": longest.seed, "dark_ms": longest.dark_ns / 1e6, "promised_ms": longest.promised_ns / 1e6},
+        "violations": [
+            {"seed": outcome.seed, "kind": violation.sin.value, "true_ms": violation.true_ns / 1e6, "text": violation.text}
+            for outcome in report.failed
+            for violation in outcome.violations
+        ],
+    }
+
+
+def replay_command(seed: int, *, services: bool = False, gateway: bool = False) -> str:
+    """The command that repeats this simulation with a transcript."""
+    return (
+        f"picluster simulate {'--services ' if services else ''}{'--gateway ' if gateway else ''}--seed {seed} --transcript"
+    )
+
+
+def _columns(title: str, counts: Counter[str]) -> list[str]:
+    """The counts, three in a line, the most frequent first."""
+    cells = [f"{name:<18}{count:>8}" for name, count in counts.most_common()]
+    rows = [f"  {'    '.join(cells[at : at + 3])}" for at in range(0, len(cells), 3)]
+    return [f"{title}: {counts.total()}", *rows]

@@ -1,0 +1,64 @@
+"""What the machines of a simulation share, and the datagrams between them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from random import Random
+
+from picluster.core.model.messages import FencingMessage, LeaseMessage
+from picluster.lab.simulation.network import Network
+from picluster.lab.simulation.safety_checker import Oracle
+from picluster.lab.simulation.timeline import Journal, Timeline
+from picluster.lab.simulation.witnessed_member import Witnessed
+from picluster.services.rules.lifecycle import Tenancies
+
+__all__ = ["Beat", "Packet", "Surroundings"]
+
+
+@dataclass(frozen=True, slots=True)
+class Beat:
+    """The part of a heartbeat that the failover rules use."""
+
+    fit: bool
+    standby: bool
+    holds: frozenset[str]
+
+
+@dataclass(frozen=True, slots=True)
+class Packet:
+    """One datagram. `run` orders the incarnations of a node, which the real agent learns by challenge and echo."""
+
+    sender: str
+    run: int
+    incarnation: int
+    message: LeaseMessage | FencingMessage | Beat
+
+
+@dataclass(slots=True)
+class Surroundings:
+    """The objects that all machines of a simulation share."""
+
+    timeline: Timeline
+    network: Network
+    oracle: Oracle
+    chance: Random
+    member_kind: type[Witnessed]
+    executor_rules: type[Tenancies]
+    journal: Journal | None = None
+    sluggishness: float = 0.0
+    post: dict[str, Callable[[Packet], None]] = field(default_factory=dict)
+    """The function that delivers a datagram, by node."""
+    foreign: set[str] = field(default_factory=set)
+    """Addresses that a machine outside the cluster uses."""
+    cut_power: Callable[[str, Callable[[], None]], None] = lambda _node, _done: None
+    """Switches that node's outlet off, and then calls the second argument."""
+    moves: Counter[str] = field(default_factory=Counter)
+    """How often an address was taken, by cause."""
+
+    def send(self, to: str, packet: Packet) -> None:
+        """Send one datagram, which may be lost, late or repeated."""
+        deliver = self.post[to]
+        for delay_ns in self.network.journeys(packet.sender, to):
+            self.timeline.after(delay_ns, deliver, packet)

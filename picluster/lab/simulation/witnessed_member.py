@@ -1,0 +1,54 @@
+"""The failover rules of a simulated node. They report each vote to the safety checker, and are otherwise the real ones."""
+
+from __future__ import annotations
+
+from picluster.core.model.messages import Claim, FencingMessage, Grant, LeaseMessage, Refusal, Release
+from picluster.core.model.timing import grant_length_ns
+from picluster.failover.effects import Effect, Send
+from picluster.failover.member import Member
+from picluster.failover.voter import Holder
+from picluster.lab.simulation.clock import DriftingClock
+from picluster.lab.simulation.safety_checker import Oracle, Promise
+from picluster.lab.simulation.timeline import NEVER_NS, Timeline
+
+__all__ = ["Witnessed"]
+
+
+class Witnessed(Member):
+    """Call `report_to` before anything else. Votes for the node itself are never sent as datagrams, and so are reported here
+    as well."""
+
+    def report_to(self, oracle: Oracle, timeline: Timeline, clock: DriftingClock) -> None:
+        self._oracle, self._timeline, self._clock = oracle, timeline, clock
+
+    def receive(self, now_ns: int, sender: str, incarnation: int, message: LeaseMessage | FencingMessage) -> list[Effect]:
+        effects = super().receive(now_ns, sender, incarnation, message)
+        by = Holder(sender, incarnation)
+        if isinstance(message, Release):
+            self._report_release(by, message.address, message.number)
+        elif isinstance(message, Claim) and not message.ask:
+            granted = (effect.message for effect in effects if isinstance(effect, Send))
+            if any(isinstance(answer, Grant) and answer.number == message.number for answer in granted):
+                self._report_promise(now_ns, by, message)
+        return effects
+
+    def vote_myself(self, now_ns: int, claim: Claim) -> Grant | Refusal | None:
+        answer = super().vote_myself(now_ns, claim)
+        if isinstance(answer, Grant) and not answer.ask:
+            self._report_promise(now_ns, self.me, claim)
+        return answer
+
+    def bury(self, now_ns: int, holder: Holder) -> None:
+        """The voter deletes all its grants to this run of a node."""
+        super().bury(now_ns, holder)
+        for floating in self.configuration.addresses:
+            self._report_release(holder, floating.name, NEVER_NS)
+
+    def _report_promise(self, local_ns: int, holder: Holder, claim: Claim) -> None:
+        """A grant lasts, by the rule, from the receipt of the claim for its term and the margin."""
+        until_ns = self._clock.true_ns(local_ns + grant_length_ns(claim.term_us * 1_000))
+        promise = Promise(holder.node, holder.incarnation, claim.number, until_ns)
+        self._oracle.promised(self._timeline.now_ns, self.me.node, claim.address, promise)
+
+    def _report_release(self, holder: Holder, address: str, number: int) -> None:
+        self._oracle.released(self._timeline.now_ns, self.me.node, address, holder.node, holder.incarnation, number)

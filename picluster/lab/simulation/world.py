@@ -1,0 +1,137 @@
+"""One simulation from one seed: a first election, then faults for some dozen lease terms, then a time without faults.
+
+    world = World(seed)
+    outcome = world.run()
+    assert not outcome.violations
+
+The same seed gives the same history on every machine. Each part has a random generator of its own, so that a change in one
+part does not change the random numbers of the others.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from random import Random
+from typing import cast
+
+from picluster.failover.member import Member
+from picluster.lab.simulation.fault_plan import Plan, draw_plan
+from picluster.lab.simulation.faults import Faults
+from picluster.lab.simulation.machine import Machine
+from picluster.lab.simulation.network import Network
+from picluster.lab.simulation.outlets import Outlets
+from picluster.lab.simulation.reconfiguration import Controller
+from picluster.lab.simulation.recovery_check import Calm
+from picluster.lab.simulation.safety_checker import Oracle, Violation
+from picluster.lab.simulation.surroundings import Surroundings
+from picluster.lab.simulation.timeline import Journal, Timeline
+from picluster.lab.simulation.witnessed_member import Witnessed
+from picluster.services.rules.lifecycle import Tenancies
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """The result of one simulation. Times are true nanoseconds."""
+
+    seed: int
+    lasted_ns: int
+    faults: Counter[str]
+    moves: Counter[str]
+    dark_ns: int
+    """The longest time after the faults in which an address had no holder."""
+    promised_ns: int
+    """The promised limit of that time."""
+    violations: tuple[Violation, ...]
+
+
+class World:
+    """A simulated cluster and its faults."""
+
+    def __init__(
+        self,
+        seed: int,
+        *,
+        member_kind: type[Member] = Member,
+        write: Callable[[str], None] | None = None,
+        only: Iterable[str] | None = None,
+        services: bool = False,
+        gateway: bool = False,
+        executor_rules: type[Tenancies] = Tenancies,
+    ) -> None:
+        """`member_kind` and `executor_rules` let a test break a rule. `write` receives the transcript, line by line. `only`
+        restricts the kinds of faults (`picluster.lab.simulation.fault_plan.KINDS`)."""
+        self.seed = seed
+        kinds = None if only is None else frozenset(only)
+        self.plan: Plan = draw_plan(self._chance("plan"), kinds, services=services, gateway=gateway)
+        timeline = Timeline()
+        self.shared = Surroundings(
+            timeline=timeline,
+            network=Network(self._chance("network"), self.plan.weather.calm),
+            oracle=Oracle(),
+            chance=self._chance("processes"),
+            member_kind=witnessed(member_kind),
+            executor_rules=executor_rules,
+            journal=None if write is None else Journal(timeline, write),
+        )
+        configuration, machines = self.plan.configuration, self._chance("machines")
+        self.machines = {name: Machine(name, self.shared, configuration, machines) for name in self.plan.nodes}
+        outlets = Outlets(timeline, self.machines, self._chance("outlets"))
+        self.shared.cut_power = outlets.cut
+        self.controller = Controller(timeline, self.machines, configuration, self._chance("controller"))
+        self.faults = Faults(self.plan, self.shared, self.machines, self.controller, outlets, self._chance("faults"))
+        self.calm = Calm(self.plan, self.shared, self.machines, self.controller, self.faults, self._chance("calm"))
+
+    def run(self) -> Outcome:
+        """Run the simulation; stops at the first violation."""
+        timeline, lease_ns = self.shared.timeline, self.plan.longest_lease_ns
+        self.start()
+        if self.plan.quiet_start:
+            self._run_until(self.calm.first_promise_ns())
+            self.calm.check_spread()
+        self.faults.begin()
+        self._run_until(timeline.now_ns + self.plan.terms_of_faults * lease_ns)
+        if not self.shared.oracle.violations:
+            self._calm_down()
+        return Outcome(
+            seed=self.seed,
+            lasted_ns=timeline.now_ns,
+            faults=self.faults.done,
+            moves=self.shared.moves,
+            dark_ns=self.calm.dark_ns,
+            promised_ns=self.calm.promised_ns,
+            violations=tuple(self.shared.oracle.violations),
+        )
+
+    def _calm_down(self) -> None:
+        self.calm.begin()
+        self._run_until(self.calm.promise_ns())
+        if not self.shared.oracle.violations:
+            self.calm.check_held()
+        rest_ns = self.plan.terms_of_calm * self.plan.longest_lease_ns + self.calm.longest_end_ns
+        self._run_until(self.shared.timeline.now_ns + rest_ns)
+        if not self.shared.oracle.violations:
+            self.calm.check_rest()
+
+    def _chance(self, part: str) -> Random:
+        return Random(f"{self.seed} {part}")
+
+    def start(self) -> None:
+        """Start the agents on all machines: all at once with `quiet_start`, else one after the other."""
+        chance, lease_ns = self._chance("start"), self.plan.configuration.timing.lease_ns
+        for machine in self.machines.values():
+            delay_ns = 0 if self.plan.quiet_start else int(chance.random() * lease_ns)
+            self.shared.timeline.at(delay_ns, machine.start)
+
+    def _run_until(self, true_ns: int) -> None:
+        if not self.shared.oracle.violations:
+            violations = self.shared.oracle.violations
+            self.shared.timeline.run_until(true_ns, stop=lambda: bool(violations))
+
+
+def witnessed(member_kind: type[Member]) -> type[Witnessed]:
+    """This kind of member, which also reports its votes for itself to the oracle."""
+    if member_kind is Member:
+        return Witnessed
+    return cast("type[Witnessed]", type(f"Witnessed{member_kind.__name__}", (Witnessed, member_kind), {}))

@@ -1,0 +1,164 @@
+"""Draws the boards of a cluster side by side, with every lamp as it is lit.
+
+The lamps are computed by the same functions as on the boards (`picluster.lights`). Their meaning is written beside them,
+since a still picture does not blink.
+
+    python -m picluster.lights.commands.picture
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from rich.cells import cell_len
+from rich.console import Console
+from rich.style import Style
+
+from picluster.core.console.canvas import Frame, Line, Lines, Panel, Piece
+from picluster.core.console.glyphs import Glyphs
+from picluster.core.console.palette import BAD, LAMPS, NAME, PLAIN, QUIET, WARNING
+from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
+from picluster.core.vitals import Verdict, judge, troubles, unwell
+from picluster.lights.boards import ONBOARD, Colour, Wiring
+from picluster.lights.colour_fallback import AMBER_OF_TWO, Colours, Glow, glow_of, panel
+from picluster.lights.lamp_glyphs import word_style
+from picluster.lights.state_colours import LIGHTS, Pattern, light_of
+
+__all__ = ["boards", "print_boards"]
+
+LOOKS: Mapping[Pattern, str] = {
+    Pattern.SOLID: "steady",
+    Pattern.HEARTBEAT: "2 flashes",
+    Pattern.SLOW: "slow",
+    Pattern.FAST: "fast",
+    Pattern.CALL: "3 flashes",
+    Pattern.BLIP: "a blip",
+    Pattern.OFF: "dark",
+}
+WORDS_WIDTH = 21
+LAMPS_GAP, BOARDS_GAP = "  ", "   "
+
+
+@dataclass(frozen=True, slots=True)
+class Face:
+    """The lamps of a board, from left to right."""
+
+    lamps: Sequence[Colours]
+    mixed: bool = False
+    """Whether a lamp is one light of any colour, instead of one LED for each colour."""
+
+    @classmethod
+    def of(cls, wiring: Wiring) -> Face:
+        if wiring.strip:
+            return cls([Colours(Colour)] * wiring.strip.pixels, mixed=True)
+        if wiring.board == ONBOARD:
+            return cls([AMBER_OF_TWO])
+        return cls([Colours(lamp) for lamp in wiring.lamps], mixed=wiring.board == "rgb")
+
+    def rows(self, lit: Sequence[Colours], frame: Frame) -> Iterator[list[Piece]]:
+        """The lamps as lines, with the LEDs of a lamp below each other."""
+        if self.mixed:
+            yield [_led(frame, _mixture(colours) if colours else None) for colours in lit]
+            return
+        for colour in Colour:
+            if any(colour in lamp for lamp in self.lamps):
+                pairs = zip(self.lamps, lit, strict=True)
+                yield [_led(frame, colour, colour in now) if colour in lamp else (" ", PLAIN) for lamp, now in pairs]
+
+
+def boards(snapshot: ClusterSnapshot, wirings: Mapping[str, Wiring], frame: Frame, now_ns: int | None = None) -> list[Line]:
+    """All boards, as many side by side as fit. `wirings` by the names of nodes. `now_ns`: the moment that decides which
+    blinking lamps are lit; None for a still picture, in which all are."""
+    pairs = [(node, wirings.get(node.name, Wiring())) for node in snapshot.nodes]
+    lamps_width = max((len(Face.of(wiring).lamps) for _, wiring in pairs), default=0)
+    width = min(lamps_width + len(LAMPS_GAP) + WORDS_WIDTH, frame.inner)
+    drawn = [_board(node, wiring, snapshot.nodes, width, frame, now_ns) for node, wiring in pairs]
+    count = max(1, (frame.inner + len(BOARDS_GAP)) // (width + len(BOARDS_GAP)))
+    lines: list[Line] = []
+    for start in range(0, len(drawn), count):
+        beside = drawn[start : start + count]
+        height = max(map(len, beside))
+        for number in range(height):
+            rows = [board[number] if number < len(board) else [(" " * width, PLAIN)] for board in beside]
+            lines.append(frame.row(*[piece for row in rows for piece in (*row, (BOARDS_GAP, PLAIN))]))
+        lines.append(frame.blank())
+    return lines[:-1]
+
+
+def print_boards(snapshot: ClusterSnapshot, wirings: Mapping[str, Wiring], glyphs: Glyphs) -> None:
+    """Print a still picture, with the terminal's width and colours."""
+    console = Console(highlight=False)
+    console.print(Lines(boards(snapshot, wirings, Frame(console.width, glyphs))), end="")
+
+
+def _board(
+    node: NodeView, wiring: Wiring, nodes: Sequence[NodeView], width: int, frame: Frame, now_ns: int | None
+) -> list[list[Piece]]:
+    """One board, in lines of exactly that width."""
+    face = Face.of(wiring)
+    count = len(face.lamps)
+    # An observer may have received nothing from it yet: then the node may be without power.
+    is_unknown = node.state is NodeState.STARTING and node.heard_s is None
+    own = LIGHTS[NodeState.SILENT] if is_unknown else light_of(node, unwell=unwell(node.vitals))
+    lights = [own] * count
+    if wiring.panel and own.colour is not None:
+        lights = list(panel(nodes, count, [one.name for one in nodes if unwell(one.vitals)]))
+    glows = [glow_of(light, colours) for light, colours in zip(lights, face.lamps, strict=True)]
+    lit = [glow.colours if now_ns is None else glow.at(now_ns) for glow in glows]
+    lamps = list(face.rows(lit, frame))
+    if wiring.panel:
+        lamps.append([(str(number % 10), QUIET) for number in range(1, count + 1)])
+    words = [
+        *_words(node, width - count - len(LAMPS_GAP), frame),
+        ("shows every node" if wiring.panel else _look(glows), QUIET),
+    ]
+    name = frame.fit(node.name, min(cell_len(node.name), width - 2))
+    rows: list[list[Piece]] = [[(name, NAME), (f" {frame.glyphs.rule * (width - cell_len(name) - 1)}", QUIET)]]
+    for number in range(max(len(lamps), len(words))):
+        leds = lamps[number] if number < len(lamps) else [(" " * count, PLAIN)]
+        text, style = words[number] if number < len(words) else ("", PLAIN)
+        rows.append([*leds, (LAMPS_GAP, PLAIN), (frame.fit(text, width - count - len(LAMPS_GAP)), style)])
+    return rows
+
+
+def _words(node: NodeView, width: int, frame: Frame) -> Iterator[Piece]:
+    """The node's state, and its worst reading."""
+    holds = node.state is NodeState.HOLDER
+    word = f"holds {', '.join(node.holds)}" if holds else node.state.value
+    yield "not heard yet" if node.heard_s is None else word, word_style(node.state)
+    for trouble in troubles(judge(node.vitals))[:1]:
+        style = BAD if trouble.verdict is Verdict.BAD else WARNING
+        yield from ((line, style) for line in frame.wrap(str(trouble), width))
+
+
+def _look(glows: Sequence[Glow]) -> str:
+    """`green, steady`. All lamps that show one node look the same."""
+    if not glows:
+        return "no lamps"
+    colours = glows[0].colours
+    names = "+".join(colour.value for colour in Colour if colour in colours) if len(colours) < 3 else "all"
+    return f"{names}, {LOOKS[glows[0].pattern]}" if colours else LOOKS[glows[0].pattern]
+
+
+def _mixture(colours: Colours) -> Colour:
+    """The colour that several colours in one place look like."""
+    return Colour.AMBER if colours == AMBER_OF_TWO else next(iter(colours))
+
+
+def _led(frame: Frame, colour: Colour | None, lit: bool = True) -> Piece:
+    """`colour` None: a dark LED that can have any colour."""
+    dark, bright = frame.glyphs.led
+    if colour is None:
+        return dark, QUIET
+    return (bright, Style(color=LAMPS[colour], bold=True)) if lit else (dark, Style(color=LAMPS[colour], dim=True))
+
+
+def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
+    return boards(snapshot, {}, frame)[:height]
+
+
+if __name__ == "__main__":
+    from picluster.dashboard.example import show
+
+    show(Panel(_draw, lambda _snapshot, _frame: (1_000,)))

@@ -1,0 +1,54 @@
+"""What `picluster up` installs for lamps and button: access to the pins and LEDs, and the units that shut the node down."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from picluster.agent.install.companion import PART as AGENT
+from picluster.agent.install.companion import UNIT, UNITS
+from picluster.lights.boards import wiring_of
+from picluster.provision.needs import Needs
+from picluster.provision.node_context import NodeContext
+from picluster.provision.resources import Absent, Dependency, Resource, TextFile, ours
+from picluster.provision.restarts import Service
+from picluster.provision.udev import ruled
+
+__all__ = ["PART"]
+
+BUTTON_UNITS = ("picluster-shutdown.service", "picluster-shutdown.path")
+PINS_DROP_IN = f"{UNITS}/{UNIT}.d/pins.conf"
+PINS_TEXT = "[Service]\nSupplementaryGroups=gpio\n"
+LIGHTS_RULE = "/etc/udev/rules.d/90-picluster-lights.rules"
+LEDS_TEXT = """\
+SUBSYSTEM=="leds", KERNEL=="ACT|PWR|led0|led1", ACTION!="remove", \
+RUN+="/bin/chgrp picluster /sys%p/brightness /sys%p/trigger", RUN+="/bin/chmod g+w /sys%p/brightness /sys%p/trigger"
+"""
+"""For a Pi's own two LEDs. Their files belong to root, and udev sets modes only below /dev."""
+PINS_RULE_TEXT = 'SUBSYSTEM=="gpio", KERNEL=="gpiochip*", GROUP="picluster", MODE="0660"\n'
+
+
+def packages(context: NodeContext) -> Iterator[str]:
+    """The library for the pins. Debian does not package it; there the lamps stay dark, and the companion logs the
+    reason."""
+    if wiring_of(context.node).needs_pins and (context.raspberry_pi_os or context.facts.system == "ubuntu"):
+        yield "python3-lgpio"
+
+
+def companion_files(context: NodeContext) -> Iterator[Dependency]:
+    """On Raspberry Pi OS the group `gpio` gives access to the pins."""
+    grouped = wiring_of(context.node).needs_pins and context.raspberry_pi_os
+    yield ours(AGENT, PINS_DROP_IN, PINS_TEXT) if grouped else Absent(AGENT, PINS_DROP_IN)
+
+
+def resources(context: NodeContext) -> Iterator[Resource]:
+    """On other systems a udev rule gives the pins to the companion's group."""
+    pins = wiring_of(context.node).needs_pins and not context.raspberry_pi_os
+    if text := LEDS_TEXT * context.board + PINS_RULE_TEXT * pins:
+        rule = ours(AGENT, LIGHTS_RULE, text)
+        yield from ruled(context, AGENT, "lights", rule, "--subsystem-match=leds", "--subsystem-match=gpio")
+    if wiring_of(context.node).button is not None:
+        shutdown, path = (TextFile(AGENT, f"{UNITS}/{name}", context.material.units[name].encode()) for name in BUTTON_UNITS)
+        yield from (shutdown, path, Service(AGENT, BUTTON_UNITS[1], (path,)))
+
+
+PART = Needs(packages, companion_files, resources)

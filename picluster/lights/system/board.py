@@ -1,0 +1,50 @@
+"""Opens the LEDs and the button that the inventory describes for a node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from picluster.lights.boards import ONBOARD, Wiring
+from picluster.lights.system.onboard import OnboardLeds, onboard_leds
+
+if TYPE_CHECKING:
+    from gpiozero.pins import Factory
+
+    from picluster.lights.system.pins import Pixels, PushButton, SingleLeds
+
+__all__ = ["has_lights", "lights"]
+
+OpenPins = Callable[[Path], "Factory"]
+
+
+def has_lights(wiring: Wiring) -> bool:
+    """Whether there are LEDs or a button. Loads no library."""
+    return wiring.needs_pins or (wiring.board == ONBOARD and bool(onboard_leds()))
+
+
+@contextmanager
+def lights(
+    wiring: Wiring, run_dir: Path, changed: Callable[[], None], open_pins: OpenPins | None = None
+) -> Iterator[tuple[OnboardLeds | SingleLeds | Pixels, PushButton | None]]:
+    """The LEDs and the button during the block; afterwards they are restored. `changed` is called whenever the button is
+    pressed or released. `open_pins` opens the pins; None: those of this machine. Raises PinError."""
+    with ExitStack() as undo:
+        if not wiring.needs_pins:
+            yield undo.enter_context(closing(OnboardLeds(run_dir))), None
+            return
+        from picluster.lights.system import pins  # noqa: PLC0415  gpiozero loads slowly
+
+        factory = undo.enter_context(closing((open_pins or pins.open_pins)(run_dir)))
+        lamps: OnboardLeds | SingleLeds | Pixels
+        if wiring.board == ONBOARD:
+            lamps = OnboardLeds(run_dir)
+        elif wiring.strip:
+            lamps = pins.Pixels(wiring.strip, factory)
+        else:
+            lamps = pins.SingleLeds(wiring.lamps, factory, common_anode=wiring.common_anode)
+        undo.enter_context(closing(lamps))
+        button = wiring.button
+        yield lamps, None if button is None else undo.enter_context(closing(pins.PushButton(button, factory, changed)))

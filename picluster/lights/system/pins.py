@@ -1,0 +1,150 @@
+"""Drives LEDs, pixels and a button at the pins of the header, with gpiozero.
+
+`picluster.lights` decides what they show, and `picluster.lights.worker.leds` when.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+
+from gpiozero import LED, Button, OutputDevice
+from gpiozero.pins import Factory
+
+from picluster.errors import PinError
+from picluster.lights.boards import Colour, Lamp, Strip
+from picluster.lights.system.chip import find_header
+
+__all__ = ["Pixels", "PushButton", "SingleLeds", "frame", "open_pins"]
+
+Colours = frozenset[Colour]
+BOUNCE_S = 0.03
+"""A closing contact bounces during this time."""
+
+BRIGHTNESS = 4
+"""Of 31: visible across a room without dazzling."""
+MIXTURES = {Colour.RED: (255, 0, 0), Colour.AMBER: (255, 96, 0), Colour.GREEN: (0, 255, 0), Colour.BLUE: (0, 0, 255)}
+"""Red, green and blue values of a pixel."""
+
+
+def open_pins(run_dir: Path) -> Factory:
+    """The pins of the header. lgpio makes a pipe in its working directory: `run_dir`, which becomes that of the whole
+    process. Raises PinError if the pins cannot be used."""
+    number = find_header()
+    os.environ["LG_WD"] = str(run_dir)
+    try:
+        from gpiozero.pins.lgpio import LGPIOFactory  # noqa: PLC0415  the import starts threads and pipes
+
+        return LGPIOFactory(chip=number)
+    except ImportError as error:
+        raise PinError("the library lgpio is missing, which controls the pins: apt install python3-lgpio") from error
+    except Exception as error:  # lgpio's errors have no common class
+        raise PinError(f"the pins of gpiochip{number} cannot be used: {error}") from error
+
+
+class SingleLeds:
+    """Lamps with one pin for each colour."""
+
+    def __init__(self, lamps: Sequence[Lamp], factory: Factory, *, common_anode: bool = False) -> None:
+        self.colours = tuple(Colours(lamp) for lamp in lamps)
+        with ExitStack() as undo:
+            self._leds = [
+                {
+                    colour: undo.enter_context(LED(pin, active_high=not common_anode, pin_factory=factory))
+                    for colour, pin in lamp.items()
+                }
+                for lamp in lamps
+            ]
+            self._off = undo.pop_all()
+
+    def show(self, lit: Sequence[Colours]) -> None:
+        """Light exactly these colours of each lamp."""
+        for leds, colours in zip(self._leds, lit, strict=True):
+            for colour, led in leds.items():
+                led.value = colour in colours
+
+    def close(self) -> None:
+        """Switch all off, and make the pins inputs again."""
+        self._off.close()
+
+
+class Pixels:
+    """A strip of APA102 pixels; each is a lamp with all colours.
+
+    The protocol has its own clock line, so any two pins work at any speed.
+    """
+
+    def __init__(self, strip: Strip, factory: Factory) -> None:
+        self.colours = (Colours(Colour),) * strip.pixels
+        with ExitStack() as undo:
+            self._data = undo.enter_context(OutputDevice(strip.data, pin_factory=factory))
+            self._clock = undo.enter_context(OutputDevice(strip.clock, pin_factory=factory))
+            self._wires = undo.pop_all()
+
+    def show(self, lit: Sequence[Colours]) -> None:
+        data, clock = self._data.pin, self._clock.pin
+        level = None
+        for bit in frame(lit):
+            if bit != level:
+                data.state = level = bit
+            clock.state = True
+            clock.state = False
+
+    def close(self) -> None:
+        """Switch all off, since pixels keep their last colour."""
+        self.show([Colours()] * len(self.colours))
+        self._wires.close()
+
+
+def frame(lit: Sequence[Colours]) -> Iterator[bool]:
+    """The bits for the colours of all pixels, by the data sheet of the APA102: 32 zeros; for each pixel three ones, its
+    brightness in 5 bits, blue, green, red; then zeros that clock the last bits to the end, since every pixel delays the data
+    by half a clock."""
+    words = [0]
+    for colours in lit:
+        red, green, blue = (max((MIXTURES[colour][part] for colour in colours), default=0) for part in range(3))
+        words.append(0b111 << 29 | BRIGHTNESS << 24 | blue << 16 | green << 8 | red)
+    for word in words:
+        yield from (bool(word >> place & 1) for place in range(31, -1, -1))
+    yield from [False] * (32 + (len(lit) + 1) // 2)
+
+
+class PushButton:
+    """A button between a pin and ground."""
+
+    def __init__(self, pin: int, factory: Factory, changed: Callable[[], None]) -> None:
+        """A separate thread calls `changed` whenever the button is pressed or released."""
+        self._pressed_s: float | None = None
+        self._presses: deque[float] = deque(maxlen=8)
+        self._changed = changed
+        self._button = Button(pin, bounce_time=BOUNCE_S, pin_factory=factory)
+        self._button.when_pressed = self._press
+        self._button.when_released = self._release
+
+    @property
+    def held_s(self) -> float | None:
+        """How long it is held already; None: it is not pressed."""
+        pressed_s = self._pressed_s
+        return None if pressed_s is None else time.monotonic() - pressed_s
+
+    def presses(self) -> Iterator[float]:
+        """The durations of presses that ended since the last call."""
+        while self._presses:
+            yield self._presses.popleft()
+
+    def close(self) -> None:
+        self._button.close()
+
+    def _press(self) -> None:
+        self._pressed_s = time.monotonic()
+        self._changed()
+
+    def _release(self) -> None:
+        held_s, self._pressed_s = self.held_s, None
+        if held_s is not None:  # else it was pressed before the start
+            self._presses.append(held_s)
+        self._changed()

@@ -1,0 +1,1 @@
+"""`picluster doctor`, `events`, `availability` and `logs`."""

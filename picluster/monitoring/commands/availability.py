@@ -1,0 +1,105 @@
+"""Show the uptime, outages and moves of each floating address, or with --services of each service.
+
+    picluster availability                  for all recorded time
+    picluster availability --since 7d       also 2h, yesterday, 2026-12-10
+    picluster availability --svg home.svg   also save a picture
+
+Availability is the share of recorded time in which an address had a holder. The records are read from the
+nodes over SSH. docs/help/events.md says how long they are kept.
+
+Exit code 0: all nodes were read; 1: only some; 2: none.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+from picluster.core.console.glyphs import for_encoding
+from picluster.core.console.time_arguments import FORMS, moment
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.services import Service
+from picluster.errors import PiclusterError
+from picluster.inventory.commands.inventory_option import add_inventory
+from picluster.inventory.value_reader import suggestion
+from picluster.monitoring.history.availability import Availability, as_json, measure
+from picluster.monitoring.history.events import local_time
+from picluster.monitoring.history.journals import PATIENCE_S, recall, together
+from picluster.monitoring.history.service_availability import measure_service
+from picluster.monitoring.history.timeline import drawn, summary
+from picluster.monitoring.history.timeline_picture import picture
+from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.console import tell, watcher_for
+from picluster.provision.commands.ssh_session import outcome_lines, session, success
+
+US_PER_S = 1_000_000
+WIDTH = 100
+"""The width without a terminal."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_inventory(parser)
+    parser.add_argument("--since", type=moment, metavar="TIME", help=f"the beginning: {FORMS} (default: all records)")
+    parser.add_argument("--address", metavar="NAME", help="only this floating address")
+    parser.add_argument("--services", action="store_true", help="show the services instead of the addresses")
+    parser.add_argument("--svg", type=Path, metavar="FILE", help="also draw it as SVG")
+    parser.add_argument("--json", action="store_true", help="print everything as JSON, with each span of time")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    path, inventory = opened(arguments)
+    addresses = chosen_addresses(inventory, arguments.address)
+    with session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
+        outcomes = there.pool.each(inventory.nodes, lambda node, shell: recall(shell, node.name), 2 * PATIENCE_S)
+    for line in outcome_lines({name: one for name, one in outcomes.items() if not one.ok}, ""):
+        tell(line)
+    if recollections := [outcome.value for outcome in outcomes.values() if outcome.value is not None]:
+        past = together(recollections)
+        since_us = past.since_us if arguments.since is None else round(arguments.since.timestamp() * 1e6)
+        if past.since_us > since_us + US_PER_S:
+            tell(f"there are no records before {local_time(past.since_us)}; that time is not counted")
+        found = [measure(address, past.story, since_us, past.until_us) for address in addresses]
+        if arguments.services:
+            absent = {name for name, outcome in outcomes.items() if not outcome.ok}
+            found = [
+                measure_service(
+                    service.name, past.story, since_us, past.until_us, absent=absent & runs_on(inventory, service)
+                )
+                for service in inventory.services
+                if arguments.address in (None, service.address)
+            ]
+        show(found, arguments)
+    return success(outcomes.values())
+
+
+def runs_on(inventory: Inventory, service: Service) -> set[str]:
+    """The nodes that may run it."""
+    floating = inventory.configuration.floating(service.address or "")
+    return set(inventory.node_names if floating is None else floating.candidate_names)
+
+
+def chosen_addresses(inventory: Inventory, name: str | None) -> list[str]:
+    names = [floating.name for floating in inventory.configuration.addresses]
+    if name is None:
+        return names
+    if name not in names:
+        raise PiclusterError(f"there is no floating address {name} in the inventory. {suggestion(name, names)}")
+    return [name]
+
+
+def show(found: Sequence[Availability], arguments: argparse.Namespace) -> None:
+    if arguments.svg:
+        arguments.svg.write_text(picture(found), encoding="utf-8")
+    if arguments.json:
+        print(json.dumps([as_json(one) for one in found], indent=2))
+        return
+    width = (os.get_terminal_size().columns if sys.stdout.isatty() else 0) or WIDTH
+    glyphs = for_encoding(sys.stdout.encoding)
+    for number, one in enumerate(found):
+        heading, *more = summary(one)
+        lines = [f"{one.address}: {heading}", *drawn(one, width, glyphs), *(f"  {line}" for line in more)]
+        print("\n".join([*([""] if number else []), *map(glyphs.clean, lines)]))

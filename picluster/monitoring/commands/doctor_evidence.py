@@ -1,0 +1,105 @@
+"""Gathers the evidence for `picluster doctor` from a whole cluster: each node is examined once, in parallel."""
+
+from __future__ import annotations
+
+import hashlib
+import time
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from picluster.agent.configuration import read_document, read_inventory
+from picluster.controller.plan.up import FACTS_S
+from picluster.core.model.inventory import Inventory, Node
+from picluster.core.system.network.name_lookup import addresses_of
+from picluster.errors import PiclusterError, ProvisionError, TrustError
+from picluster.monitoring.doctor.evidence import (
+    QUESTION,
+    Evidence,
+    ExaminedNode,
+    Keeping,
+    Network,
+    Unreached,
+    asked_about,
+    read_patient,
+)
+from picluster.monitoring.doctor.secret_checks import NOTED, PASSING
+from picluster.provision.commands.chosen_nodes import chosen
+from picluster.provision.commands.console import watcher_for
+from picluster.provision.commands.ssh_session import session
+from picluster.provision.nodes.node_client import ask_signs
+from picluster.provision.nodes.pool import Outcome
+from picluster.provision.nodes.shell import Shell
+from picluster.provision.secrets import open_secrets, place_of
+from picluster.sites.certificates.renewal import Store
+from picluster.sites.commands.site_certificates import certificates_of, site_names
+from picluster.sites.names import names_seen
+
+__all__ = ["of_the_cluster"]
+
+
+def of_the_cluster(path: Path, names: Sequence[str], around: Callable[[], Network], *, quiet: bool) -> Evidence:
+    """`names` of nodes; all if none is named. `around` scans this machine's network. Raises PiclusterError if the inventory
+    has mistakes, or no such node."""
+    inventory = read_inventory(path)
+    nodes = chosen(inventory, names)
+    network = around()
+    kept = keeping(path)
+    # Secrets that others may read are not used, so no login is possible then.
+    outcomes = {} if kept.problem else examined(path, inventory, nodes, asked_about(inventory, network), quiet=quiet)
+    return Evidence(
+        patients=[one.value for one in outcomes.values() if one.value is not None],
+        inventory=inventory,
+        digest=hashlib.sha256(read_document(path).plain).hexdigest(),
+        place=str(path),
+        unreached={
+            node.name: Unreached(kept.problem) if kept.problem else unreached(outcomes[node.name])
+            for node in nodes
+            if kept.problem or not outcomes[node.name].ok
+        },
+        network=network,
+        keeping=kept,
+        certificates=None if kept.problem else store_of(path, inventory),
+        site_names=names_seen(inventory, addresses_of),
+    )
+
+
+def store_of(path: Path, inventory: Inventory) -> Store | None:
+    sites = site_names(inventory)
+    return certificates_of(path, inventory).store(sites) if sites else None
+
+
+def examined(
+    path: Path, inventory: Inventory, nodes: Sequence[Node], about: Mapping[str, Sequence[str]], *, quiet: bool
+) -> Mapping[str, Outcome[ExaminedNode]]:
+    ranged = iter([about["floating"]])
+
+    def look(node: Node, shell: Shell) -> ExaminedNode:
+        asked_s = time.time()
+        # The first reached node asks the DHCP server, for all.
+        facts, signs = ask_signs(shell, QUESTION, **about, ranged=next(ranged, ()))
+        try:
+            return replace(read_patient(node.name, facts, signs), asked_s=asked_s)
+        except (TypeError, ValueError) as error:
+            raise ProvisionError(f"its answer cannot be read: {error}") from error
+
+    with session(path, inventory, watcher_for(nodes, quiet=quiet)) as there:
+        return there.pool.each(nodes, look, FACTS_S, "examining")
+
+
+def unreached(outcome: Outcome[ExaminedNode]) -> Unreached:
+    return Unreached(str(outcome.failure), distrusted=isinstance(outcome.failure, TrustError))
+
+
+def keeping(path: Path) -> Keeping:
+    """How the secrets of that inventory are stored."""
+    directory = place_of(path)
+    try:
+        open_secrets(path)
+    except PiclusterError as error:
+        return Keeping(str(directory), str(error))
+    files = [file for file in directory.rglob("*") if file.is_file() and file.name not in PASSING]
+    changed_s, newest = max((file.stat().st_mtime, str(file.relative_to(directory))) for file in files)
+    noted = directory / NOTED
+    copied_s = noted.stat().st_mtime if noted.exists() else None
+    return Keeping(str(directory), "", newest, changed_s, copied_s, time.time())

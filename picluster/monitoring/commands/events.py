@@ -1,0 +1,160 @@
+"""Show what happened in the cluster, in order of time.
+
+    picluster events                    the last 50 events
+    picluster events -f                 also follow new ones, until Ctrl-C
+    picluster events --since yesterday  all since then; also 2h, 1d, 14:00, 2026-12-10
+    picluster events --all              include other nodes' reports of the same event
+    picluster events --json             one JSON object per line
+
+Events are read from the nodes over SSH. docs/help/events.md explains each kind.
+
+Exit code 0: all nodes were read; 1: only some; 2: none.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import time
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import datetime
+
+from picluster.agent.configuration import read_inventory
+from picluster.core.console.time_arguments import FORMS, count, moment
+from picluster.core.model.inventory import Node
+from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
+from picluster.monitoring.history.event_filter import EventFilter
+from picluster.monitoring.history.events import (
+    HISTORY,
+    JOURNAL,
+    Once,
+    Story,
+    Told,
+    as_json,
+    local_time,
+    read_told,
+    told_line,
+)
+from picluster.monitoring.history.takeovers import Takeovers, without_echoes
+from picluster.provision.commands.chosen_nodes import add_limit, chosen
+from picluster.provision.commands.console import Quiet, show_lines, tell
+from picluster.provision.commands.ssh_session import session
+from picluster.provision.nodes.privileges import READS_JOURNAL
+from picluster.provision.nodes.progress import Kind, Progress
+from picluster.provision.nodes.run_command import run_everywhere, worst
+
+ECHOES = 10
+"""How many lines of a node's journal are read for each line shown: many repeat other nodes' reports."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_inventory(parser)
+    add_limit(parser)
+    parser.add_argument("-f", "--follow", action="store_true", help="also show new events")
+    parser.add_argument("--since", type=moment, metavar="TIME", help=f"all since then: {FORMS}")
+    parser.add_argument(
+        "-n",
+        "--lines",
+        type=count,
+        metavar="N",
+        help="how many past events, with -f of each node (default: 50, or all --since)",
+    )
+    parser.add_argument("--all", action="store_true", help="also show other nodes' reports of the same events")
+    parser.add_argument("--json", action="store_true", help="print all events, one JSON object a line")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    path = find_inventory(arguments.inventory)
+    inventory = read_inventory(path)
+    nodes = chosen(inventory, arguments.limit)
+    most = 50 if arguments.lines is None and arguments.since is None else arguments.lines
+    facts_only = not (arguments.all or arguments.json)
+    teller = Teller(
+        nodes, most, follow=arguments.follow, as_json=arguments.json, since=arguments.since, facts_only=facts_only
+    )
+    journal = " ".join([JOURNAL, *choice(most, arguments.since, follow=arguments.follow)])
+    command = f"{HISTORY}{'' if most is None else f' | tail -n {ECHOES * most}'}; {journal}"
+    with session(path, inventory, teller) as opened:
+        outcomes = run_everywhere(opened.pool, nodes, command, enough=READS_JOURNAL)
+    teller.end()
+    return worst(outcomes.values())
+
+
+def choice(most: int | None, since: datetime | None, *, follow: bool) -> Iterator[str]:
+    """The options of journalctl."""
+    yield "--no-tail" if most is None else f"--lines={most if follow else ECHOES * most}"
+    if since is not None:
+        yield f"--since=@{since.timestamp():.0f}"
+    if follow:
+        yield "--follow"
+
+
+class Teller(Quiet):
+    """Prints the events of all nodes in order: at the end, or as they come."""
+
+    def __init__(
+        self,
+        nodes: Sequence[Node],
+        most: int | None,
+        *,
+        follow: bool,
+        as_json: bool,
+        since: datetime | None = None,
+        facts_only: bool = True,
+    ) -> None:
+        super().__init__(nodes)
+        self._width = max((len(node.name) for node in nodes), default=0)
+        self._most, self._follow, self._json = most, follow, as_json
+        self._story = Story()
+        self._takings = Takeovers()
+        self._once = Once()
+        self._filter = EventFilter() if facts_only else None
+        self._since_us = None if since is None else round(since.timestamp() * 1e6)
+        self._first_us: dict[str, int] = {}
+        """The time of each node's first event."""
+        self._missed: Counter[str] = Counter()
+
+    def hear(self, progress: Progress) -> None:
+        super().hear(progress)
+        if progress.kind is Kind.FAILED:
+            tell(f"{progress.node}: {progress.text}")
+        elif progress.kind is Kind.OUTPUT and (told := read_told(progress.node, progress.text)) is not None:
+            self._first_us[told.by] = min(told.at_us, self._first_us.get(told.by, told.at_us))
+            wanted = self._since_us is None or told.at_us >= self._since_us
+            if self._once.is_new(told) and wanted:
+                self._missed[told.by] += told.missed
+                self._story.hear(told, time.monotonic())
+
+    def tick(self) -> None:
+        if self._follow:
+            self._print(self._news(self._story.ripe(time.monotonic())))
+
+    def interrupted(self, unfinished: Sequence[str]) -> None:  # noqa: ARG002 (Ctrl-C is the normal end)
+        self.end()
+
+    def end(self) -> None:
+        """Print what is left: the last `most` events, since each node has sent that many."""
+        rest = self._news(self._story.rest())
+        self._print(rest if self._follow or self._most is None else rest[max(0, len(rest) - self._most) :])
+        for line in self._gaps():
+            tell(line)
+
+    def _news(self, story: Iterable[Told]) -> list[Told]:
+        told = without_echoes(story, self._takings)
+        return told if self._filter is None else [one for one in told if self._filter.is_news(one)]
+
+    def _gaps(self) -> Iterator[str]:
+        """Messages about events that are missing in the requested time."""
+        if self._since_us is not None:
+            late = [f"{name} {local_time(at_us)}" for name, at_us in self._first_us.items() if at_us > self._since_us]
+            if late:
+                yield f"older events are not stored; the first ones: {', '.join(late)}"
+        yield from (f"{name}: {count} events were too many to store" for name, count in self._missed.items() if count)
+
+    def _print(self, events: Iterable[Told]) -> None:
+        for told in events:
+            if self._json:
+                print(json.dumps(as_json(told)), flush=True)
+            else:
+                show_lines(told_line(told, self._width))

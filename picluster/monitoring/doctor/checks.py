@@ -1,0 +1,172 @@
+"""All checks in one table, in the order of the report. docs/help/doctor.md lists them too; a test compares the two."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from picluster.core.vitals import Verdict
+from picluster.features import parts
+from picluster.monitoring.doctor import cluster, network, secret_checks, system
+from picluster.monitoring.doctor.board import readings, sensors
+from picluster.monitoring.doctor.evidence import Evidence
+from picluster.monitoring.doctor.findings import Finding, Look
+from picluster.services.checks import name_servers, shared_folders, volumes
+from picluster.services.checks import running as services
+
+__all__ = ["CHECKS", "Check", "Checks", "Diagnosis", "all_checks", "examine"]
+
+
+@dataclass(frozen=True, slots=True)
+class Check:
+    name: str
+    """Never changed: programs may search for it."""
+    group: str
+    why: str
+    """Why the check matters; shown with each finding."""
+    look: Look
+
+
+@dataclass(frozen=True, slots=True)
+class Checks:
+    """The checks that a feature adds."""
+
+    checks: tuple[Check, ...]
+
+
+CHECKS: Sequence[Check] = (
+    # ── nodes ───────────────────────────────────────────────────────────────────────────────────────────────────────────
+    Check("reached", "nodes", "a node without a login can neither be checked nor fixed", cluster.reached),
+    Check("host key", "nodes", "another key means another machine, or a card that was flashed again", cluster.host_keys),
+    Check("agent", "nodes", "a node without an agent neither votes nor takes over", cluster.agents),
+    Check("versions", "nodes", "agents of one version understand each other for certain", cluster.versions),
+    # ── boards ──────────────────────────────────────────────────────────────────────────────────────────────────────────
+    Check("sensors", "boards", "without readings, heat and low voltage go unnoticed", sensors),
+    Check("power supply", "boards", "under-voltage crashes Pis and spoils cards", readings("voltage", "supply")),
+    Check("heat", "boards", "a hot Pi slows itself down", readings("temperature", "throttling", "fan")),
+    Check("card", "boards", "cards fail, and most report errors before", readings("file system", "wear")),
+    Check("disk space", "boards", "on a full disk services stop, and logs end", readings("disk")),
+    Check("memory", "boards", "a Pi that swaps stalls for seconds", readings("memory", "memory pressure", "swap")),
+    Check(
+        "load",
+        "boards",
+        "programs that wait for a processor or a disk answer late",
+        readings("load", "processor pressure", "disk pressure"),
+    ),
+    Check("watchdog", "boards", "it restarts a Pi whose kernel hangs", system.watchdog),
+    Check("memory control groups", "boards", "containers have no memory limits without them", system.control_groups),
+    Check(
+        "boot on power", "boards", "a Pi that waits for its button is not brought back by a smart plug", system.bootloader
+    ),
+    # ── time ────────────────────────────────────────────────────────────────────────────────────────────────────────────
+    Check("time server", "time", "certificates, logs and backups need the right time; leases do not", readings("time")),
+    Check("clock", "time", "logs of two nodes cannot be compared if their clocks differ", system.clock),
+    Check(
+        "punctuality",
+        "time",
+        "an agent that wakes up later than its lease allows loses the address",
+        readings("punctuality"),
+    ),
+    # ── network ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+    Check(
+        "link",
+        "network",
+        "at 10 or 100 Mbit/s, or half duplex, a cable or a port is broken",
+        readings("link", "link errors"),
+    ),
+    Check("Wi-Fi power saving", "network", "a Pi that saves power misses multicast, and answers late", system.wifi_power),
+    Check(
+        "one machine for each address",
+        "network",
+        "if two machines answer, clients reach sometimes one, sometimes the other",
+        network.answered_twice,
+    ),
+    Check("names", "network", "two machines with one name or one identity are mostly a copied card", network.names),
+    Check("neighbours", "network", "nodes that cannot reach each other cannot vote for each other", network.isolation),
+    Check("losses", "network", "a lease ends if its renewals are lost", network.losses),
+    Check("mDNS", "network", "agents find nodes without a fixed address by it", network.multicast),
+    Check("firewall", "network", "agents that receive nothing from each other form no majority", network.firewall),
+    Check("NetworkManager", "network", "some of its settings remove floating addresses", system.network_manager),
+    # ── floating addresses ──────────────────────────────────────────────────────────────────────────────────────────────
+    Check("held", "floating addresses", "an address that nobody holds does not answer", cluster.addresses),
+    Check(
+        "nftables",
+        "floating addresses",
+        "with it the kernel stops answering when a lease ends, even if the agent hangs",
+        system.kernel,
+    ),
+    Check(
+        "DHCP", "floating addresses", "a floating address in its range may be given to another machine", network.dhcp_range
+    ),
+    Check(
+        "fixed by hand",
+        "floating addresses",
+        "a node with the floating address in its configuration answers beside the holder",
+        system.fixed_addresses,
+    ),
+    # ── services ────────────────────────────────────────────────────────────────────────────────────────────────────────
+    Check("running", "services", "clients of the address need its service", services.running),
+    Check(
+        "second node", "services", "a service survives the failure of its Pi only if another one can run it", services.spare
+    ),
+    Check("volume space", "services", "a service cannot write to a full volume", volumes.space),
+    Check("card wear", "services", "SD cards wear out by what is written to them", volumes.wear),
+    Check("kernel modules", "services", "the data of a service cannot move to a node without them", services.kernels),
+    Check("DNS devices", "services", "devices ask the DNS server that the router names", name_servers.clients),
+    Check(
+        "DNS by IPv6",
+        "services",
+        "devices that know another DNS server ask it, and miss the names and filters of yours",
+        name_servers.announced,
+    ),
+    Check(
+        "DNS of the nodes",
+        "services",
+        "while your own DNS server is down, a node that asks no other installs nothing and sets no clock",
+        name_servers.dependent,
+    ),
+    Check(
+        "shared databases",
+        "services",
+        "SQLite needs locks and shared memory that do not work between machines: it hangs or loses data",
+        shared_folders.databases,
+    ),
+    Check("maintenance", "services", "during maintenance no service is started or moved", services.maintenance),
+    # ── the cluster ─────────────────────────────────────────────────────────────────────────────────────────────────────
+    Check("epoch", "cluster", "agents of two epochs may count different voters", cluster.epochs),
+    Check("inventory", "cluster", "all nodes have to run with the same inventory", cluster.files),
+    Check("common fate", "cluster", "one failed device must not take the majority away", cluster.common_fate),
+    Check("secrets closed", "cluster", "with the secrets anybody can control the cluster", secret_checks.closed),
+    Check("secrets copied", "cluster", "without them you cannot log in to the nodes any more", secret_checks.backup),
+)
+
+
+def all_checks() -> tuple[Check, ...]:
+    """The table, and the checks of features: each after the last check of its group, or at the end."""
+    found = list(CHECKS)
+    for check in (check for part in parts("checks", Checks) for check in part.checks):
+        places = [number for number, other in enumerate(found, 1) if other.group == check.group]
+        found.insert(max(places, default=len(found)), check)
+    return tuple(found)
+
+
+@dataclass(frozen=True, slots=True)
+class Diagnosis:
+    """The findings of one check."""
+
+    check: Check
+    findings: tuple[Finding, ...]
+
+    def of(self, *verdicts: Verdict) -> tuple[Finding, ...]:
+        return tuple(one for one in self.findings if one.verdict in verdicts)
+
+
+def examine(evidence: Evidence) -> tuple[Diagnosis, ...]:
+    """The checks that apply to this evidence."""
+    return tuple(_diagnoses(evidence))
+
+
+def _diagnoses(evidence: Evidence) -> Iterator[Diagnosis]:
+    for check in all_checks():
+        if findings := tuple(check.look(evidence)):
+            yield Diagnosis(check, findings)

@@ -1,0 +1,60 @@
+"""The result of a check: a verdict, its evidence, and the fix."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, replace
+
+from picluster.core.vitals import Verdict
+from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
+
+__all__ = ["Finding", "Look", "bad", "each", "good", "hint", "unknown", "warning"]
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    verdict: Verdict
+    seen: str
+    """The evidence, in words."""
+    mend: str = ""
+    """What to do about it, in words; may be empty where the command is enough."""
+    command: str = ""
+    """The command for that, on this machine; empty where the fix needs hands."""
+    about: str = ""
+    """The node; empty where it is about the cluster or the network."""
+
+
+Look = Callable[[Evidence], Iterable[Finding]]
+"""Yields nothing where the check does not apply: no Wi-Fi, no floating address."""
+
+
+def good(seen: str) -> Finding:
+    return Finding(Verdict.GOOD, seen)
+
+
+def hint(seen: str, mend: str, command: str = "") -> Finding:
+    """Nothing is wrong, but something is still to be done soon."""
+    return Finding(Verdict.GOOD, seen, mend, command)
+
+
+def warning(seen: str, mend: str = "", command: str = "", about: str = "") -> Finding:
+    return Finding(Verdict.WARNING, seen, mend, command, about)
+
+
+def bad(seen: str, mend: str = "", command: str = "", about: str = "") -> Finding:
+    return Finding(Verdict.BAD, seen, mend, command, about)
+
+
+def unknown(seen: str, mend: str = "", command: str = "") -> Finding:
+    """It could not be checked; `seen` has the reason."""
+    return Finding(Verdict.UNKNOWN, seen, mend, command)
+
+
+def each(look: Callable[[ExaminedNode, Evidence], Iterable[Finding]]) -> Look:
+    """Apply the check to each node."""
+
+    def look_at_all(evidence: Evidence) -> Iterator[Finding]:
+        for patient in evidence.patients:
+            yield from (replace(finding, about=patient.node) for finding in look(patient, evidence))
+
+    return look_at_all

@@ -1,0 +1,78 @@
+"""The history of all floating addresses as an SVG: the lines of `timeline`, to scale, with the times of each span.
+
+An outage is a red mark over all holders, with a minimum width so that it stays visible.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+from html import escape
+
+from picluster.core.texts.amounts import milliseconds
+from picluster.monitoring.history.availability import Availability
+from picluster.monitoring.history.holders import Span, State
+from picluster.monitoring.history.svg_frame import WIDTH, framed, text
+from picluster.monitoring.history.timeline import US_PER_S, holders_in, summary, ticks
+
+__all__ = ["picture"]
+
+LEFT, RIGHT = 110, WIDTH - 30
+TITLE, ROW, FOOT, GAP = 44, 22, 22, 14
+"""The heights of an address's parts: its text, each holder, the time marks, and the space after it."""
+THINNEST = 2.0
+MARKS = 9
+STYLE = """\
+.held { fill: #1a7f5a }
+.dark { fill: #cf222e }
+.unknown { fill: #8c959f; opacity: 0.25 }
+@media (prefers-color-scheme: dark) {
+.held { fill: #3fb68b }
+.dark { fill: #ff6a69 }
+}"""
+
+
+def picture(availabilities: Sequence[Availability]) -> str:
+    """The whole file; the addresses one below the other."""
+    lines: list[str] = []
+    top = 0
+    for availability in availabilities:
+        lines += _address(availability, top)
+        top += TITLE + ROW * max(1, len(holders_in(availability.spans))) + FOOT + GAP
+    names = " and ".join(availability.address for availability in availabilities)
+    return framed(f"The holders of {names}, and the outages", max(top, TITLE), lines, STYLE)
+
+
+def _address(availability: Availability, top: int) -> Iterator[str]:
+    spans = availability.spans
+    figure, *others = summary(availability)
+    yield text(16, top + 22, availability.address, "title")
+    yield text(LEFT, top + 22, figure, "title")
+    yield text(LEFT, top + 38, "; ".join(others[:1]), "faint")
+    if not spans:
+        return
+    holders = holders_in(spans)
+    first, bottom = top + TITLE, top + TITLE + ROW * max(1, len(holders))
+    scale = (RIGHT - LEFT) / (spans[-1].end_us - spans[0].start_us)
+    for at_us, label in ticks(spans[0].start_us, spans[-1].end_us, MARKS):
+        x = LEFT + (at_us - spans[0].start_us) * scale
+        yield f'<line class="grid" x1="{x:.1f}" y1="{first}" x2="{x:.1f}" y2="{bottom + 4}"/>'
+        yield text(x, bottom + 17, label, "faint", anchor="middle")
+    for number, holder in enumerate(holders):
+        yield text(16, first + ROW * number + 15, holder)
+    # Outages are drawn last, so that no bar hides them.
+    for span in sorted(spans, key=lambda span: span.state is State.DARK):
+        x = LEFT + (span.start_us - spans[0].start_us) * scale
+        row = holders.index(span.holder) if span.holder else None
+        yield _piece(span, x, span.length_us * scale, (first, bottom) if row is None else (first + ROW * row + 4, 0))
+
+
+def _piece(span: Span, x: float, length: float, place: tuple[int, int]) -> str:
+    """A bar in a holder's row, or over all rows from the first to the bottom."""
+    top, bottom = place
+    height = bottom - top if bottom else ROW - 8
+    what = f"held by {span.holder}" if span.holder else span.state.value
+    began = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(span.start_us / US_PER_S))
+    words = f"{what} for {milliseconds(span.length_us / 1_000)} from {began}"
+    box = f'x="{x:.1f}" y="{top}" width="{max(THINNEST, length):.1f}" height="{height}"'
+    return f'<rect class="{span.state.value}" {box}><title>{escape(words)}</title></rect>'

@@ -1,0 +1,114 @@
+"""Sensor readings of boards as metrics: each field of `Vitals` in the base unit that Prometheus recommends
+(prometheus.io/docs/practices/naming): seconds, hertz, bytes, amperes, and ratios from 0 to 1.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+
+from picluster.core.model.snapshot import NodeView
+from picluster.core.model.vitals import Vitals
+from picluster.core.vitals import Verdict, judge
+from picluster.monitoring.web.exposition import Family, Kind, Labels
+
+PERCENT = 0.01
+MEGA = 1e6
+MEGABIT = 125_000
+"""Bytes."""
+MILLI = 1e-3
+
+
+@dataclass(frozen=True, slots=True)
+class Measure:
+    """One metric, and which field of the vitals it is made of."""
+
+    name: str
+    """Without the prefix that all share."""
+    field: str
+    help: str
+    unit: float = 1
+    """The factor from the field's unit to the metric's."""
+    kind: Kind = Kind.GAUGE
+    bit: int | None = None
+    """Of the field, only this bit counts."""
+
+    def of(self, vitals: Vitals) -> float | None:
+        """None where the board has no such reading."""
+        value = getattr(vitals, self.field)
+        if value is None:
+            return None
+        # Rounded: 55 hundredths would otherwise be 0.55000000000000004.
+        return float(bool(value & self.bit)) if self.bit is not None else round(value * self.unit, 9)
+
+
+MEASURES = (
+    Measure("temperature_celsius", "temperature_c", "Temperature of the processor."),
+    Measure("undervoltage", "throttled", "Whether the supply voltage is too low right now.", bit=0x1),
+    Measure("frequency_capped", "throttled", "Whether the firmware holds the clock down right now.", bit=0x2),
+    Measure("throttled", "throttled", "Whether the firmware throttles the processor right now.", bit=0x4),
+    Measure("soft_temperature_limit", "throttled", "Whether the soft temperature limit is reached.", bit=0x8),
+    Measure("undervoltage_since_boot", "throttled", "Whether the voltage was too low since the board started.", bit=0x10000),
+    Measure(
+        "throttled_since_boot", "throttled", "Whether the processor was throttled since the board started.", bit=0x40000
+    ),
+    Measure("clock_hertz", "clock_mhz", "Clock speed of the processor.", MEGA),
+    Measure("clock_limit_hertz", "clock_limit_mhz", "The highest clock speed that the processor may take.", MEGA),
+    Measure("load_ratio", "load_percent", "Load average of a minute, by core: at 1 each has just enough to do.", PERCENT),
+    Measure("memory_used_ratio", "memory_percent", "Share of the memory that is not available to programs.", PERCENT),
+    Measure("swap_used_ratio", "swap_percent", "Share of the swap space that is in use.", PERCENT),
+    Measure(
+        "processor_waiting_ratio",
+        "processor_pressure_percent",
+        "Share of the last ten seconds in which some task waited for a processor.",
+        PERCENT,
+    ),
+    Measure(
+        "memory_waiting_ratio",
+        "memory_pressure_percent",
+        "Share of the last ten seconds in which some task waited for memory.",
+        PERCENT,
+    ),
+    Measure(
+        "disk_waiting_ratio",
+        "disk_pressure_percent",
+        "Share of the last ten seconds in which some task waited for a disk.",
+        PERCENT,
+    ),
+    Measure("disk_used_ratio", "disk_percent", "Share of the root file system that is in use.", PERCENT),
+    Measure("disk_read_only", "disk_read_only", "Whether the root file system has been turned read-only."),
+    Measure("disk_errors_total", "disk_errors", "Errors that the root file system has met.", kind=Kind.COUNTER),
+    Measure("disk_wear_ratio", "disk_wear_percent", "Share of its life that the card or eMMC has used.", PERCENT),
+    Measure("link_bytes_per_second", "link_mbps", "Speed of the network interface.", MEGABIT),
+    Measure("link_limit_bytes_per_second", "link_limit_mbps", "The highest speed of the network interface.", MEGABIT),
+    Measure("link_full_duplex", "link_full_duplex", "Whether the network interface sends while it receives."),
+    Measure("link_errors_total", "link_errors", "Frames with an error, received or sent.", kind=Kind.COUNTER),
+    Measure("received_bytes_per_second", "received_bytes_per_s", "What the network interface received lately."),
+    Measure("sent_bytes_per_second", "sent_bytes_per_s", "What the network interface sent lately."),
+    Measure("job_pieces", "job_pieces", "How many pieces of big jobs, and jobs of Slurm, run there."),
+    Measure("clock_synchronised", "clock_synchronised", "Whether a time server disciplines the wall clock."),
+    Measure("uptime_seconds", "uptime_s", "How long the board has been up."),
+    Measure("fan_rpm", "fan_rpm", "Revolutions of the fan in a minute."),
+    Measure("supply_amperes", "supply_ma", "What the power supply has promised.", MILLI),
+    Measure("agent_lateness_seconds", "lateness_ms", "By how much the agent woke up late at worst in a minute.", MILLI),
+)
+
+
+VERDICTS = {Verdict.GOOD: 0, Verdict.WARNING: 1, Verdict.BAD: 2}
+
+
+def board_families(nodes: Sequence[NodeView], slack_ms: float, named: Callable[..., Labels]) -> Iterator[Family]:
+    """`slack_ms` as `picluster.core.vitals.judge` wants it; `named` makes labels."""
+    verdicts = tuple(
+        (named(node=node.name, reading=reading.name), float(VERDICTS[reading.verdict]))
+        for node in nodes
+        for reading in judge(node.vitals, slack_ms)
+        if reading.verdict in VERDICTS
+    )
+    help_text = "How a reading of this board is judged: 0 good, 1 worth a look, 2 bad."
+    yield Family("picluster_board_verdict", Kind.GAUGE, help_text, verdicts)
+    boards = [(named(node=node.name), node.vitals) for node in nodes if node.vitals is not None]
+    for measure in MEASURES:
+        values = ((labels, measure.of(vitals)) for labels, vitals in boards)
+        samples = tuple((labels, value) for labels, value in values if value is not None)
+        yield Family(f"picluster_board_{measure.name}", measure.kind, measure.help, samples)

@@ -1,0 +1,26 @@
+"""The section `[http]`: whether every node serves the status page, on which port, and in which networks."""
+
+from __future__ import annotations
+
+from picluster.core.model.inventory import DEFAULT_PORT
+from picluster.inventory.network import EXAMPLE_SUBNET, as_subnet
+from picluster.inventory.section import Section
+from picluster.inventory.value_reader import Table
+from picluster.monitoring.web.settings import Http
+
+__all__ = ["PART"]
+
+LOWEST_PORT = 1_024
+"""Lower ports need root's rights, and the companion has none."""
+
+
+def read_http(root: Table) -> Http | None:
+    """None where it is switched off."""
+    section = root.section("http")
+    port = section.whole("port", LOWEST_PORT, 65_535, DEFAULT_PORT) if "port" in section else None
+    named = section.names("networks", f"[{EXAMPLE_SUBNET}]") or ()
+    networks = tuple(network for name in named if (network := as_subnet(section, "networks", name)))
+    return Http(port, networks) if section.flag("enabled", default=True) else None
+
+
+PART = Section(keys={"": ("http",), "http": ("enabled", "port", "networks")}, kind=Http, exported="http", read=read_http)

@@ -1,0 +1,19 @@
+"""The settings of the HTTP pages, as a frozen value."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from picluster.core.model.inventory import IPNetwork
+
+__all__ = ["Http"]
+
+
+@dataclass(frozen=True, slots=True)
+class Http:
+    """Where every node serves the status page and the metrics."""
+
+    port: int | None = None
+    """None: the TCP port with the number of the agent's UDP port."""
+    networks: tuple[IPNetwork, ...] = ()
+    """It listens only on the node's addresses in these networks; empty: on all."""

@@ -1,0 +1,58 @@
+"""The HTTP server of a node, in the companion: status page and metrics."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping
+from functools import partial
+
+from picluster.agent.companion.agent_client import AgentClient
+from picluster.agent.companion.workers import QUIET_S, Part, Worker
+from picluster.agent.configuration import Mode, Place
+from picluster.core.model.serialization import Plain
+from picluster.monitoring.web.page_access import is_served_at
+from picluster.monitoring.web.settings import Http
+
+__all__ = ["PART"]
+
+ANSWER_S = 1.0
+"""How long another node may take to answer a request for its counters."""
+UNSETTLED_S = 1.0
+"""Between two requests for the counters of other nodes, until one of them has answered."""
+HEARD_S = 1.0
+"""So long after an event, the heartbeats of all nodes show its result."""
+
+
+def threads(place: Place, watch: AgentClient) -> Iterator[Part]:
+    http = place.inventory.setting(Http)
+    if http is not None:
+        yield Part("pages", partial(serve, place, http, watch))
+
+
+def serve(place: Place, http: Http, watch: AgentClient) -> None:
+    """Answer HTTP requests until the companion ends."""
+    from picluster.core.system.network.http_server import listen, serving  # noqa: PLC0415  only nodes that serve pages need it
+    from picluster.monitoring.web.routes import Routes  # noqa: PLC0415
+    from picluster.monitoring.web.worker.move_counts import Counting  # noqa: PLC0415
+
+    host = "127.0.0.1" if place.mode is Mode.LOOPBACK else ""
+    site = Routes(place.node.name, watch.picture, time.monotonic)
+    counting = Counting(place.node.name, place.inventory, http, counters_at)
+    listener = listen(http.port or place.node.port, host)
+    with serving(listener, site.page, partial(is_served_at, networks=http.networks)) as server:
+        while not watch.ended:
+            server.between(site.count)
+            counting.ask(watch.picture, lambda told: server.between(partial(site.hear, told)))
+            watch.wait(QUIET_S if counting.settled else UNSETTLED_S)
+            watch.rest(HEARD_S)
+
+
+def counters_at(host: str, port: int) -> Mapping[str, Plain]:
+    """The counters of another node. Raises PowerError if it does not answer."""
+    from picluster.core.system.network.http_client import Device  # noqa: PLC0415  a request with limits on time and size
+    from picluster.monitoring.web.worker.move_counts import COUNTERS  # noqa: PLC0415
+
+    return Device(host, port, longest_s=ANSWER_S).ask(COUNTERS, "its counters")
+
+
+PART = Worker(threads)

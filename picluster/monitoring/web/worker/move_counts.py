@@ -1,0 +1,60 @@
+"""Keeps the counters of all nodes equal, since Prometheus asks whichever node holds the address
+(`picluster.monitoring.web.counters`)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.serialization import Plain
+from picluster.core.model.snapshot import ClusterSnapshot, NodeState
+from picluster.errors import ControlError, PowerError
+from picluster.monitoring.web.settings import Http
+
+__all__ = ["COUNTERS", "Counting"]
+
+COUNTERS = "/counters.json"
+MOST_TRIES = 10
+"""After the start. If no node has answered by then, the others serve no pages, or run an older version."""
+THERE = frozenset({NodeState.HOLDER, NodeState.READY, NodeState.STANDBY, NodeState.DEGRADED, NodeState.WITNESS})
+Fetch = Callable[[str, int], Mapping[str, Plain]]
+"""Fetches the counters of the node at this host and port. Raises PowerError if it does not answer."""
+
+
+class Counting:
+    """Fetches the counters of other nodes after the start of this node, and when it has taken an address."""
+
+    def __init__(self, name: str, inventory: Inventory, http: Http, fetch: Fetch) -> None:
+        self._name, self._fetch = name, fetch
+        self._ports = {node.name: http.port or node.port for node in inventory.nodes}
+        self._tries = MOST_TRIES if len(self._ports) > 1 else 0
+        self._held: frozenset[str] = frozenset()
+
+    @property
+    def settled(self) -> bool:
+        """Whether no request is due until the next event."""
+        return not self._tries
+
+    def ask(self, look: Callable[[], ClusterSnapshot], hear: Callable[[Plain], None]) -> None:
+        """Fetch the others' counters if that is due, and pass each answer to `hear`."""
+        with suppress(ControlError):
+            snapshot = look()
+            held = frozenset(one.name for one in snapshot.addresses if one.holder == self._name)
+            if held - self._held:
+                self._tries = self._tries or 1
+            self._held = held
+            if self._tries:
+                self._tries = 0 if self._heard(snapshot, hear) else self._tries - 1
+
+    def _heard(self, snapshot: ClusterSnapshot, hear: Callable[[Plain], None]) -> bool:
+        """Whether a node has answered."""
+        answered = False
+        for node in snapshot.nodes:
+            port = self._ports.get(node.name)  # None: the agent has read a newer inventory
+            if port is not None and node.name != self._name and node.state in THERE and node.endpoint:
+                host = node.endpoint.rpartition(":")[0].strip("[]")
+                with suppress(PowerError):
+                    hear(dict(self._fetch(host, port)))
+                    answered = True
+        return answered

@@ -1,0 +1,1 @@
+"""`picluster power`, `reboot`, `shutdown` and `drill`."""

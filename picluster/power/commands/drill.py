@@ -1,0 +1,220 @@
+"""Test failover. It crashes the node that holds a floating address and measures the outage, after asking you.
+
+    picluster drill                     the only address; type the node's name to confirm
+    picluster drill --address web -y    this address, without asking
+    picluster drill home                the node that runs the service `home`; also times the service
+    picluster drill --dry-run           only check that a drill is possible
+    picluster drill --by sysrq          force a reboot, even if the node has a smart plug
+    picluster drill --history           show earlier results
+
+If the node has a smart plug, its power is cut and restored afterwards. Otherwise its kernel reboots
+immediately. Services are not stopped first. It refuses if no other node could take over. It also refuses if
+the cluster already has problems, unless you give --force. See docs/guides/drill.md.
+
+Exit code 0: the outage was within the limit and the node is back; 1: it was not, or is not; 2: nothing was
+done.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import time
+from collections.abc import Sequence
+from contextlib import ExitStack, nullcontext, suppress
+from pathlib import Path
+
+from picluster.agent.configuration import read_inventory
+from picluster.core.model.inventory import FloatingAddress, Inventory
+from picluster.core.model.services import Run, Service
+from picluster.core.system.termination import as_interrupts
+from picluster.errors import AccessError, PiclusterError
+from picluster.failover.system.address_probe import PORT, TcpProber
+from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory, named
+from picluster.inventory.value_reader import suggestion
+from picluster.power.commands.outlet_options import outlet, own_boot_id, warn
+from picluster.power.drill import text as telling
+from picluster.power.drill.drill import BEFORE_NS, LOOK_S, WAYS, Drill, DrillPlan, Measured
+from picluster.power.drill.outage import longest_outage
+from picluster.power.drill.past_drills import history_of, read, remember
+from picluster.power.drill.service_outage import ANSWER_S, ServiceOutage, parts_of, port_of, start_ms
+from picluster.provision.commands.console import Lines, Quiet, tell, typed
+from picluster.provision.commands.ssh_session import Session, alone, session
+
+CLIENT_NS = 10_000_000
+"""The time between two connections to a service: each is work for it."""
+ANSWERING_S = 30
+"""How long a service may take to answer after it has started."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_inventory_option(parser)
+    words = "a service to measure as well, or the inventory"
+    parser.add_argument("words", nargs="*", metavar="SERVICE", help=words)
+    parser.add_argument("--address", metavar="NAME", help="which floating address (default: the only one)")
+    parser.add_argument(
+        "--port", type=port, default=PORT, metavar="N", help="TCP port to ask, open or closed (default: %(default)s)"
+    )
+    parser.add_argument("--by", choices=WAYS, help="how to cut it (default: its power, if the inventory has a plug)")
+    parser.add_argument("--force", action="store_true", help="even if the cluster already has problems")
+    parser.add_argument("--dry-run", action="store_true", help="only show what would be done")
+    parser.add_argument("--history", action="store_true", help="show earlier results")
+    parser.add_argument("--json", action="store_true", help="print the result as JSON (needs --yes)")
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
+
+
+def port(word: str) -> int:
+    """A port number. Raises ValueError, which argparse reports."""
+    value = int(word)
+    if not 0 < value < 1 << 16:
+        raise ValueError(word)
+    return value
+
+
+def run(arguments: argparse.Namespace) -> int:
+    if arguments.json and not (arguments.yes or arguments.dry_run or arguments.history):
+        raise PiclusterError(
+            "--json asks no questions; add --yes to run the drill, or --dry-run to check whether it could run"
+        )
+    path, name = meant(arguments.inventory, arguments.words)
+    inventory = read_inventory(path)
+    if arguments.history:
+        return show_history(path, as_json=arguments.json)
+    service = None if name is None else chosen_service(inventory, name)
+    floating = chosen_address(inventory, arguments.address if service is None else service.address)
+    # Lines instead of a live display: drawing would delay the prober's requests.
+    watcher = Quiet(inventory.nodes) if arguments.json else Lines(inventory.nodes)
+    with nullcontext() if arguments.dry_run else alone(path, "drill"), session(path, inventory, watcher) as opened:
+        return Work(opened, arguments, service).run(floating)
+
+
+def meant(given: Path | None, words: Sequence[str]) -> tuple[Path, str | None]:
+    """The inventory, and the name of a service: a word may be either. Raises PiclusterError for too many words."""
+    left = list(words)
+    if given is None and left:
+        with suppress(PiclusterError):
+            given = named(left[0])
+            del left[0]
+    if len(left) > 1:
+        raise PiclusterError(f"one service at a time: {left[0]}, or {left[1]}?")
+    return find_inventory(given), left[0] if left else None
+
+
+def show_history(path: Path, *, as_json: bool) -> int:
+    file = history_of(path)
+    history = read(file, "drill")
+    if as_json:
+        print(json.dumps(history.entries, indent=2))
+    else:
+        print("\n".join(telling.history_lines(history.entries)) or "there was no drill yet")
+    if history.not_understood:
+        tell(f"{file}: skipped {history.not_understood} malformed lines")
+    return 0
+
+
+def chosen_address(inventory: Inventory, name: str | None) -> FloatingAddress:
+    """Raises PiclusterError if there is none, or several and no name."""
+    addresses = inventory.configuration.addresses
+    names = [one.name for one in addresses]
+    if not addresses:
+        raise PiclusterError("the inventory has no floating address")
+    if name is None and len(addresses) > 1:
+        raise PiclusterError(f"which address? There are {', '.join(names)}; name one with --address")
+    floating = addresses[0] if name is None else inventory.configuration.floating(name)
+    if floating is None:
+        raise PiclusterError(f"there is no floating address {name}. {suggestion(str(name), names)}")
+    return floating
+
+
+def chosen_service(inventory: Inventory, name: str) -> Service:
+    """Raises PiclusterError if there is none, or it cannot be measured."""
+    service = next((one for one in inventory.services if one.name == name), None)
+    if service is None:
+        names = [one.name for one in inventory.services]
+        raise PiclusterError(f"there is no service {name}. {suggestion(name, names) if names else 'The inventory has none'}")
+    if service.address is None:
+        raise PiclusterError(f"{name} has no floating address, so it does not move; name a service with one")
+    port_of(service)
+    return service
+
+
+class Work:
+    """One run of the verb."""
+
+    def __init__(self, opened: Session, arguments: argparse.Namespace, service: Service | None = None) -> None:
+        self._session, self._arguments, self._service = opened, arguments, service
+        self._drill = Drill(
+            opened.inventory,
+            opened.pool,
+            own_boot_id(),
+            outlet_of=lambda node: outlet(opened.path, node),
+            tell=warn,
+        )
+
+    def run(self, floating: FloatingAddress) -> int:
+        prospect = self._drill.survey(floating, self._arguments.by)
+        self._say(telling.intention(prospect))
+        if prospect.troubles and not self._arguments.force:
+            troubles = "; ".join(prospect.troubles)
+            raise PiclusterError(f"the cluster has problems, so a drill shows little: {troubles}. --force runs it anyway")
+        if self._arguments.dry_run:
+            if self._arguments.json:
+                print(json.dumps(telling.prospect_json(prospect), indent=2))
+            return 0
+        if not self._agreed(prospect):
+            tell("nothing was done")
+            return 0
+        return self._carry_out(prospect)
+
+    def _agreed(self, prospect: DrillPlan) -> bool:
+        """Whether `--yes` is given, or the user types the node's name."""
+        if self._arguments.yes:
+            return True
+        name = prospect.holder.name
+        try:
+            return typed(f"Type {name} to cut it: ", secret=False) == name
+        except AccessError as error:
+            raise PiclusterError(f"there is no terminal to confirm that {name} is cut. Confirm with --yes") from error
+
+    def _carry_out(self, prospect: DrillPlan) -> int:
+        address, away = prospect.floating.address, None
+        with as_interrupts(), TcpProber(address, self._arguments.port) as prober, ExitStack() as last:
+            client = None
+            if self._service is not None:
+                client = last.enter_context(TcpProber(address, port_of(self._service), CLIENT_NS, accepted=True))
+            measured = self._drill.measure(prospect, prober)
+            if self._service is not None and client is not None:
+                away = self._until_it_answers(self._service, measured, prober, client)
+        told = telling.entry(prospect, measured, time.time())
+        remember(history_of(self._session.path), told)
+        self._say([*telling.timeline(prospect, measured), *telling.service_lines(self._service, away)])
+        returned = self._drill.wait_for_return(prospect, measured, prober.now_ns)
+        self._say([*telling.return_lines(prospect, returned), telling.verdict_line(measured)])
+        if self._arguments.json:
+            print(json.dumps(telling.as_json(prospect, measured, returned, told, self._service, away), indent=2))
+        answers = away is None or away.away_ms is not None
+        return 0 if measured.verdict.met and returned.well and answers else 1
+
+    def _until_it_answers(self, service: Service, measured: Measured, prober: TcpProber, client: TcpProber) -> ServiceOutage:
+        """Wait until the service answers too; its start may take longer than the move of its address."""
+        most_ns = client.now_ns() + (service.start_s + ANSWERING_S) * 1_000_000_000
+        while client.now_ns() < most_ns:
+            outage = longest_outage(client.probes(measured.ordered_ns - BEFORE_NS), measured.ordered_ns)
+            if outage is None or outage.ended_ns is not None:
+                break
+            time.sleep(LOOK_S)
+        started_ms = self._started_ms(service, measured.holder) if service.run is Run.ONCE else None
+        since_ns = measured.ordered_ns - BEFORE_NS
+        return parts_of(prober.probes(since_ns), client.probes(since_ns), measured.ordered_ns, started_ms)
+
+    def _started_ms(self, service: Service, holder: str | None) -> float | None:
+        node = None if holder is None else self._session.inventory.node(holder)
+        if node is None:
+            return None
+        outcomes = self._session.pool.each([node], lambda _node, shell: start_ms(shell, service), ANSWER_S, quietly=True)
+        return outcomes[node.name].value
+
+    def _say(self, lines: list[str]) -> None:
+        if not self._arguments.json:
+            self._session.watcher.leave()
+            print("\n".join(lines), flush=True)

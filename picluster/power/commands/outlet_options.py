@@ -1,0 +1,46 @@
+"""For verbs that switch the power of nodes: the outlet in the inventory, with its password."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+
+from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.power import Commands, Plug
+from picluster.power.outlets import Outlet, read_secret
+from picluster.power.system.devices import outlet_of
+from picluster.provision.commands.console import tell
+from picluster.provision.secrets import place_of
+
+BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+
+
+def outlet(path: Path, node: Node) -> Outlet | None:
+    """The outlet of one node; None if the inventory has none. Raises PiclusterError if its secret cannot be read."""
+    if node.power is None:
+        return None
+    named = None if isinstance(node.power, Commands) else node.power.secret
+    return outlet_of(node.power, read_secret(place_of(path), named) if named else "")
+
+
+def plug_secrets(path: Path, inventory: Inventory) -> dict[str, str]:
+    """The secrets of plugs that other nodes may switch off, by name. Raises PiclusterError if one is missing."""
+    fenced = {node for one in inventory.nodes for node in inventory.fenced_by(one.name)}
+    names = {node.power.secret for node in fenced if isinstance(node.power, Plug) and node.power.secret}
+    return {name: read_secret(place_of(path), name).strip() for name in sorted(names)}
+
+
+def without_outlet(nodes: Iterable[Node]) -> list[str]:
+    return [node.name for node in nodes if node.power is None]
+
+
+def own_boot_id() -> str:
+    """The boot id of this machine, which may be a node; empty if it has none."""
+    return BOOT_ID.read_text(encoding="ascii").strip() if BOOT_ID.exists() else ""
+
+
+def warn(text: str) -> None:
+    """Print a message, and ignore errors: a closed terminal must not prevent that a node gets its power back."""
+    with suppress(OSError):
+        tell(text)

@@ -1,0 +1,148 @@
+"""Switch the power of nodes, using the smart plugs, PoE ports or rack outlets in the inventory.
+
+    picluster power all status         show which nodes have power
+    picluster power pi1 cycle          off and on again, for a node that hangs or was shut down
+    picluster power pi1,pi2 off        immediately; unsaved data is lost
+    picluster power pi1 on
+
+It waits until the device confirms. It needs --force to switch off voters that the majority depends on, and a
+separate confirmation for this machine. For a clean shutdown, use `picluster shutdown`. See
+docs/guides/power.md.
+
+Exit code 0: all nodes were switched; 1: only some; 2: none.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
+from pathlib import Path
+from typing import Any
+
+from picluster.agent.commands.own_machine import add_own_machine, own_agreed
+from picluster.core.model.inventory import Inventory, Node
+from picluster.core.system.termination import as_interrupts
+from picluster.errors import PiclusterError
+from picluster.inventory.commands.inventory_option import add_inventory_option
+from picluster.power.commands.outlet_options import outlet, own_boot_id, warn, without_outlet
+from picluster.power.outlets import Outlet, Pace, cycle, on_each, switch, together
+from picluster.power.reboot_order import why_not_dark
+from picluster.provision.commands.chosen_nodes import chosen, names, opened
+from picluster.provision.commands.console import confirmed, show_lines, tell, watcher_for
+from picluster.provision.commands.ssh_session import add_yes, alone, session, success
+from picluster.provision.nodes.pool import Outcome
+
+ALL = "all"
+DEEDS = ("on", "off", "cycle", "status")
+QUESTIONS = {"off": "Switch off the power of {}?", "cycle": "Switch the power of {} off and on?"}
+"""The questions before power is cut."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("nodes", type=names, metavar="NODES", help=f"such as pi1,pi2, or {ALL}")
+    parser.add_argument("do", choices=DEEDS, help="what to do with their power")
+    add_inventory_option(parser)
+    parser.add_argument("--force", action="store_true", help="even if no majority is left; skips the checks")
+    parser.add_argument("--dry-run", action="store_true", help="only show what would be switched, and its state")
+    parser.add_argument("--json", action="store_true", help="print the result as JSON (off and cycle need --yes)")
+    add_yes(parser)
+    add_own_machine(parser)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    path, inventory = opened(arguments)
+    nodes = switchable(inventory, arguments.nodes)
+    outlets = {node.name: one for node in nodes if (one := outlet(path, node)) is not None}
+    if arguments.do in QUESTIONS:
+        return take(path, inventory, outlets, arguments)
+    if arguments.do == "status" or arguments.dry_run:
+        return look(outlets, arguments)
+    return show(arguments, outlets, on_each(outlets, switched_on, warn))
+
+
+def take(path: Path, inventory: Inventory, outlets: Mapping[str, Outlet], arguments: argparse.Namespace) -> int:
+    """Switch off, or off and on again."""
+    if arguments.json and not (arguments.yes or arguments.dry_run):
+        raise PiclusterError("--json asks no questions; add --yes to switch, or --dry-run to see the present state")
+    with nullcontext() if arguments.dry_run else alone(path, "power"):
+        if not arguments.force:
+            refuse_dark(path, inventory, chosen(inventory, tuple(outlets)), as_json=arguments.json)
+        if arguments.dry_run:
+            return look(outlets, arguments)
+        lost = [node.name for node in together(inventory, chosen(inventory, tuple(outlets)))]
+        agreed = confirmed(f"{QUESTIONS[arguments.do].format(', '.join(lost))} Unwritten data is lost.", arguments)
+        if not agreed or not own_agreed(inventory, lost, arguments, "cut"):
+            tell("nothing was done")
+            return 0
+        with as_interrupts():
+            return show(arguments, outlets, on_each(outlets, switched_off if arguments.do == "off" else cycled, warn))
+
+
+def look(outlets: Mapping[str, Outlet], arguments: argparse.Namespace) -> int:
+    return show(arguments, outlets, on_each(outlets, lambda _name, one: one.is_on(), warn))
+
+
+def switchable(inventory: Inventory, named: Sequence[str]) -> list[Node]:
+    """The nodes with an outlet. Raises PiclusterError for a named node without one, and if none has one."""
+    nodes = chosen(inventory, () if tuple(named) == (ALL,) else named)
+    hands_only = without_outlet(nodes)
+    if len(hands_only) == len(nodes) or (hands_only and tuple(named) != (ALL,)):
+        whose = "any node" if tuple(named) == (ALL,) else " and ".join(hands_only)
+        raise PiclusterError(f"the inventory names no outlet for {whose}; docs/guides/power.md says how to add one")
+    return [node for node in nodes if node.power is not None]
+
+
+def refuse_dark(path: Path, inventory: Inventory, nodes: Sequence[Node], *, as_json: bool) -> None:
+    """Ask all agents. Raises PiclusterError if the cluster would lose its majority without these nodes."""
+    with session(path, inventory, watcher_for(inventory.nodes, quiet=as_json)) as opened_session:
+        why_not = why_not_dark(opened_session.pool, inventory, nodes, own_boot_id())
+    if why_not:
+        raise PiclusterError(f"{why_not}. --force does it anyway")
+
+
+def switched_on(_name: str, one: Outlet) -> bool:
+    """Returns whether it had to be switched."""
+    return switch(one, True, Pace())
+
+
+def switched_off(_name: str, one: Outlet) -> bool:
+    return switch(one, False, Pace())
+
+
+def cycled(name: str, one: Outlet) -> bool:
+    cycle(one, name, warn, Pace())
+    return True
+
+
+def show(arguments: argparse.Namespace, outlets: Mapping[str, Outlet], outcomes: Mapping[str, Outcome[bool]]) -> int:
+    looked = arguments.dry_run or arguments.do == "status"
+    if arguments.json:
+        print(json.dumps({name: as_json(one, outlets[name], looked) for name, one in outcomes.items()}, indent=2))
+    else:
+        width = max(map(len, outcomes))
+        for name, one in outcomes.items():
+            words = sentence(one.value, arguments.do, looked) if one.ok else str(one.failure)
+            by = f"  by {outlets[name]}" if one.ok else ""
+            show_lines(f"{'✓' if one.ok else '✗'} {name:<{width}}  {words}{by}")
+    return success(outcomes.values())
+
+
+def sentence(value: bool | None, do: str, looked: bool) -> str:
+    """The result for one outlet."""
+    if looked:
+        return "on" if value else "off"
+    if do == "cycle":
+        return "was switched off and on"
+    if value:
+        return f"is {do}"
+    return f"was {do} already" + ("; to start a node that was shut down, use cycle" if do == "on" else "")
+
+
+def as_json(one: Outcome[bool], by: Outlet, looked: bool) -> dict[str, Any]:
+    """`on` for `status`, `changed` after switching, `error` after a failure."""
+    told: dict[str, Any] = {"by": str(by), "took_s": round(one.took_s, 1)}
+    if not one.ok:
+        return {**told, "error": str(one.failure)}
+    return {**told, "on" if looked else "changed": one.value}

@@ -1,0 +1,45 @@
+"""Reboot nodes: all at once, or with --rolling one after the other, so that the floating addresses stay available.
+
+With --rolling, nodes that do not vote go first, and holders of addresses last. Each has to be back, with its agent, before
+the next one; if one does not come back, the others are not rebooted. Exit code 0: all are back; 1: some; 2: none.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Mapping, Sequence
+from functools import partial
+
+from picluster.core.model.inventory import Inventory, Node
+from picluster.power.reboot_order import reboot_all, reboot_rolling
+from picluster.power.rolling import Rolling
+from picluster.provision.commands.ssh_session import Deed, Session, add_nodes, carry_out
+from picluster.provision.nodes.pool import Outcome
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_nodes(parser)
+    parser.add_argument("--rolling", action="store_true", help="one after the other; the addresses stay available")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    rolling = arguments.rolling
+    return carry_out(Deed("reboot", partial(question, rolling), partial(reboot, rolling), "is back"), arguments)
+
+
+def question(rolling: bool, inventory: Inventory, nodes: Sequence[Node]) -> str:
+    """The question, with the effect on the addresses."""
+    names = [node.name for node in nodes]
+    if rolling:
+        return f"Reboot {', '.join(names)} one after the other?"
+    configuration = inventory.configuration
+    staying = [voter for voter in configuration.voters if voter not in names]
+    enough = len(staying) + configuration.tie_breaker >= configuration.majority
+    dark = "" if enough else " at once (no floating address answers meanwhile; --rolling avoids that)"
+    return f"Reboot {', '.join(names)}{dark}?"
+
+
+def reboot(rolling: bool, there: Session, nodes: Sequence[Node]) -> Mapping[str, Outcome[None]]:
+    if rolling:
+        return reboot_rolling(Rolling(there.pool, there.inventory), there.pool, nodes)
+    return reboot_all(there.pool, nodes, inventory=there.inventory)

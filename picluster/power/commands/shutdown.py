@@ -1,0 +1,39 @@
+"""Shut down all or some nodes, so that you can unplug them. Nodes that hold an address go last.
+
+It waits until the nodes stop answering. Before you unplug a Pi, also wait until its green LED has stopped
+blinking.
+
+Exit code 0: all nodes are down; 1: only some; 2: none.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Mapping, Sequence
+
+from picluster.agent.clients.health import judge
+from picluster.core.model.inventory import Inventory, Node
+from picluster.power.reboot_order import shut_down
+from picluster.power.rolling import Rolling, holders_of
+from picluster.provision.commands.ssh_session import Deed, Session, add_nodes, carry_out
+from picluster.provision.nodes.pool import Outcome
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_nodes(parser)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    return carry_out(Deed("shutdown", question, switch_off, "is down"), arguments)
+
+
+def question(_inventory: Inventory, nodes: Sequence[Node]) -> str:
+    names = ",".join(node.name for node in nodes)
+    switchable = all(node.power is not None for node in nodes)
+    back = f"`picluster power {names} cycle` brings them back." if switchable else "They have to be switched on by hand."
+    return f"Shut down {names.replace(',', ', ')}? {back}"
+
+
+def switch_off(there: Session, nodes: Sequence[Node]) -> Mapping[str, Outcome[None]]:
+    holders = holders_of(judge(there.inventory, Rolling(there.pool, there.inventory).accounts()))
+    return shut_down(there.pool, there.inventory, nodes, holders)

@@ -1,0 +1,35 @@
+"""Switches and queries the outlets of power devices that the inventory names.
+
+    power_http        one HTTP request to a device, with authentication
+    power_plugs       Shelly and Tasmota plugs, over HTTP
+    power_programs    fence agents and other commands
+    power_secrets     passwords, and keeping them out of messages
+
+A device may accept a command and still not switch. So each outlet has `turn` and `is_on`, and the caller checks afterwards
+(`picluster.power.outlets`).
+"""
+
+from __future__ import annotations
+
+from picluster.core.model.power import Commands, FenceAgent, Plug, PlugKind, Power
+from picluster.core.system.network.http_client import Device
+from picluster.power.system.plugs import Shelly, Tasmota
+from picluster.power.system.programs import CommandOutlet, FenceOutlet
+
+__all__ = ["outlet_of", "plug_of"]
+
+
+def outlet_of(power: Power, secret: str = "") -> Shelly | Tasmota | FenceOutlet | CommandOutlet:
+    """Sends no request. `secret` is the content of the file that the inventory names."""
+    match power:
+        case FenceAgent():
+            return FenceOutlet(power, secret)
+        case Commands():
+            return CommandOutlet(power)
+    return plug_of(power, secret)
+
+
+def plug_of(plug: Plug, secret: str = "") -> Shelly | Tasmota:
+    """A plug that any node can switch."""
+    device = Device(plug.host, plug.port, plug.user, secret.strip())
+    return Shelly(plug, device) if plug.kind is PlugKind.SHELLY else Tasmota(plug, device)

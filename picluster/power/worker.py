@@ -1,0 +1,73 @@
+"""The part that cuts a silent node's power when the agent asks for it by an event, and reports the result to the agent."""
+
+from __future__ import annotations
+
+import queue
+import time
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Any, Protocol
+
+from picluster.agent.companion.agent_client import AgentClient
+from picluster.core.model.events import EventKind
+from picluster.errors import ControlError, PiclusterError, PowerError
+
+__all__ = ["Fencing", "Outlet"]
+
+OFF_S = 5
+"""How long a node stays without power. The outlet's own timer switches it on again, since this node may be down by then."""
+EMPTY_S = 1.0
+"""How long a board may run on after its outlet is off, from the charge in its supply: an estimate, not measured."""
+CONFIRM_S = 2.0
+"""Time in which an outlet has to report that it is off; after it the lease has ended anyway."""
+LOOK_S = 0.05
+
+
+class Outlet(Protocol):
+    """`picluster.power.system.plugs`. Each method raises PowerError."""
+
+    def is_on(self) -> bool: ...
+    def turn_off_for(self, seconds: int, /) -> None: ...
+
+
+class Fencing:
+    """`hear` and `work` may run in different threads. `outlet_of` gives the outlet of a node, by its name, and raises
+    PiclusterError where none is known."""
+
+    def __init__(self, outlet_of: Callable[[str], Outlet], empty_s: float = EMPTY_S) -> None:
+        self._outlet_of = outlet_of
+        self._empty_s = empty_s
+        self._silent: queue.Queue[str] = queue.Queue()
+
+    def hear(self, said: Mapping[str, Any]) -> None:
+        """Takes a message from the agent. Past events have another form (`past`), so they switch nothing off."""
+        event = said.get("event")
+        if isinstance(event, dict) and event.get("kind") == EventKind.FENCING.value:
+            self._silent.put(str(event.get("node")))
+
+    def work(self, watch: AgentClient) -> None:
+        """Switch off nodes as requested, until the companion stops."""
+        while not watch.ended:
+            with suppress(queue.Empty):
+                self._fence(self._silent.get(timeout=1.0), watch)
+
+    def _fence(self, node: str, watch: AgentClient) -> None:
+        problem = ""
+        try:
+            outlet = self._outlet_of(node)
+            if outlet.is_on():
+                outlet.turn_off_for(OFF_S)
+                self._confirm(outlet, watch)
+        except PiclusterError as error:
+            problem = str(error)
+        else:
+            watch.rest(self._empty_s)
+        with suppress(ControlError):
+            watch.ask({"do": "power-is-off", "node": node, "problem": problem})
+
+    def _confirm(self, outlet: Outlet, watch: AgentClient) -> None:
+        deadline_s = time.monotonic() + CONFIRM_S
+        while outlet.is_on():
+            if time.monotonic() > deadline_s:
+                raise PowerError(f"{outlet} was told to switch off, and still reports on after {CONFIRM_S:g} s")
+            watch.rest(LOOK_S)

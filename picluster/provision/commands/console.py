@@ -1,0 +1,174 @@
+"""Terminal output for verbs that work on many nodes: questions, log lines, a live display, prefixed output."""
+
+from __future__ import annotations
+
+import argparse
+import getpass
+import os
+import re
+import sys
+from collections.abc import Sequence
+
+from picluster.core.model.inventory import Node
+from picluster.errors import AccessError, PiclusterError
+from picluster.provision.nodes.progress import Kind, Progress
+from picluster.provision.nodes.progress_table import ProgressTable
+
+COLOURS = (36, 33, 35, 32, 34, 96, 93, 95)
+"""The colours of the nodes' names before their lines, in turn (ECMA-48 SGR)."""
+SIGNS = {"✓": 32, "✗": 31, "!": 33, "→": 36, "OLDER": 31}
+"""The colours of signs in a line."""
+SIGN = re.compile(r"(?<!\S)(?P<sign>[✓✗!]|(?<=^    )→|OLDER)(?P<rest>(?:\s.*)?$)")
+
+
+def typed(question: str, *, secret: bool) -> str:
+    """Ask at the terminal. Raises AccessError if there is none."""
+    if sys.stdin is None or not sys.stdin.isatty():
+        raise AccessError(f"there is no terminal to answer at: {question.strip()}")
+    try:
+        if secret:
+            return getpass.getpass(question)
+        print(question, end="", file=sys.stderr, flush=True)
+        return sys.stdin.readline().strip()
+    except EOFError as error:
+        raise AccessError("nobody answered") from error
+
+
+def confirmed(question: str, arguments: argparse.Namespace) -> bool:
+    """Whether `--yes` is given or the user agrees. Raises PiclusterError without a terminal."""
+    if arguments.yes:
+        return True
+    try:
+        return typed(f"{question} [y/N] ", secret=False).lower() in {"y", "yes"}
+    except AccessError as error:
+        raise PiclusterError(f"there is no terminal to confirm at: {question} Confirm with --yes") from error
+
+
+def show_lines(*lines: str) -> None:
+    """Print lines, on a terminal with problems in colour."""
+    if sys.stdout.isatty() and "NO_COLOR" not in os.environ:
+        lines = tuple(painted(line) for line in lines)
+    print("\n".join(lines), flush=True)
+
+
+def painted(text: str) -> str:
+    """Colour each line from its sign on; for `✓` only the sign."""
+    return "\n".join(SIGN.sub(_paint, line, count=1) for line in text.split("\n"))
+
+
+def _paint(found: re.Match[str]) -> str:
+    sign, rest = found["sign"], found["rest"]
+    colour = SIGNS[sign]
+    return f"\x1b[{colour}m{sign}\x1b[0m{rest}" if sign == "✓" else f"\x1b[{colour}m{sign}{rest}\x1b[0m"
+
+
+def tell(text: str) -> None:
+    print(text, file=sys.stderr, flush=True)
+
+
+class Quiet:
+    """Shows no progress, but records it and asks questions. The base of all watchers."""
+
+    def __init__(self, nodes: Sequence[Node]) -> None:
+        self.ledger = ProgressTable(node.name for node in nodes)
+
+    def hear(self, progress: Progress) -> None:
+        self.ledger.hear(progress)
+
+    def tick(self) -> None:
+        """Nothing to update."""
+
+    def answer(self, question: str, *, secret: bool) -> str:
+        return typed(question, secret=secret)
+
+    def leave(self) -> None:
+        """Stop drawing: other output follows."""
+
+    def interrupted(self, unfinished: Sequence[str]) -> None:
+        """Called after Ctrl-C, when all connections are closed, with the nodes that had not finished."""
+
+
+class Telling(Quiet):
+    """Reports unfinished nodes after Ctrl-C."""
+
+    def interrupted(self, unfinished: Sequence[str]) -> None:
+        tell("\ninterrupted; all connections are closed. Completed steps stay; run it again to continue")
+        for line in self.ledger.unfinished(unfinished):
+            tell(line)
+
+
+class Lines(Telling):
+    """A line for each progress message, for logs."""
+
+    def __init__(self, nodes: Sequence[Node]) -> None:
+        super().__init__(nodes)
+        self._last: dict[str, str] = {}
+
+    def hear(self, progress: Progress) -> None:
+        super().hear(progress)
+        line = self._line(progress)
+        if line and self._last.get(progress.node) != progress.text:
+            self._last[progress.node] = progress.text
+            tell(f"{progress.node}: {line}")
+
+    def _line(self, progress: Progress) -> str:
+        match progress.kind:
+            case Kind.STEP:
+                count = f"{progress.done + 1}/{progress.of} " if progress.of else ""
+                return f"{count}{progress.text}"
+            case Kind.FAILED:
+                return f"✗ {progress.text}"
+            case Kind.STAGE | Kind.WAIT:
+                return progress.text
+        return ""
+
+
+class Picture(Telling):
+    """A live display, for terminals."""
+
+    def __init__(self, nodes: Sequence[Node]) -> None:
+        from picluster.provision.nodes.progress_rows import ProgressView  # noqa: PLC0415  loaded only for a terminal
+
+        super().__init__(nodes)
+        self._view = ProgressView(self.ledger)
+
+    def tick(self) -> None:
+        self._view.draw()
+
+    def answer(self, question: str, *, secret: bool) -> str:
+        self._view.leave()
+        return typed(question, secret=secret)
+
+    def leave(self) -> None:
+        self._view.leave()
+
+
+class Prefixed(Quiet):
+    """The output of commands, each line prefixed by its node."""
+
+    def __init__(self, nodes: Sequence[Node]) -> None:
+        super().__init__(nodes)
+        self._width = max((len(node.name) for node in nodes), default=0)
+        self._numbers = {node.name: number for number, node in enumerate(nodes)}
+        self._colours = sys.stdout.isatty() and "NO_COLOR" not in os.environ
+
+    def hear(self, progress: Progress) -> None:
+        super().hear(progress)
+        if progress.kind is Kind.OUTPUT:
+            print(f"{self._before(progress.node)} {progress.text}", flush=True)
+        elif progress.kind is Kind.FAILED:
+            tell(f"{progress.node:<{self._width}} ✗ {progress.text}")
+
+    def _before(self, node: str) -> str:
+        name = f"{node:<{self._width}}"
+        if not self._colours:
+            return f"{name} │"
+        return f"\x1b[{COLOURS[self._numbers.get(node, 0) % len(COLOURS)]}m{name} │\x1b[0m"
+
+
+def watcher_for(nodes: Sequence[Node], *, quiet: bool = False) -> Quiet:
+    """A live display on a terminal, otherwise lines."""
+    if quiet:
+        return Quiet(nodes)
+    on_terminal = sys.stderr is not None and sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
+    return Picture(nodes) if on_terminal else Lines(nodes)

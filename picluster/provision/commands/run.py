@@ -1,0 +1,101 @@
+"""Run a command on all or some nodes in parallel. Each line of output starts with the node's name.
+
+    picluster run -- uptime
+    picluster run -l pi1,pi2 --root -- systemctl restart nginx
+    picluster run -- 'df -h / | tail -1'
+
+A single argument is run by a shell. Several arguments are run as they are, without a shell.
+
+Exit code 0: the command succeeded on all nodes; 1: only on some; 2: on none.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import shlex
+from collections.abc import Mapping, Sequence
+
+from picluster.core.console.time_arguments import length_s
+from picluster.core.model.inventory import Node
+from picluster.errors import PiclusterError
+from picluster.inventory.commands.inventory_option import add_inventory_option
+from picluster.provision.commands.chosen_nodes import add_limit, chosen, command_of, opened
+from picluster.provision.commands.console import Prefixed, Quiet, tell
+from picluster.provision.commands.ssh_session import session
+from picluster.provision.nodes.pool import Outcome
+from picluster.provision.nodes.progress import Kind, Progress
+from picluster.provision.nodes.run_command import run_everywhere, worst
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_inventory_option(parser)
+    add_limit(parser)
+    parser.add_argument("--root", action="store_true", help="run it as root, by sudo")
+    parser.add_argument("--timeout", type=seconds, metavar="S", help="how long it may take (default: no limit)")
+    parser.add_argument("--json", action="store_true", help="print everything as JSON, when all have ended")
+    parser.add_argument("command", nargs=argparse.REMAINDER, metavar="-- COMMAND", help="what to run")
+
+
+def seconds(word: str) -> float:
+    """A time above zero. Raises ValueError, which argparse reports."""
+    value = length_s(word)
+    if not 0 < value < 1e6:
+        raise ValueError(word)
+    return value
+
+
+def run(arguments: argparse.Namespace) -> int:
+    words = command_of(arguments.command)
+    if not words:
+        raise PiclusterError("no command is given; run: picluster run -- COMMAND")
+    path, inventory = opened(arguments)
+    nodes = chosen(inventory, arguments.limit)
+    watcher: Quiet = Kept(nodes) if arguments.json else Prefixed(nodes)
+    with session(path, inventory, watcher) as opened_session:
+        outcomes = run_everywhere(
+            opened_session.pool, nodes, line_of(words), root=arguments.root, timeout_s=arguments.timeout
+        )
+    if isinstance(watcher, Kept):
+        print(json.dumps(as_json(outcomes, watcher.lines), indent=2))
+    else:
+        for text in failures(outcomes):
+            tell(text)
+    return worst(outcomes.values())
+
+
+def line_of(words: Sequence[str]) -> str:
+    """The shell line: a single word unchanged, several words quoted."""
+    return words[0] if len(words) == 1 else shlex.join(words)
+
+
+class Kept(Quiet):
+    """Collects the nodes' output."""
+
+    def __init__(self, nodes: Sequence[Node]) -> None:
+        super().__init__(nodes)
+        self.lines: dict[str, list[str]] = {}
+
+    def hear(self, progress: Progress) -> None:
+        super().hear(progress)
+        if progress.kind is Kind.OUTPUT:
+            self.lines.setdefault(progress.node, []).append(progress.text)
+
+
+def failures(outcomes: Mapping[str, Outcome[int]]) -> list[str]:
+    """The exit codes other than 0, by node."""
+    return [f"{name}: exit code {outcome.value}" for name, outcome in outcomes.items() if outcome.ok and outcome.value]
+
+
+def as_json(outcomes: Mapping[str, Outcome[int]], lines: Mapping[str, Sequence[str]]) -> dict[str, object]:
+    nodes = [
+        {
+            "node": name,
+            "exit_code": outcome.value,
+            "error": None if outcome.failure is None else str(outcome.failure),
+            "took_s": round(outcome.took_s, 2),
+            "lines": list(lines.get(name, ())),
+        }
+        for name, outcome in outcomes.items()
+    ]
+    return {"nodes": nodes}

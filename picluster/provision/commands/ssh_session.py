@@ -1,0 +1,179 @@
+"""For verbs that work on nodes over SSH: choose the nodes, log in, show the results."""
+
+from __future__ import annotations
+
+import argparse
+import getpass
+import os
+import platform
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from picluster.agent.commands.own_machine import add_own_machine, own_agreed, own_node
+from picluster.core.model.inventory import Inventory, Node
+from picluster.errors import AccessError
+from picluster.inventory.commands.inventory_option import add_inventory_option
+from picluster.provision.commands.chosen_nodes import add_limit, chosen, opened, target, trust_of
+from picluster.provision.commands.console import Quiet, confirmed, show_lines, tell, watcher_for
+from picluster.provision.lock import locked
+from picluster.provision.nodes.pool import Interrupted, NodePool, Outcome
+from picluster.provision.nodes.prompts import Prompts
+from picluster.provision.nodes.shell import Shell
+from picluster.provision.secrets import Secrets, open_secrets
+from picluster.provision.ssh.user_config import Configuration
+
+
+def add_yes(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
+
+
+def who() -> str:
+    """The user and machine of this controller, shown to other controllers."""
+    try:
+        return f"{getpass.getuser()}@{platform.node()}"
+    except (KeyError, OSError):  # the user has no name
+        return f"user {os.getuid()}@{platform.node()}"
+
+
+# ── logging in ──────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+@dataclass(frozen=True, slots=True)
+class Session:
+    """A cluster, with connections to its nodes."""
+
+    path: Path
+    inventory: Inventory
+    secrets: Secrets
+    pool: NodePool
+    watcher: Quiet
+
+
+@contextmanager
+def session(path: Path, inventory: Inventory, watcher: Quiet, absent: Container[str] = frozenset()) -> Iterator[Session]:
+    """Connections are opened when needed, and end with the session. After Ctrl-C it reports unfinished nodes. Nodes that
+    are `absent` at that moment are not contacted."""
+    secrets = open_secrets(path)
+    prompts = Prompts(watcher)
+    way = WayIn(inventory, secrets, prompts)
+
+    def enter(node: Node) -> Shell:
+        if node.name in absent:
+            raise AccessError("it has not appeared yet")
+        return way.open(node)
+
+    try:
+        with NodePool(enter, prompts) as pool:
+            yield Session(path, inventory, secrets, pool, watcher)
+    except KeyboardInterrupt as stop:
+        watcher.leave()
+        watcher.interrupted(stop.unfinished if isinstance(stop, Interrupted) else ())
+        raise
+    finally:
+        watcher.leave()
+
+
+@contextmanager
+def alone(path: Path, doing: str) -> Iterator[None]:
+    """Lock the cluster for this process. Raises ProvisionError if another controller works on it."""
+    open_secrets(path)  # reports missing secrets
+    with locked(path.with_suffix(".secrets") / "lock", who(), doing):
+        yield
+
+
+class WayIn:
+    """Logs in with the controller's key, otherwise with a typed password. The user confirms new host keys first."""
+
+    def __init__(self, inventory: Inventory, secrets: Secrets, prompts: Prompts) -> None:
+        from picluster.provision.ssh.login import Credentials  # noqa: PLC0415  loads paramiko, which OpenSSH's client does without
+
+        self._prompts = prompts
+        self._trusts_all = False
+        self.trust = trust_of(inventory, secrets, self._confirm)
+        self.credentials = Credentials(secrets.controller_key_path, prompts.ask, before=self.trust.await_strangers)
+        self.configuration = Configuration.load()
+
+    def open(self, node: Node) -> Shell:
+        """Raises AccessError."""
+        from picluster.provision.ssh.shell import connect  # noqa: PLC0415  like the above
+
+        with self.trust.calling(node.name):
+            return connect(target(node), self.credentials, self.trust, self.configuration)
+
+    def _confirm(self, node: str, fingerprint: str) -> bool:
+        question = (
+            f"{node} is new here. Its host key is {fingerprint}\n"
+            f"To be sure, compare it on {node} itself: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub\n"
+            f"Trust this key? Answer all to trust those of other new nodes too. [y/N] "
+        )
+        if self._trusts_all:
+            tell(f"{node} is new here. Its host key is {fingerprint}")
+            return True
+        answer = self._prompts.ask(question, secret=False).strip().lower()
+        self._trusts_all = answer in {"a", "all"}
+        return self._trusts_all or answer in {"y", "yes"}
+
+
+# ── actions ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+@dataclass(frozen=True, slots=True)
+class Deed:
+    """An action on all or some nodes, after a confirmation."""
+
+    verb: str
+    question: Callable[[Inventory, Sequence[Node]], str]
+    do: Callable[[Session, Sequence[Node]], Mapping[str, Outcome[None]]]
+    done: str
+    """The result for a node: `is back`."""
+
+
+def add_nodes(parser: argparse.ArgumentParser) -> None:
+    """Add the options of such an action."""
+    add_inventory_option(parser)
+    add_limit(parser)
+    add_yes(parser)
+    add_own_machine(parser)
+
+
+def carry_out(deed: Deed, arguments: argparse.Namespace) -> int:
+    """Ask, lock the cluster, run the action, and print a line for each node; returns the exit code. This machine comes
+    last, and only if all others succeeded, since the action ends this command too."""
+    path, inventory = opened(arguments)
+    nodes = chosen(inventory, arguments.limit)
+    names = [node.name for node in nodes]
+    agreed = confirmed(deed.question(inventory, nodes), arguments)
+    if not agreed or not own_agreed(inventory, names, arguments, deed.verb):
+        tell("nothing was done")
+        return 0
+    own = own_node(inventory)
+    with alone(path, deed.verb), session(path, inventory, watcher_for(nodes)) as there:
+        others = [node for node in nodes if node.name != own]
+        outcomes = dict(deed.do(there, others)) if others else {}
+        if len(others) < len(nodes) and all(outcome.ok for outcome in outcomes.values()):
+            outcomes |= deed.do(there, [node for node in nodes if node.name == own])
+        elif len(others) < len(nodes):
+            tell(f"{own}, this machine, was left as it is, since not all others succeeded")
+    show_lines(*outcome_lines(outcomes, deed.done))
+    return success(outcomes.values())
+
+
+# ── results ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def outcome_lines(outcomes: Mapping[str, Outcome[Any]], done: str) -> list[str]:
+    """A line for each node."""
+    width = max(map(len, outcomes), default=0)
+    return [
+        f"{'✓' if one.ok else '✗'} {name:<{width}}  {one.took_s:>6.1f} s  {done if one.ok else one.failure}"
+        for name, one in outcomes.items()
+    ]
+
+
+def success(outcomes: Iterable[Outcome[Any]]) -> int:
+    """The exit code: 0 if all succeeded, 2 if none did, otherwise 1."""
+    good = [outcome.ok for outcome in outcomes]
+    return 0 if all(good) else 1 if any(good) else 2

@@ -1,0 +1,172 @@
+"""Calls to the program on a node: ask for its facts, examine it, apply steps, undo everything.
+
+`picluster.provision.remote` has the protocol. Here each request is a function with a return value; progress messages go to
+`tell`.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+from functools import partial
+from typing import Any
+
+from picluster.errors import ProvisionError
+from picluster.provision.facts import Facts, Question, read_facts
+from picluster.provision.lock import busy
+from picluster.provision.nodes.progress import Kind, Progress
+from picluster.provision.nodes.shell import Answer, Shell
+from picluster.provision.plan import Change
+from picluster.provision.steps import Blob, Step, StoredBlob, encoded
+
+__all__ = ["Applied", "Labelled", "Tell", "ask_facts", "ask_signs", "labelled", "obey", "undo"]
+
+Tell = Callable[[Progress], None]
+MEGABYTE = 1_000_000
+WORDLESS = "the program there ended without a result; run this again"
+
+
+@dataclass(frozen=True, slots=True)
+class Labelled:
+    """A step, and what it is for."""
+
+    step: Step
+    label: str
+
+
+@dataclass(frozen=True, slots=True)
+class Applied:
+    """The number of steps that a node has completed: all, if no error was raised."""
+
+    done: int
+    changed: int
+    """Steps that changed something."""
+
+
+def labelled(changes: Iterable[Change]) -> tuple[Labelled, ...]:
+    return tuple(Labelled(step, change.what) for change in changes for step in change.steps)
+
+
+def ask_facts(shell: Shell, question: Question) -> Facts:
+    """All requested facts in one round trip. Raises AccessError, and ProvisionError without an answer."""
+    facts: Facts | None = None
+    for answer in shell.talk({"do": "facts", "question": asdict(question)}):
+        _refuse(answer)
+        if answer.get("kind") == "facts":
+            facts = read_facts(answer["facts"])
+    if facts is None:
+        raise ProvisionError(WORDLESS)
+    return facts
+
+
+def ask_signs(shell: Shell, question: Question, **more: Sequence[str]) -> tuple[Facts, Mapping[str, Any]]:
+    """The facts, and the signs for `picluster doctor` (`picluster.provision.remote.diagnostics`, which documents `more`), in
+    one round trip. Raises as above."""
+    told: dict[str, Any] = {}
+    for answer in shell.talk({"do": "examine", "question": asdict(question), **more}):
+        _refuse(answer)
+        told.update({kind: answer[kind] for kind in ("facts", "signs") if answer.get("kind") == kind})
+    if len(told) < 2:
+        raise ProvisionError(WORDLESS)
+    return read_facts(told["facts"]), told["signs"]
+
+
+def obey(shell: Shell, node: str, steps: Sequence[Labelled], there: Collection[str], who: str, tell: Tell) -> Applied:
+    """Apply the steps, in order. `there` are the digests of blobs that the node has already.
+
+    Raises ProvisionError if a step fails, or if another controller is at work there.
+    """
+    blobs = _missing([blob for labelled in steps for blob in labelled.step.blobs], there)
+    request = {
+        "do": "apply",
+        "who": who,
+        "steps": [encoded(labelled.step) for labelled in steps],
+        "blobs": {blob.digest: blob.size for blob in blobs},
+        "comment": f"{len(steps)} steps",
+    }
+    listener = _Listener(node, [labelled.label for labelled in steps], tell)
+    for answer in shell.talk(request, _told(blobs, node, tell)):
+        listener.hear(answer)
+    return listener.applied()
+
+
+def undo(shell: Shell, node: str, who: str, tell: Tell) -> Applied:
+    """Remove all that picluster installed on the node, and restore what it replaced."""
+    listener = _Listener(node, [], tell)
+    for answer in shell.talk({"do": "undo", "who": who}):
+        listener.hear(answer)
+    return Applied(listener.done, listener.changed)
+
+
+def _missing(blobs: Iterable[Blob], there: Collection[str]) -> tuple[Blob, ...]:
+    """The blobs that the node does not have, each once."""
+    return tuple({blob.digest: blob for blob in blobs if blob.digest not in there}.values())
+
+
+def _told(blobs: Sequence[Blob], node: str, tell: Tell) -> tuple[Blob, ...]:
+    """The same blobs, which report how much of the large ones was sent."""
+    whole = sum(blob.size for blob in blobs if isinstance(blob, StoredBlob))
+    sent, told = 0, -1
+
+    def watched(blob: StoredBlob) -> Iterator[bytes]:
+        nonlocal sent, told
+        for piece in blob.pieces():
+            yield piece
+            sent += len(piece)
+            if sent // MEGABYTE > told:
+                told = sent // MEGABYTE
+                tell(Progress(node, Kind.WAIT, f"receives {told} of {whole // MEGABYTE} MB"))
+
+    return tuple(replace(one, read=partial(watched, one)) if isinstance(one, StoredBlob) else one for one in blobs)
+
+
+class _Listener:
+    """Handles a node's messages while it applies steps."""
+
+    def __init__(self, node: str, labels: Sequence[str], tell: Tell) -> None:
+        self._node, self._labels, self._tell = node, labels, tell
+        self._doing = "a step"
+        self.done = 0
+        self.changed = 0
+
+    def hear(self, answer: Answer) -> None:
+        _refuse(answer)
+        text = str(answer.get("text", ""))
+        match answer.get("kind"):
+            case "begin":
+                self._doing = self._label(answer) or text or self._doing
+                self._say(Kind.STEP, self._doing)
+            case "wait":
+                self._say(Kind.WAIT, text)
+            case "output":
+                self._say(Kind.OUTPUT, text)
+            case "done":
+                self.done += 1
+                self.changed += bool(answer.get("changed"))
+            case "failed":
+                raise ProvisionError(self._failure(answer))
+
+    def applied(self) -> Applied:
+        if self.done < len(self._labels):
+            raise ProvisionError(f"it stopped after step {self.done} of {len(self._labels)} without a reason; run it again")
+        return Applied(self.done, self.changed)
+
+    def _label(self, answer: Answer) -> str:
+        index = answer.get("step")
+        return self._labels[index] if isinstance(index, int) and 0 <= index < len(self._labels) else ""
+
+    def _failure(self, answer: Answer) -> str:
+        where = f" (step {self.done + 1} of {len(self._labels)})" if self._labels else ""
+        return f"{self._doing}{where}: {answer.get('error', 'no reason was given')}"
+
+    def _say(self, kind: Kind, text: str) -> None:
+        self._tell(Progress(self._node, kind, text, self.done, len(self._labels)))
+
+
+def _refuse(answer: Answer) -> None:
+    """Raise ProvisionError if the node is busy, or the whole request failed."""
+    if answer.get("kind") == "busy":
+        raise ProvisionError(busy(str(answer.get("who", "")), float(answer.get("since", 0)), time.time()))
+    if answer.get("kind") == "failed" and "step" not in answer:
+        raise ProvisionError(str(answer.get("error", "no reason was given")))

@@ -1,0 +1,44 @@
+"""Runs a command on many nodes in parallel: shows each line of output as it comes, and returns the exit codes."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+
+from picluster.core.model.inventory import Node
+from picluster.provision.nodes.pool import NodePool, Outcome
+from picluster.provision.nodes.privileges import run_with_rights
+from picluster.provision.nodes.progress import Kind, Progress
+from picluster.provision.nodes.shell import Shell
+
+__all__ = ["run_everywhere", "worst"]
+
+
+def run_everywhere(
+    pool: NodePool,
+    nodes: Iterable[Node],
+    command: str,
+    *,
+    root: bool = False,
+    enough: str = "",
+    timeout_s: float | None = None,
+) -> dict[str, Outcome[int]]:
+    """Run a shell line on all nodes; the values are exit codes. Lines are sent as OUTPUT. A command may be silent up to
+    `timeout_s`: a lost connection is detected anyway. `enough`: run it as root only if the login user may not
+    (`picluster.provision.nodes.privileges`)."""
+
+    def task(node: Node, shell: Shell) -> int:
+        def tell(line: str) -> None:
+            pool.prompts.tell(Progress(node.name, Kind.OUTPUT, line))
+
+        if enough:
+            return run_with_rights(shell, command, tell, enough, timeout_s=timeout_s)
+        return shell.run(command, tell, root=root, timeout_s=timeout_s)
+
+    return pool.each(nodes, task, math.inf)
+
+
+def worst(outcomes: Iterable[Outcome[int]]) -> int:
+    """0 if all commands ended with 0, 2 if none did, otherwise 1."""
+    good = [outcome.value == 0 for outcome in outcomes]
+    return 0 if all(good) else 1 if any(good) else 2

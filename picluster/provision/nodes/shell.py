@@ -1,0 +1,40 @@
+"""The controller's interface to a node: requests to the program there, commands, closing the connection.
+
+`picluster.provision.ssh` implements it over SSH. This package gets shells as arguments; so tests use the program of
+`picluster.provision.remote` as a child process, and shells that fail, delay or hang.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any, Protocol
+
+from picluster.core.model.inventory import Node
+from picluster.provision.steps import Blob
+
+__all__ = ["Answer", "Opener", "Shell"]
+
+Answer = dict[str, Any]
+"""One object of the node program's JSON lines, by its `kind`."""
+
+
+class Shell(Protocol):
+    """A login on one node. One call at a time, except that any thread may close it."""
+
+    def talk(self, request: Mapping[str, object], blobs: Sequence[Blob] = ()) -> Iterator[Answer]:
+        """Start the node program as root, send it the request and then the blobs, and yield its answers as they come, up to
+        and without `end`. Raises AccessError if the connection, the login or the program ends before."""
+        ...
+
+    def run(self, command: str, tell: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:
+        """Run a shell line; returns its exit code. `tell` gets each line of stdout and stderr as it comes, without its line
+        end. Raises AccessError if the connection is lost, or after the timeout."""
+        ...
+
+    def close(self) -> None:
+        """Close the connection. May be repeated, from any thread. A waiting `talk` or `run` raises AccessError."""
+        ...
+
+
+Opener = Callable[[Node], Shell]
+"""Logs in on a node. Raises AccessError, within bounded time."""

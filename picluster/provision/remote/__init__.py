@@ -1,0 +1,66 @@
+"""The program that runs on a node as root, over SSH, before picluster is installed there: standard library, Python 3.9 or
+newer.
+
+Nothing is installed for it. The controller starts `COMMAND` on the node and sends `payload()`, the text of this package's
+modules; they exist only in that process's memory.
+
+    controller                                   node
+    COMMAND, by sudo                   ──▶
+                                       ◀──       picluster ready
+    the payload: its length in a line,
+    then as many bytes                 ──▶       `module_loader` provides the modules, `program` reads requests
+    {"do": "facts", "question": {…}}   ──▶
+                                       ◀──       {"kind": "facts", "facts": {…}}
+                                       ◀──       {"kind": "end"}
+    {"do": "apply", "steps": […], …}   ──▶
+    {"blob": DIGEST, "size": n}, bytes
+    {"end": true}                      ──▶
+                                       ◀──       {"kind": "begin", "step": 0} … {"kind": "done", "step": 0, "changed": true}
+                                       ◀──       {"kind": "end"}
+
+A session answers one request after another until its input ends, so facts and changes need only one login. Between a request
+and its `end` the controller sends nothing; if its input ends then, the controller has disconnected, and the session stops
+after the present step. The next run repeats what is missing.
+
+Python loads a module of this package only when it is needed (PEP 451), so facts do not wait for the compilation of the code
+that installs packages. On the controller and in tests, the same modules are imported as usual.
+"""
+
+from __future__ import annotations
+
+import functools
+import json
+import re
+import zlib
+from pathlib import Path
+
+__all__ = ["COMMAND", "payload"]
+
+BOOT = (
+    "import gc,json,os,sys,zlib;gc.disable();i=sys.stdin.buffer;"
+    'print("picluster ready",flush=True);s=json.loads(zlib.decompress(i.read(int(i.readline()))));'
+    'exec(s["picluster.provision.remote.module_loader"]);arrive(s);'
+    "import picluster.provision.remote.program as p;os._exit(p.main(i,sys.stdout.buffer))"
+)
+"""One line without single quotes. The process is short and flushes its output, so it skips garbage collection and cleanup,
+which would take a fifth of the time of a question."""
+
+COMMAND = ("python3", "-IS", "-c", BOOT)
+"""`-I`: nothing is imported from the working directory, which is a user's home. `-S`: installed packages are not needed, and
+searching for them takes a third of Python's start."""
+
+LEFT_OUT = re.compile(r'\A"""[^"]*"""|^__all__ = \[[^]]*\]', re.MULTILINE)
+"""The text at the beginning of a module, and its `__all__`."""
+
+
+@functools.cache
+def payload() -> bytes:
+    """The modules for the node: JSON, name → text, compressed. What nodes do not need is replaced by empty lines, so
+    that line numbers stay the same."""
+    here = Path(__file__).parent
+    sources = {
+        f"{__name__}.{path.stem}": LEFT_OUT.sub(lambda found: "\n" * found[0].count("\n"), path.read_text(encoding="utf-8"))
+        for path in sorted(here.glob("*.py"))
+        if path.stem != "__init__"
+    }
+    return zlib.compress(json.dumps(sources).encode(), 9)

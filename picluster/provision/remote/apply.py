@@ -1,0 +1,74 @@
+"""Executes steps in order. Stops at the first failure, or when the controller has disconnected."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from picluster.provision.remote.failure import Failure, unwritable
+from picluster.provision.remote.lock import alone
+from picluster.provision.remote.manifest import private
+from picluster.provision.remote.node import STATE, Node
+from picluster.provision.remote.protocol import Gone, Talk
+from picluster.provision.remote.step_context import Work
+from picluster.provision.remote.steps.apt import install
+from picluster.provision.remote.steps.disks import format_disk
+from picluster.provision.remote.steps.environment import make_environment
+from picluster.provision.remote.steps.files import change_directory, change_link, remove, write
+from picluster.provision.remote.steps.images import delete_parts, load_image, remove_images
+from picluster.provision.remote.steps.restore import restore
+from picluster.provision.remote.steps.system import change_host_name, change_setting, run, stamp
+from picluster.provision.remote.steps.units import change_unit, refresh_unit, settle
+from picluster.provision.remote.steps.wheels import receive
+
+__all__ = ["apply", "serve"]
+
+DOES: dict[str, Callable[[Work, dict[str, Any]], bool]] = {
+    "write": write,
+    "remove": remove,
+    "restore": restore,
+    "directory": change_directory,
+    "link": change_link,
+    "packages": install,
+    "unit": change_unit,
+    "refresh_unit": refresh_unit,
+    "sysctl": change_setting,
+    "host_name": change_host_name,
+    "environment": make_environment,
+    "image": load_image,
+    "remove_images": remove_images,
+    "format_disk": format_disk,
+    "run": run,
+    "stamp": stamp,
+}
+"""Functions by step name: each executes the step and returns whether it changed anything. Raises Failure."""
+
+
+def serve(talk: Talk, node: Node, request: dict[str, Any]) -> None:
+    """The request `apply`, with the blobs that follow it."""
+    with alone(node, request):
+        _receive_blobs(node, talk)
+        apply(Work(node, talk.output, talk.wait, talk.gone), talk, request["steps"])
+
+
+def _receive_blobs(node: Node, talk: Talk) -> None:
+    """Store the blobs that follow the request. Raises Failure where one cannot be stored."""
+    for digest, size in talk.blobs():
+        try:
+            directory = private(node, "blobs")
+        except OSError as error:
+            raise unwritable(f"{STATE}/blobs", error) from error
+        receive(directory, digest, talk.chunks(size))
+
+
+def apply(work: Work, talk: Talk, steps: Sequence[dict[str, Any]]) -> None:
+    """Raises Failure where a step fails, and Gone."""
+    for index, step in enumerate(steps):
+        if talk.gone():
+            raise Gone
+        talk.begin(index)
+        if step.get("do") not in DOES:
+            raise Failure(f"unknown step {step.get('do')!r}; the controller sent a program of another version")
+        talk.done(DOES[step["do"]](work, step))
+    delete_parts(work, steps)
+    settle(work)

@@ -1,0 +1,72 @@
+"""A lock, so that one controller at a time changes a node. A second one is told who holds it, and since when.
+
+The kernel releases the lock when the process ends (man 2 flock), so none is left behind. The file's content is only for
+messages; it is in /run, which is empty after a boot.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Any
+
+from picluster.provision.remote.failure import Busy, unwritable
+from picluster.provision.remote.node import Node
+from picluster.provision.remote.protocol import Talk
+
+__all__ = ["LOCK", "alone", "serve"]
+
+LOCK = "/run/picluster-provision.lock"
+LONGEST_WORDS = 4_096
+TRIES = 80  # 8 s: a controller times out after 12 s
+
+
+def serve(_talk: Talk, node: Node, request: dict[str, Any]) -> None:
+    """The request `check`: whether another controller holds the lock."""
+    with alone(node, request):
+        pass
+
+
+@contextmanager
+def alone(node: Node, request: dict[str, Any]) -> Iterator[None]:
+    """Hold the lock during the block. Raises Busy, or Failure where the file cannot be opened."""
+    place = node.at(LOCK)
+    try:
+        place.parent.mkdir(parents=True, exist_ok=True)
+        descriptor = os.open(place, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
+    except OSError as error:
+        raise unwritable(LOCK, error) from error
+    try:
+        _take(descriptor, str(request.get("who", "")))
+        with suppress(OSError):  # on a full disk only the message is lost
+            os.ftruncate(descriptor, 0)
+            os.write(descriptor, json.dumps({"who": str(request.get("who", "somebody")), "since": time.time()}).encode())
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _take(descriptor: int, who: str) -> None:
+    """If the same controller holds the lock, its earlier run is finishing a step, so wait for it."""
+    for _ in range(TRIES):
+        try:
+            return fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except OSError:
+            busy = _busy(os.pread(descriptor, LONGEST_WORDS, 0))
+        if busy.who != who:
+            break
+        time.sleep(0.1)
+    raise busy
+
+
+def _busy(words: bytes) -> Busy:
+    """The holder's name and start, if they are written already."""
+    try:
+        said: dict[str, Any] = json.loads(words)
+        return Busy(str(said["who"]), float(said["since"]))
+    except (ValueError, TypeError, LookupError):
+        return Busy("somebody", time.time())

@@ -1,0 +1,118 @@
+"""The node's side of the connection: one request per line, one answer per line, flushed at once (see
+`picluster.provision.remote`).
+
+During a step the controller sends nothing. So the input is only checked between steps, without waiting (`O_NONBLOCK`, man 2
+open): an end of file means that the controller disconnected. A connection that broke silently fails at the next write.
+Writing raises no error, so that the present step is finished.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterator
+from io import BufferedIOBase
+from typing import Any
+
+from picluster.provision.remote.timeout import alarm
+
+__all__ = ["Gone", "Talk"]
+
+RECEIVING_S = 60
+"""Seconds without data after which the sender of a blob is considered gone, so that the lock is released."""
+LONGEST_TEXT = 2_000
+
+
+class Gone(Exception):  # noqa: N818  not an error: nobody could receive one
+    """The controller has disconnected."""
+
+
+class Talk:
+    """Reads requests and writes answers."""
+
+    def __init__(self, incoming: BufferedIOBase, outgoing: BufferedIOBase) -> None:
+        self._incoming = incoming
+        self._outgoing = outgoing
+        self._step: int | None = None
+        self.hung_up = False
+
+    def request(self) -> dict[str, Any]:
+        """Wait for the next request. Raises Gone at the end of the input, ValueError or TypeError if it is not valid."""
+        line = self._incoming.readline()
+        if not line.endswith(b"\n"):
+            raise Gone
+        request = json.loads(line)
+        if not isinstance(request, dict):
+            raise TypeError(f"expected a JSON object, got {type(request).__name__}")
+        return request
+
+    def blobs(self) -> Iterator[tuple[str, int]]:
+        """Digest and size of each blob that follows a request; read its bytes with `chunks`."""
+        while True:
+            with alarm(RECEIVING_S, _leave):
+                announced = self.request()
+            if announced.get("end"):
+                return
+            yield str(announced["blob"]), int(announced["size"])
+
+    def chunks(self, size: int) -> Iterator[bytes]:
+        """The next `size` bytes. Raises Gone where they do not arrive."""
+        while size:
+            with alarm(RECEIVING_S, _leave):
+                chunk = self._incoming.read1(min(size, 1 << 16))
+            if not chunk:
+                raise Gone
+            size -= len(chunk)
+            yield chunk
+
+    def gone(self) -> bool:
+        """Whether the controller has disconnected, as far as known."""
+        if not self.hung_up:
+            descriptor = self._incoming.fileno()
+            os.set_blocking(descriptor, False)
+            try:
+                self.hung_up = os.read(descriptor, 1) == b""
+            except BlockingIOError:
+                pass
+            except OSError:
+                self.hung_up = True
+            finally:
+                os.set_blocking(descriptor, True)
+        return self.hung_up
+
+    def say(self, kind: str, **words: object) -> None:
+        line = json.dumps({"kind": kind, **words}).encode() + b"\n"
+        try:
+            self._outgoing.write(line)
+            self._outgoing.flush()
+        except OSError:
+            self.hung_up = True
+
+    def begin(self, step: int, text: str = "") -> None:
+        """The next answers are about this step."""
+        self._step = step
+        self.say("begin", step=step, **({"text": text} if text else {}))
+
+    def wait(self, text: str) -> None:
+        """Report the reason for a delay."""
+        self.say("wait", step=self._step, text=text)
+
+    def output(self, text: str) -> None:
+        """Report a line of a command's output."""
+        self.say("output", step=self._step, text=text[:LONGEST_TEXT])
+
+    def done(self, changed: bool) -> None:
+        self.say("done", step=self._step, changed=changed)
+
+    def failed(self, error: str) -> None:
+        """Report the failure of the present step, or of the whole request before the first one."""
+        self.say("failed", error=error, **({} if self._step is None else {"step": self._step}))
+
+    def end(self) -> None:
+        """The request was answered."""
+        self._step = None
+        self.say("end")
+
+
+def _leave() -> None:
+    raise Gone

@@ -1,0 +1,27 @@
+"""What every step receives: the node, the manifest, and functions to report to the controller."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from picluster.provision.remote.manifest import Manifest
+from picluster.provision.remote.node import Node
+
+__all__ = ["Work"]
+
+
+class Work:
+    def __init__(
+        self, node: Node, tell: Callable[[str], None], wait: Callable[[str], None], gone: Callable[[], bool]
+    ) -> None:
+        """`tell` reports a line of output, `wait` the reason for a delay; `gone` returns whether the controller
+        disconnected."""
+        self.node = node
+        self.tell = tell
+        self.wait = wait
+        self.gone = gone
+        self.manifest = Manifest(node)
+        self.units_written = False
+        """Whether systemd must read changed unit files."""
+        self.units_enabled = False
+        """Whether units were enabled or disabled since systemd read its files."""

@@ -1,0 +1,1 @@
+"""The steps that change a node, each with the way to undo it."""

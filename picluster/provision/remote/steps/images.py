@@ -1,0 +1,106 @@
+"""Gives Podman the images of containers, and removes those that no service uses any more.
+
+The controller sends the parts of an image as blobs. With its manifest they are a directory that Podman can read (the `dir`
+transport, man 5 containers-transports). For each service a link leads to its image in Podman's store:
+
+    /var/lib/picluster/images/home -> /var/lib/containers/storage/overlay-images/6d0939…
+
+If somebody deletes the image, the link leads nowhere, and the node no longer counts as one that can run the service.
+"""
+
+from __future__ import annotations
+
+import base64
+import os
+import shutil
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+from picluster.provision.remote.failure import Failure, unwritable
+from picluster.provision.remote.manifest import Entry, private
+from picluster.provision.remote.step_context import Work
+from picluster.provision.remote.steps.files import put_link
+
+__all__ = ["delete_parts", "forget_image", "load_image", "remove_images"]
+
+LINKS = "images"
+LOADING_S = 1_800.0
+"""A large image on a slow card."""
+VERSION = b"Directory Transport Version: 1.1\n"
+STORE = "{{.Store.GraphRoot}}/{{.Store.GraphDriverName}}-images"
+
+
+def load_image(work: Work, step: dict[str, Any]) -> bool:
+    """The step `image`. Raises Failure where Podman refuses it."""
+    number, parts = str(step["number"]), [str(part["digest"]) for part in step["parts"]]
+    directory = work.node.state("image")
+    link = work.node.state(LINKS) / str(step["service"])
+    try:
+        if not _has(work, number):
+            work.manifest.add({"kind": "image", "name": number})
+            _lay_out(work, directory, base64.b64decode(step["manifest"]), parts)
+            work.node.commands.run("podman", "pull", "--quiet", f"dir:{directory}", tell=work.tell, most_s=LOADING_S)
+        work.node.commands.run("podman", "tag", number, str(step["reference"]).partition("@")[0])
+        [store] = work.node.commands.run("podman", "info", "--format", STORE)
+        private(work.node, LINKS)
+        put_link(link, f"{store}/{number}")
+    except OSError as error:
+        raise unwritable(str(directory), error) from error
+    finally:
+        shutil.rmtree(directory, ignore_errors=True)
+    return True
+
+
+def delete_parts(work: Work, steps: Iterable[dict[str, Any]]) -> None:
+    """The blobs of the images among these steps. They stay until all are done, since images share layers."""
+    for step in steps:
+        for part in step["parts"] if step["do"] == "image" else ():
+            work.node.state(f"blobs/{part['digest']}").unlink(missing_ok=True)
+
+
+def remove_images(work: Work, step: dict[str, Any]) -> bool:
+    """The step `remove_images`."""
+    links = work.node.state(LINKS)
+    if service := str(step["service"] or ""):
+        (links / service).unlink(missing_ok=True)
+        # A service that was killed leaves its container behind, and so does a power cut.
+        work.node.commands.ask("podman", "rm", "--force", "--ignore", service)
+    used = {link.readlink().name for link in _entries(links)}
+    gone = [entry for entry in work.manifest.entries if entry["kind"] == "image" and entry["name"] not in used]
+    removed = [forget_image(work, entry) for entry in gone]
+    return any(removed)
+
+
+def forget_image(work: Work, entry: Entry) -> bool:
+    """An image that a container still uses stays."""
+    number = str(entry["name"])
+    if not _has(work, number):
+        return False
+    users = work.node.commands.ask("podman", "ps", "--all", "--quiet", "--filter", f"ancestor={number}")
+    if users is None or users.strip():
+        work.tell(f"the image {number[:12]} stays: a container uses it")
+        return False
+    for verb in ("untag", "rm"):
+        work.node.commands.run("podman", "image", verb, number)
+    return True
+
+
+def _has(work: Work, number: str) -> bool:
+    return work.node.commands.ask("podman", "image", "exists", number) is not None
+
+
+def _entries(directory: Path) -> Iterable[Path]:
+    return directory.iterdir() if directory.is_dir() else ()
+
+
+def _lay_out(work: Work, directory: Path, manifest: bytes, parts: Iterable[str]) -> None:
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(mode=0o700)
+    (directory / "version").write_bytes(VERSION)
+    (directory / "manifest.json").write_bytes(manifest)
+    for digest in parts:
+        blob = work.node.state(f"blobs/{digest}")
+        if not blob.exists():
+            raise Failure(f"a part of the image is not on the node ({digest[:12]}); run this again")
+        os.link(blob, directory / digest)

@@ -1,0 +1,158 @@
+"""The cluster's secrets, in a private directory beside its inventory: `home.toml` has `home.secrets/`.
+
+    cluster.key          seals the datagrams between nodes; copied to every node
+    controller, .pub     the key pair by which the controller logs in
+    hosts/pi1, .pub      the host key for pi1's card, made beforehand: so it is known at the first login
+    known_hosts          the host keys that were accepted
+    volumes.pem          the key by which nodes know each other when they copy volumes; made when it is needed
+    authority/, sites/   what issues the certificates of sites, and these (picluster.sites.system.site_certificates)
+    root-certificates/   what devices get to trust them
+    lock, history.jsonl  which controller is at work, and the results of drills
+
+Existing files are never overwritten; missing ones are created. `.gitignore` keeps the directory out of repositories. Its
+files are enough to control the cluster, so files that others may read are refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from picluster.core.model.encoding import Document, decode
+from picluster.errors import PiclusterError
+from picluster.provision.trust.host_key import HostKey
+
+__all__ = ["OPEN_TO_OTHERS", "KeyMaker", "Secrets", "make_secrets", "open_secrets", "place_of"]
+
+KeyMaker = Callable[[str], tuple[str, str]]
+"""Makes a key pair with a comment: the private file's text, and the public line."""
+SUFFIX = ".secrets"
+OPEN_TO_OTHERS = 0o077
+PRIVATE, PRIVATE_DIRECTORY = 0o600, 0o700
+
+
+@dataclass(frozen=True, slots=True)
+class Secrets:
+    """An existing directory of secrets that others cannot read."""
+
+    directory: Path
+
+    @property
+    def cluster_key_path(self) -> Path:
+        return self.directory / "cluster.key"
+
+    @property
+    def controller_key_path(self) -> Path:
+        """The private half; the public one is beside it, with `.pub`."""
+        return self.directory / "controller"
+
+    @property
+    def known_hosts_path(self) -> Path:
+        return self.directory / "known_hosts"
+
+    def host_key_path(self, node: str) -> Path:
+        """The private half; the public one is beside it, with `.pub`. Neither need exist."""
+        return self.directory / "hosts" / node
+
+    def cluster_key(self) -> bytes:
+        """The whole file, as it goes to every node. Raises PiclusterError."""
+        return _read(self.cluster_key_path).plain
+
+    def volume_key(self, make: Callable[[], str], create_file: Callable[[Path, str, int], object]) -> bytes:
+        """The key of the nodes that copy volumes, which is made if it is missing. Raises PiclusterError."""
+        path = self.directory / "volumes.pem"
+        try:
+            if not path.exists():
+                create_file(path, make(), PRIVATE)
+        except OSError as error:
+            raise PiclusterError(f"{path} cannot be written: {error.strerror}") from error
+        return _read(path).plain
+
+    def host_key(self, node: str) -> HostKey | None:
+        """The public half of the key that was made for that node's card; None if none was. Raises PiclusterError."""
+        path = Path(f"{self.host_key_path(node)}.pub")
+        if not path.exists():
+            return None
+        try:
+            return HostKey.parse(_read(path).text)
+        except ValueError as error:
+            raise PiclusterError(f"{path} is no public key ({error}); remove it and the file beside it") from None
+
+
+def place_of(inventory: Path) -> Path:
+    """Where the secrets of that inventory are, or would be."""
+    return inventory.with_suffix(SUFFIX)
+
+
+def open_secrets(inventory: Path) -> Secrets:
+    """Raises PiclusterError if there are none, if others may read them, or if a key is missing."""
+    secrets = Secrets(place_of(inventory))
+    if not secrets.directory.is_dir():
+        made = f"picluster new {inventory.stem}"
+        raise PiclusterError(f"{inventory} has no secrets beside it ({secrets.directory}); create them with `{made}`")
+    private = [secrets.cluster_key_path, secrets.controller_key_path]
+    for path in (secrets.directory, *private):
+        try:
+            mode = path.stat().st_mode
+        except OSError as error:
+            mend = f"`picluster new {inventory.stem}` makes what is missing"
+            raise PiclusterError(f"{path} cannot be read: {error.strerror}; {mend}") from error
+        if mode & OPEN_TO_OTHERS:
+            how = "700" if path is secrets.directory else "600"
+            raise PiclusterError(f"others may read {path}; run: chmod {how} {path}")
+    return secrets
+
+
+def make_secrets(
+    inventory: Path,
+    nodes: Sequence[str],
+    fresh_key: Callable[[], str],
+    make_pair: KeyMaker,
+    create_file: Callable[[Path, str, int], object],
+) -> list[Path]:
+    """Create missing secrets; returns the new files. `create_file` writes a text with a mode, completely and synced to the
+    disk or not at all, and never overwrites. Raises PiclusterError if they cannot be written."""
+    secrets = Secrets(place_of(inventory))
+    made = []
+    try:
+        for directory in (secrets.directory, secrets.directory / "hosts"):
+            directory.mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
+        for path, text in _missing(secrets, inventory.stem, nodes, fresh_key, make_pair):
+            create_file(path, text, PRIVATE)
+            made.append(path)
+    except OSError as error:
+        raise PiclusterError(f"{error.filename or secrets.directory} cannot be written: {error.strerror}") from error
+    return made
+
+
+def _missing(
+    secrets: Secrets, cluster: str, nodes: Sequence[str], fresh_key: Callable[[], str], make_pair: KeyMaker
+) -> Iterator[tuple[Path, str]]:
+    """The missing files with their texts, in the order in which they are written."""
+    keep_out = secrets.directory / ".gitignore"
+    if not keep_out.exists():
+        yield keep_out, "*\n"
+    if not secrets.cluster_key_path.exists():
+        yield secrets.cluster_key_path, fresh_key()
+    yield from _pair(secrets.controller_key_path, f"picluster {cluster}", make_pair)
+    for node in nodes:
+        yield from _pair(secrets.host_key_path(node), f"{node} of {cluster}", make_pair)
+
+
+def _pair(path: Path, comment: str, make_pair: KeyMaker) -> Iterator[tuple[Path, str]]:
+    """The public half first: if an interruption leaves it alone, both are made again, since that key was never used."""
+    if path.exists():
+        return
+    public = Path(f"{path}.pub")
+    public.unlink(missing_ok=True)
+    private_text, public_line = make_pair(comment)
+    yield public, public_line
+    yield path, private_text
+
+
+def _read(path: Path) -> Document:
+    try:
+        return decode(path.read_bytes(), str(path), lenient=True)
+    except OSError as error:
+        raise PiclusterError(f"{path} cannot be read: {error.strerror}") from error

@@ -1,0 +1,27 @@
+"""Key pairs for SSH, in OpenSSH's format: the controller's own, and host keys for cards.
+
+Ed25519 (RFC 8709): every OpenSSH since 6.5 supports it, its keys are short, and a Pi Zero makes one quickly.
+"""
+
+from __future__ import annotations
+
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
+
+from picluster.provision.trust.host_key import HostKey
+
+__all__ = ["fingerprint", "make_key_pair"]
+
+
+def make_key_pair(comment: str) -> tuple[str, str]:
+    """A new pair: the text of the private file, which must have mode 0600, and the line of the public one. Both end with a
+    line end."""
+    key = Ed25519PrivateKey.generate()
+    private = key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).decode()
+    public = key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()
+    return private, f"{public} {comment}\n"
+
+
+def fingerprint(public: str) -> str:
+    """The `SHA256:…` fingerprint of a public key line, as OpenSSH prints it. Raises ValueError where it is not valid."""
+    return HostKey.parse(public).fingerprint

@@ -1,0 +1,256 @@
+"""Logs in with keys, or else with a password, which the user types once for all nodes and which is only kept in memory.
+
+Keys are tried in this order: the controller's own, which every provisioned node accepts; those in ~/.ssh/config; those of
+the SSH agent. A server disconnects after six failed attempts (`MaxAuthTries`, man 5 sshd_config), so keys and passwords use
+separate connections: an agent with seven keys must not prevent the password login on a fresh Pi.
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+import socket
+import threading
+from collections.abc import Callable, Collection, Generator
+from contextlib import closing, suppress
+from itertools import islice
+from pathlib import Path
+
+import paramiko
+from cryptography.exceptions import UnsupportedAlgorithm
+from paramiko.agent import AgentSSH
+from paramiko.auth_strategy import AuthStrategy
+from paramiko.pkey import UnknownKeyType
+
+from picluster.errors import AccessError
+from picluster.provision.ssh.user_config import Route
+from picluster.provision.trust.host_key import HostKey
+
+__all__ = ["Ask", "Credentials", "KeysRefused", "LoginByKeys", "LoginByPassword", "Password"]
+
+Ask = Callable[[str], str]
+"""Asks the user and returns the answer. Raises AccessError without a terminal."""
+
+MOST_KEYS = 5
+MOST_PASSWORDS = 3
+AGENT_S = 30.0
+"""Timeout of the SSH agent, which may ask its user."""
+BY_PASSWORD = frozenset({"password", "keyboard-interactive"})
+DEFAULT_IDENTITIES = ("~/.ssh/id_ed25519", "~/.ssh/id_ecdsa", "~/.ssh/id_rsa")
+NOT_A_KEY = (OSError, ValueError, TypeError, UnsupportedAlgorithm, UnknownKeyType, paramiko.SSHException)
+"""Errors of reading a private key: missing, unknown encryption, a type that paramiko lacks (FIDO)."""
+
+HUNG_UP = (paramiko.AuthenticationException, EOFError, OSError)
+"""Errors of a login after the server disconnected; paramiko reports an end of file as a failed authentication."""
+
+
+class Password:
+    """A text that no traceback or log shows."""
+
+    __slots__ = ("_text",)
+
+    def __init__(self, text: str) -> None:
+        self._text = text
+
+    def reveal(self) -> str:
+        return self._text
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Password) and other._text == self._text
+
+    def __hash__(self) -> int:
+        return hash(self._text)
+
+    def __repr__(self) -> str:
+        return "Password()"
+
+
+class Credentials:
+    """Keys and passwords for all nodes. `key_file` is the controller's private key, and may be missing. `before` is called
+    before the user is asked for a password, and may wait."""
+
+    def __init__(self, key_file: Path | None, ask: Ask, before: Callable[[], None] = lambda: None) -> None:
+        self.key_file = key_file
+        self._ask, self._before = ask, before
+        self._asking = threading.Lock()
+        """Allows one question at a time. No other code waits for the user."""
+        self._lock = threading.Lock()
+        self._passwords: list[Password] = []
+        self._keys: dict[str, paramiko.PKey | None] = {}
+        self._for_jumps: Credentials | None = None
+        self.questions = 0
+        """The number of questions."""
+
+    def password(self, whose: str, refused: Collection[Password]) -> Password:
+        """A known password that was not refused there, or else the user's answer. `whose` is a text such as `pi on pi3`.
+        Raises AccessError without an answer."""
+        with self._asking:
+            if known := next((known for known in self._passwords if known not in refused), None):
+                return known
+            self._before()
+            self.questions += 1
+            answer = self._ask(f"{'That was refused. ' if refused else ''}Password of {whose}: ")
+            if not answer:
+                raise AccessError(f"no password was given for {whose}")
+            password = Password(answer)
+            with self._lock:
+                self._passwords = [*self._passwords, password]
+            return password
+
+    @property
+    def for_jumps(self) -> Credentials:
+        """Separate credentials for jump hosts, which must not receive a node's password."""
+        with self._lock:
+            self._for_jumps = self._for_jumps or Credentials(None, self._ask)
+            return self._for_jumps
+
+    def worked(self, password: Password) -> None:
+        """Try this password first from now on."""
+        with self._lock:
+            self._passwords = sorted(self._passwords, key=lambda each: each != password)
+
+    def key(self, path: str) -> paramiko.PKey | None:
+        """The private key in that file, read once; None if there is no usable one. For an encrypted key the user is asked
+        for the passphrase, and may leave it empty."""
+        with self._lock:
+            if path not in self._keys:
+                self._keys[path] = self._read(path)
+            return self._keys[path]
+
+    def _read(self, path: str) -> paramiko.PKey | None:
+        try:
+            return paramiko.PKey.from_path(path)
+        except (TypeError, paramiko.PasswordRequiredException):  # errors of cryptography and paramiko for the same case
+            self.questions += 1
+            with suppress(AccessError, *NOT_A_KEY):
+                passphrase = self._ask(f"Passphrase of {path} (empty: skip this key): ")
+                return paramiko.PKey.from_path(path, passphrase.encode()) if passphrase else None
+        except NOT_A_KEY:
+            pass
+        return None
+
+
+class KeysRefused(paramiko.AuthenticationException):
+    """The server accepts none of the keys."""
+
+
+class _Agent(AgentSSH):
+    """The SSH agent at that socket; without keys if it does not answer."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__()
+        connection = socket.socket(socket.AF_UNIX)
+        connection.settimeout(AGENT_S)
+        try:
+            connection.connect(path)
+            self._connect(connection)
+        except (OSError, paramiko.SSHException):
+            connection.close()
+
+    def close(self) -> None:
+        self._close()
+
+
+class _Login(AuthStrategy):
+    """Tries authentication methods one after the other, and remembers which ones the server still accepts."""
+
+    def __init__(self, route: Route, credentials: Credentials) -> None:
+        self._route, self._credentials = route, credentials
+        self.accepted: frozenset[str] = frozenset({"publickey"}) | BY_PASSWORD
+
+    def _try(self, transport: paramiko.Transport, way: Callable[[], list[str]]) -> bool:
+        """Whether the login is complete. Raises errors that end the connection."""
+        try:
+            further = way()
+        except paramiko.BadAuthenticationType as refusal:
+            self.accepted = frozenset(refusal.allowed_types)
+            return False
+        except paramiko.SSHException as error:
+            if not transport.is_active() or "timeout" in str(error):
+                raise
+            return False
+        self.accepted = frozenset(further)  # empty: the login is complete
+        return not further
+
+
+class LoginByKeys(_Login):
+    """Raises KeysRefused if no key is accepted. Only asks for a password if the server requires one in addition to a key."""
+
+    _refused = 0
+
+    def authenticate(self, transport: paramiko.Transport) -> None:
+        if not transport.is_active():
+            raise EOFError("it closed the connection before the login")
+        try:
+            if self._by_keys(transport):
+                return
+        except (paramiko.SSHException, EOFError, OSError) as error:
+            if self._refused == 0 and isinstance(error, HUNG_UP):
+                raise
+            raise KeysRefused(str(error)) from error  # too many attempts, or an SSH agent that refused to sign
+        if "publickey" in self.accepted or not self.accepted & BY_PASSWORD:
+            raise KeysRefused
+        by_password = LoginByPassword(self._route, self._credentials)
+        by_password.accepted = self.accepted
+        by_password.ask(transport)
+
+    def _by_keys(self, transport: paramiko.Transport) -> bool:
+        with closing(self._keys()) as keys:
+            for key in islice(keys, MOST_KEYS):
+                if self._try(transport, functools.partial(transport.auth_publickey, self._route.user, key)):
+                    return True
+                self._refused += 1
+                if "publickey" not in self.accepted:
+                    break
+        return False
+
+    def _keys(self) -> Generator[paramiko.PKey, None, None]:
+        if self._credentials.key_file and (own := self._credentials.key(str(self._credentials.key_file))):
+            yield own
+        files = self._route.identities
+        if files is None:
+            files = tuple(str(Path(file).expanduser()) for file in DEFAULT_IDENTITIES)
+        named = {blob for file in files if (blob := _public(file))}
+        path = os.environ.get("SSH_AUTH_SOCK", "") if self._route.agent is None else self._route.agent
+        with closing(_Agent(path)) as agent:
+            held = sorted(agent.get_keys(), key=lambda key: key.blob not in named)
+            yield from (key for key in held if key.blob in named or not self._route.only_these)
+            present = {key.blob for key in held}
+            yield from (key for file in files if _public(file) not in present and (key := self._credentials.key(file)))
+
+
+def _public(file: str) -> bytes | None:
+    """The public key that belongs to a private key's file, read from its `.pub` file; `file` may be that file itself."""
+    try:
+        return HostKey.parse(Path(file.removesuffix(".pub") + ".pub").read_text(encoding="utf-8")).blob
+    except (OSError, ValueError):
+        return None
+
+
+class LoginByPassword(_Login):
+    """Asks the server which methods it accepts before it asks the user."""
+
+    def authenticate(self, transport: paramiko.Transport) -> None:
+        if not self._try(transport, functools.partial(transport.auth_none, self._route.user)):
+            self.ask(transport)
+
+    def ask(self, transport: paramiko.Transport) -> None:
+        route, refused = self._route, list[Password]()
+        while len(refused) < MOST_PASSWORDS and self.accepted & BY_PASSWORD:
+            password = self._credentials.password(f"{route.user} on {route.name}", refused)
+            if self._fits(transport, password):
+                self._credentials.worked(password)
+                return
+            refused.append(password)
+        if refused:
+            raise AccessError(f"the password of {route.user} was refused; check the user in the inventory")
+        raise AccessError(self._no_way_in())
+
+    def _fits(self, transport: paramiko.Transport, password: Password) -> bool:
+        return self._try(transport, lambda: transport.auth_password(self._route.user, password.reveal()))
+
+    def _no_way_in(self) -> str:
+        user, file = self._route.user, self._credentials.key_file
+        which = f"{file}.pub" if file else "a public key of yours"
+        mend = f"put {which} into ~{user}/.ssh/authorized_keys"
+        return f"{user} cannot log in with any of the keys, and passwords are not accepted; {mend}"

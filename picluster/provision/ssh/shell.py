@@ -1,0 +1,174 @@
+"""An open login on a node: runs the node program as root, and other commands.
+
+`SshShell` is a `controller.shell.Shell` for real nodes.
+
+paramiko logs its errors with tracebacks, and Python prints them if there is no handler. They are reported as exceptions
+here, so its log needs a null handler.
+"""
+
+from __future__ import annotations
+
+import logging
+import secrets
+import shlex
+import time
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from itertools import chain
+from typing import Any
+
+import paramiko
+
+from picluster.errors import AccessError, TrustError
+from picluster.provision.remote import COMMAND
+from picluster.provision.ssh.command import Command, LateError, Sudo, begin
+from picluster.provision.ssh.connect import Caller, Line, UnreachableError
+from picluster.provision.ssh.host_key_policies import host_key_of
+from picluster.provision.ssh.host_keys import RefusedError, Trust
+from picluster.provision.ssh.login import Credentials
+from picluster.provision.ssh.login_errors import broke
+from picluster.provision.ssh.node_protocol import LONGEST_LINE_BYTES, Lines, Program
+from picluster.provision.ssh.transport import USUAL, Patience
+from picluster.provision.ssh.user_config import Configuration, Route, Target
+from picluster.provision.steps import Blob
+from picluster.provision.trust.host_key import HostKey
+
+__all__ = ["SshShell", "connect"]
+
+ROOT = "root"
+READY = b"picluster ready\n"
+UNDONE = ("failed", "busy")
+"""Answers after which the node program ends."""
+
+logging.getLogger("paramiko").addHandler(logging.NullHandler())
+
+
+def connect(
+    target: Target,
+    credentials: Credentials,
+    trust: Trust,
+    configuration: Configuration,
+    patience: Patience = USUAL,
+) -> SshShell:
+    """Log in on a node, at the first of its addresses that works. Raises AccessError, in bounded time except for questions
+    to the user, and its subclass TrustError if the host key is not the node's."""
+    caller = Caller(credentials, trust, configuration, patience)
+    failures: list[AccessError] = []
+    for route in configuration.routes(target):
+        try:
+            return SshShell(target.node, route, caller.call(target.node, route), credentials, patience)
+        except RefusedError:
+            raise
+        except (TrustError, UnreachableError) as error:
+            failures.append(error)
+    if distrusted := [failure for failure in failures if isinstance(failure, TrustError)]:
+        raise distrusted[0]
+    raise failures[0] if len(failures) == 1 else AccessError("; ".join(str(failure) for failure in failures))
+
+
+class SshShell:
+    """An open login on one node. It does one thing at a time, but any thread may call `close`."""
+
+    def __init__(self, node: str, route: Route, line: Line, credentials: Credentials, patience: Patience) -> None:
+        self._node, self._route, self._line = node, route, line
+        self._credentials, self._patience = credentials, patience
+        self._program: Program | None = None
+        with self._telling():
+            self.host_key: HostKey = host_key_of(line.transport.get_remote_server_key())
+
+    def talk(self, request: Mapping[str, object], blobs: Sequence[Blob] = ()) -> Generator[dict[str, Any], None, None]:
+        """Send a request to the node program and yield its answers as they arrive, without `end`. The first request starts
+        the program as root, and it stays open. `apply` also sends the blobs.
+
+        Raises AccessError if the connection, sudo or the program ends before.
+        """
+        program, refused, ended = self._start(), False, False
+        try:
+            with self._telling():
+                program.ask(request, blobs)
+                for answer in program.answers():
+                    refused = refused or answer.get("kind") in UNDONE
+                    yield answer
+            ended = True
+        finally:
+            if refused or not ended:
+                self._program = None
+                program.close()
+
+    def run(self, command: str, tell: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:
+        """Run a shell command without input. `tell` receives each line of both outputs as it arrives. Returns the exit code,
+        255 after a signal. Raises AccessError if the connection is lost, sudo refuses, or the command times out; the time
+        that the user takes for a password does not count."""
+        late = f"it took longer than {timeout_s} s: {command}"
+        with self._telling(late):
+            running, said = self._begin(command) if root and self._route.user != ROOT else self._plainly(command)
+        deadline_s = None if timeout_s is None else time.monotonic() + timeout_s
+        try:
+            for line in self._lines(running, said, deadline_s, late):
+                tell(line)
+            with self._telling(late):
+                return running.code(deadline_s)
+        finally:
+            running.close()
+
+    def close(self) -> None:
+        """Close the connection. Can be repeated."""
+        self._line.ends.close()
+
+    def _start(self) -> Program:
+        if self._program is None or not self._program.running:
+            with self._telling():
+                sudo = self._sudo() if self._route.user != ROOT else None
+                command = self._command(shlex.join([*(sudo.words if sudo else ()), *COMMAND]))
+                said, _ = self._until(command, sudo, (READY, b""))
+                self._program = Program(command, said)
+        return self._program
+
+    def _plainly(self, command: str) -> tuple[Command, tuple[bytes, bytes]]:
+        running = self._command(command)
+        running.tell_no_more()
+        return running, (b"", b"")
+
+    def _begin(self, command: str) -> tuple[Command, tuple[bytes, bytes]]:
+        """Run a shell command as root; returns when sudo has started it. Earlier output belongs to sudo."""
+        sudo, sign = self._sudo(), f"PICLUSTER-BEGINS-{secrets.token_hex(8)}:"
+        script = f"printf {sign}; printf {sign} >&2; exec </dev/null\n{command}"
+        running = self._command(shlex.join([*sudo.words, "sh", "-c", script]))
+        return running, self._until(running, sudo, (sign.encode(), sign.encode()))
+
+    def _until(self, command: Command, sudo: Sudo | None, signs: tuple[bytes, bytes]) -> tuple[bytes, bytes]:
+        try:
+            return begin(command, sudo, signs, self._patience.start_s)
+        except BaseException:
+            command.close()
+            raise
+
+    def _lines(self, command: Command, said: tuple[bytes, bytes], deadline_s: float | None, late: str) -> Iterator[str]:
+        outputs = Lines(LONGEST_LINE_BYTES), Lines(LONGEST_LINE_BYTES)
+        with self._telling(late):
+            for pieces in chain((said,), command.heard(deadline_s)):
+                for output, piece in zip(outputs, pieces, strict=True):
+                    yield from map(_text, output.feed(piece))
+        yield from (_text(rest) for output in outputs if (rest := output.rest()))
+
+    def _command(self, line: str) -> Command:
+        return Command(self._line.transport.open_session(), line)
+
+    def _sudo(self) -> Sudo:
+        return Sudo(self._route.user, self._node, self._credentials)
+
+    @contextmanager
+    def _telling(self, late: str = "") -> Iterator[None]:
+        """Report errors of the connection as an AccessError."""
+        try:
+            yield
+        except AccessError:
+            raise
+        except LateError as error:
+            raise AccessError(late) from error
+        except (paramiko.SSHException, EOFError, OSError) as error:
+            raise AccessError(broke(self._route, self._line.transport, error, self._patience)) from error
+
+
+def _text(line: bytes) -> str:
+    return line.decode(errors="replace").removesuffix("\r")

@@ -1,0 +1,277 @@
+"""The connection below a login: a socket or a ProxyCommand, and paramiko's transport with these additions:
+
+
+
+- **Small writes are sent at once.** paramiko leaves Nagle's algorithm on, which delays the second of two small packets until
+  the first is acknowledged, and the other side delays that by 40 ms (RFC 9293 section 3.7.4): 48 ms instead of 4 ms for a
+  command.
+- **Waiting for a dead node ends.** paramiko's keepalives require no answer, so they detect nothing. These do, like OpenSSH's
+  (`ServerAliveInterval`): the transport's thread closes the connection after a silence. The kernel has the same timeout for
+  unacknowledged writes (TCP_USER_TIMEOUT, man 7 tcp).
+- **Greeting and key exchange have a timeout.** paramiko limits each piece of the greeting but not its total, and the key
+  exchange only until its first packet. Its timer is a thread that delays the program's end; here the clock is read instead.
+- **It records how it ended**, and the text before the SSH protocol, for the messages of `login_errors`.
+
+A `ProxyCommand` runs on one end of a socket pair, so paramiko sees an ordinary socket. paramiko's own `ProxyCommand` class
+loops forever after the program's end, and uses a whole core (https://github.com/paramiko/paramiko/issues/1277).
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import socket
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from typing import IO
+
+import paramiko
+from paramiko.common import cMSG_GLOBAL_REQUEST
+from paramiko.packet import Packetizer
+
+__all__ = ["USUAL", "Patience", "Proxy", "WatchedTransport", "dial"]
+
+ALGORITHMS = {"ssh-rsa": ("rsa-sha2-512", "rsa-sha2-256")}
+"""Signature algorithms by key type, where their names differ (RFC 8332), without SHA-1."""
+BROKEN = ("cbc", "md5", "sha1")
+LONGEST_GREETING_BYTES = 16_384
+"""A server may send other lines before its version (RFC 4253 section 4.2); this limits them."""
+GRACE_S = 0.1
+"""Time for a broken connection to report its end."""
+SIGNS_OF_LIFE = 5
+"""The number of keepalives without an answer after which a node counts as dead."""
+
+
+@dataclass(frozen=True, slots=True)
+class Patience:
+    """Timeouts in seconds."""
+
+    connect_s: float = 6.0
+    """TCP connection, for each address."""
+    name_s: float = 1.5
+    """Answer to an mDNS query."""
+    handshake_s: float = 15.0
+    """Greeting, and again the key exchange."""
+    login_s: float = 30.0
+    """Check of a key or a password, for which PAM may ask other servers."""
+    silence_s: float = 15.0
+    """Silence after which a node counts as dead."""
+    start_s: float = 60.0
+    """Start of a program: sudo may wait for a name server."""
+
+
+USUAL = Patience()
+
+
+def dial(host: str, port: int, patience: Patience) -> socket.socket:
+    """Connect to the first address of the host that answers. Raises OSError."""
+    connection = _connected(_asked_by_mdns(host, patience) or (host,), port, patience)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(patience.silence_s * 1000))
+    return connection
+
+
+def _connected(hosts: Sequence[str], port: int, patience: Patience) -> socket.socket:
+    """Raises OSError of the last address."""
+    for host in hosts[:-1]:
+        with suppress(OSError):
+            return socket.create_connection((host, port), timeout=patience.connect_s)
+    return socket.create_connection((hosts[-1], port), timeout=patience.connect_s)
+
+
+def _asked_by_mdns(host: str, patience: Patience) -> tuple[str, ...]:
+    """Addresses of `pi1.local`, by an own mDNS query. Not every system resolves such names (Debian needs libnss-mdns), and
+    one that does not may wait long for name servers, which must not be asked for them (RFC 6762 section 22.1). Empty without
+    an answer: then the system's resolver is used."""
+    if not host.rstrip(".").endswith(".local"):
+        return ()
+    from picluster.discovery.system.browser import addresses_of  # noqa: PLC0415  slow to load, and only needed for such names
+
+    return addresses_of(host, patience.name_s)
+
+
+class Proxy:
+    """The user's `ProxyCommand`, whose standard input and output are the connection."""
+
+    def __init__(self, command: str) -> None:
+        self.socket, theirs = socket.socketpair()
+        self._errors: IO[bytes] = tempfile.TemporaryFile()  # noqa: SIM115  open as long as this object
+        ends = ((theirs.fileno(), 0), (theirs.fileno(), 1), (self._errors.fileno(), 2))
+        actions = [(os.POSIX_SPAWN_DUP2, ours, standard) for ours, standard in ends]
+        with theirs:
+            self._pid = os.posix_spawn("/bin/sh", ["sh", "-c", f"exec {command}"], os.environ, file_actions=actions)
+
+    def said(self) -> str:
+        """The last line of its standard error."""
+        lines = os.pread(self._errors.fileno(), 4096, 0).decode(errors="replace").split("\n")
+        return next((line.strip() for line in reversed(lines) if line.strip()), "")
+
+    def close(self) -> None:
+        """Close the connection and end the program. Can be repeated."""
+        if self._errors.closed:
+            return
+        self._errors.close()
+        self.socket.close()
+        with suppress(ProcessLookupError, ChildProcessError):
+            os.kill(self._pid, signal.SIGTERM)
+            deadline = time.monotonic() + 1.0
+            while os.waitpid(self._pid, os.WNOHANG) == (0, 0):
+                if time.monotonic() > deadline:
+                    os.kill(self._pid, signal.SIGKILL)
+                time.sleep(0.005)
+
+
+class _Packets(Packetizer):
+    """Adds timeouts to paramiko's packets, and records the received data and the end."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        super().__init__(connection)
+        self.heard_s = 0.0
+        """When data was last received."""
+        self.writing = False
+        """Whether a write is in progress."""
+        self.greeting = b""
+        """The data before the first packet."""
+        self.ending: Exception | None = None
+        """The first error that ended the connection; a TimeoutError after a timeout."""
+        self._greeted_by_s = self._agreed_by_s = 0.0
+
+    def readline(self, timeout: float) -> str:
+        """Read a line of the greeting; paramiko's timeout for the first line covers all of them."""
+        self._greeted_by_s = self._greeted_by_s or time.monotonic() + timeout
+        line: str = super().readline(self._greeted_by_s - time.monotonic())
+        return line
+
+    def _read_timeout(self, timeout: float) -> bytes:
+        with self._noting_the_end():
+            left_s = self._greeted_by_s - time.monotonic()
+            if left_s <= 0 or len(self.greeting) > LONGEST_GREETING_BYTES:
+                raise TimeoutError
+            data: bytes = super()._read_timeout(min(timeout, left_s))
+        self.greeting += data
+        return data
+
+    def start_handshake(self, timeout: float) -> None:
+        self._agreed_by_s = time.monotonic() + timeout
+
+    def handshake_timed_out(self) -> bool:
+        """paramiko calls this before each read."""
+        return not self._initial_kex_done and time.monotonic() > self._agreed_by_s
+
+    def complete_handshake(self) -> None:
+        """Does nothing: paramiko calls it after each packet, long before the key exchange ends."""
+
+    def read_message(self) -> tuple[int, paramiko.Message]:
+        with self._noting_the_end():
+            try:
+                number, message = super().read_message()
+            except EOFError as error:
+                if self.handshake_timed_out():
+                    raise TimeoutError from error
+                raise
+        return number, message
+
+    def read_all(self, n: int, check_rekey: bool = False) -> bytes:
+        data = super().read_all(n, check_rekey)
+        self.heard_s = time.monotonic()
+        return data
+
+    def write_all(self, out: bytes) -> None:
+        self.writing = True
+        super().write_all(out)
+        self.writing = False
+
+    @contextmanager
+    def _noting_the_end(self) -> Iterator[None]:
+        try:
+            yield
+        except (paramiko.SSHException, EOFError, OSError) as error:
+            self.ending = self.ending or error
+            raise
+
+
+class WatchedTransport(paramiko.Transport):
+    """`kinds` are the types of host keys to prefer."""
+
+    def __init__(
+        self,
+        sock: socket.socket,
+        disabled_algorithms: dict[str, Sequence[str]] | None = None,
+        *,
+        kinds: Sequence[str] = (),
+        patience: Patience,
+    ) -> None:
+        super().__init__(sock, disabled_algorithms=disabled_algorithms, packetizer_class=_Packets)
+        self.banner_timeout = self.handshake_timeout = patience.handshake_s
+        self.auth_timeout = patience.login_s
+        self.channel_timeout = patience.silence_s
+        self._silence_s = patience.silence_s
+        self.farewell: str | None = None
+        """The server's message when it disconnected; None without one."""
+        options = self.get_security_options()
+        options.ciphers = [cipher for cipher in options.ciphers if not cipher.split("@")[0].endswith(BROKEN)]
+        options.digests = [digest for digest in options.digests if not any(word in digest for word in BROKEN)]
+        first = [algorithm for kind in kinds for algorithm in ALGORITHMS.get(kind, (kind,))]
+        options.key_types = sorted(options.key_types, key=lambda kind: first.index(kind) if kind in first else len(first))
+
+    def watch(self) -> None:
+        """From now on, close the connection when the node is silent for too long. Only after the login, since a server may
+        disconnect if it receives a keepalive before."""
+        self.packetizer.heard_s = time.monotonic()
+        self.packetizer.set_keepalive(self._silence_s / SIGNS_OF_LIFE, self._nothing_said)
+
+    @property
+    def greeting(self) -> bytes:
+        """The data before the first packet."""
+        heard: bytes = self.packetizer.greeting
+        return heard
+
+    @property
+    def ending(self) -> Exception | None:
+        """The error that ended the connection; a TimeoutError if greeting or key exchange timed out."""
+        ending: Exception | None = self.packetizer.ending
+        return ending
+
+    def get_exception(self) -> Exception | None:
+        """The error in the transport's thread. That thread only reads data from the server, so other exceptions are caused
+        by the server, too: invalid text, unknown numbers. They are reported as SSHException."""
+        error: Exception | None = super().get_exception()
+        if error is None or isinstance(error, paramiko.SSHException | EOFError | OSError):
+            return error
+        wrong = paramiko.SSHException(f"{type(error).__name__}: {error}")
+        wrong.__cause__ = error
+        return wrong
+
+    def has_ended(self) -> bool:
+        """Whether the connection has ended. A broken one gets a moment to report it."""
+        self.join(GRACE_S)
+        return not self.is_alive()
+
+    def close(self) -> None:
+        self.packetizer.ending = self.packetizer.ending or EOFError("it was closed from this side")
+        super().close()
+
+    def _parse_disconnect(self, m: paramiko.Message) -> None:
+        """Record the server's reason for disconnecting, which paramiko only logs."""
+        m.get_int()  # the numeric reason comes first (RFC 4253 section 11.1)
+        self.farewell = m.get_string().decode(errors="replace")
+
+    def _nothing_said(self) -> None:
+        """The transport's thread calls this when nothing was written for a while and no data is waiting."""
+        silent_s = time.monotonic() - self.packetizer.heard_s
+        if silent_s > self._silence_s * (1 - 1 / SIGNS_OF_LIFE):
+            raise EOFError(f"nothing was received for {silent_s:.0f} s")
+        if self.clear_to_send.is_set() and not self.packetizer.writing:
+            self._send_user_message(_sign_of_life())
+
+
+def _sign_of_life() -> paramiko.Message:
+    """A request that no server supports, but that every server must answer (RFC 4254 section 4)."""
+    message = paramiko.Message()
+    message.add_byte(cMSG_GLOBAL_REQUEST)
+    message.add_string("keepalive@openssh.com")
+    message.add_boolean(True)
+    return message

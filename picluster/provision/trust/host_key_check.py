@@ -1,0 +1,99 @@
+"""Decides whether the host key that a machine offers is the node's.
+
+Three keys are accepted: the one that picluster made for the node's card beforehand, since no other machine can have it; a
+key that is already known for the node; and a new key, after a person has confirmed its fingerprint. Any other key is
+refused before the login, so that machine gets no password.
+
+Unlike OpenSSH, the check also looks for other nodes with the same key. Two nodes with one host key usually mean a copied
+card, or one machine at the address of another.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from picluster.provision.trust.host_key import HostKey
+from picluster.provision.trust.known_hosts import KnownHosts
+
+__all__ = ["Changed", "Judgement", "Known", "New", "Shared", "explain", "judge", "kinds_of"]
+
+
+@dataclass(frozen=True, slots=True)
+class Known:
+    """The key is known for the node, or was made for its card."""
+
+
+@dataclass(frozen=True, slots=True)
+class New:
+    """Neither the node nor the key is known."""
+
+    fingerprint: str
+
+
+@dataclass(frozen=True, slots=True)
+class Changed:
+    """The node is known with another key."""
+
+    old: str
+    """The fingerprint of the known key, of the same kind if there is one."""
+    new: str
+
+
+@dataclass(frozen=True, slots=True)
+class Shared:
+    """This is the key of other nodes."""
+
+    fingerprint: str
+    others: tuple[str, ...]
+
+
+Judgement = Known | New | Changed | Shared
+
+
+def judge(known: KnownHosts, node: str, offered: HostKey, pre_made: Mapping[str, HostKey]) -> Judgement:
+    """`pre_made` are the keys that were made for cards, by node."""
+    own = known.keys_of(node)
+    if offered in own or pre_made.get(node) == offered:
+        return Known()
+    made_for = tuple(name for name, key in pre_made.items() if key == offered)
+    if others := tuple(dict.fromkeys((*known.names_of(offered), *made_for))):
+        return Shared(offered.fingerprint, others)
+    if own:
+        old = next((key for key in own if key.kind == offered.kind), own[0])
+        return Changed(old.fingerprint, offered.fingerprint)
+    return New(offered.fingerprint)
+
+
+def kinds_of(known: KnownHosts, node: str, pre_made: Mapping[str, HostKey]) -> tuple[str, ...]:
+    """The kinds of keys that are known for the node, the best first. A server has several keys and offers the kind that the
+    client prefers, so the client has to prefer these (OpenSSH does the same with `HostKeyAlgorithms`)."""
+    made = (pre_made[node].kind,) if node in pre_made else ()
+    return tuple(dict.fromkeys((*(key.kind for key in known.keys_of(node)), *made)))
+
+
+def explain(node: str, judgement: Changed | Shared) -> str:
+    """Why the key is refused, what may be behind it, and what to do in each case."""
+    return _changed(node, judgement) if isinstance(judgement, Changed) else _shared(node, judgement)
+
+
+def _changed(node: str, changed: Changed) -> str:
+    return (
+        f"the host key is not the known one of {node}, so the login was not tried\n"
+        f"  known    {changed.old}\n"
+        f"  offered  {changed.new}\n"
+        f"Either {node} was flashed again, or it has new host keys. Then let picluster forget the old one:\n"
+        f"  picluster forget-host {node}\n"
+        f"Or another machine answers in its place, and could read what you send. To be sure, see the key on {node} itself,\n"
+        f"with a screen and a keyboard: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub"
+    )
+
+
+def _shared(node: str, shared: Shared) -> str:
+    others = " and ".join(shared.others)
+    return (
+        f"this is the host key of {others} ({shared.fingerprint}), so the login was not tried\n"
+        f"Either the address of {node} leads to {others}: compare the addresses in the inventory with the router's list.\n"
+        f"Or one card is a copy of the other. Then log in to the copy at its own screen, and give it its own keys:\n"
+        f"  sudo sh -c 'rm /etc/ssh/ssh_host_* /etc/machine-id; ssh-keygen -A; systemd-machine-id-setup; reboot'"
+    )

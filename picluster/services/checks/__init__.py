@@ -1,0 +1,1 @@
+"""Checks of services for `picluster doctor`."""

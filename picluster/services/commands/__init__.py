@@ -1,0 +1,1 @@
+"""`picluster services`, `maintenance` and `executor`."""

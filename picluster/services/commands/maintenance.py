@@ -1,0 +1,71 @@
+"""Stop picluster from starting, stopping or moving services while you work on nodes.
+
+    picluster maintenance on            all nodes
+    picluster maintenance on pi2 pi3    only these nodes
+    picluster maintenance off           end it on all nodes
+
+Services keep running and are still monitored, and you can control them with systemctl. If a node loses a
+lease, its services with run = "once" are still stopped. See docs/guides/services.md.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections.abc import Iterator, Sequence
+
+from picluster.agent.commands.agent_commands import add_run_dir, asks_here
+from picluster.core.model.snapshot import NodeView
+from picluster.inventory.commands.inventory_option import add_inventory_option
+from picluster.provision.commands.console import show_lines, watcher_for
+from picluster.services.commands.services import Here
+from picluster.services.control import Cluster, Remote
+from picluster.services.maintenance_switch import maintain
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("switch", choices=("on", "off"), help="start or end maintenance")
+    parser.add_argument("nodes", nargs="*", metavar="NODE", help="which nodes (default: all)")
+    add_inventory_option(parser, "the cluster's inventory", "on a node its own agent is used; elsewhere the only one")
+    add_run_dir(parser)
+    parser.add_argument("--json", action="store_true", help="print everything as JSON")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Use the agent of this machine, or one over SSH."""
+    if asks_here(arguments):
+        return _switch(Here(arguments), arguments)
+    from picluster.provision.commands.chosen_nodes import opened  # noqa: PLC0415  SSH is loaded only if needed
+    from picluster.provision.commands.ssh_session import session  # noqa: PLC0415  SSH is loaded only if needed
+
+    path, inventory = opened(arguments)
+    with session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
+        return _switch(Remote(there.pool, inventory.nodes), arguments)
+
+
+def _switch(cluster: Cluster, arguments: argparse.Namespace) -> int:
+    on = arguments.switch == "on"
+    nodes = maintain(cluster, on=on, nodes=arguments.nodes)
+    if arguments.json:
+        print(json.dumps([{"node": one.name, "heard": _heard(one), "maintenance_s": one.maintenance_s} for one in nodes]))
+    else:
+        show_lines(*_lines(nodes, on=on))
+    return 0 if all((one.maintenance_s is not None) is on for one in nodes if _heard(one)) else 1
+
+
+def _lines(nodes: Sequence[NodeView], *, on: bool) -> Iterator[str]:
+    width = max(len(node.name) for node in nodes)
+    for node in nodes:
+        obeys = (node.maintenance_s is not None) is on
+        told = "in maintenance" if node.maintenance_s is not None else "no maintenance"
+        if not _heard(node):
+            told = f"{node.state.value}; it gets the change when it is back"
+        elif not obeys:
+            told = f"does not report the change yet; see picluster logs {node.name}"
+        yield f"{'✓' if obeys and _heard(node) else '!'} {node.name:<{width}}  {told}"
+    if on:
+        yield "Services there are neither started, stopped nor moved until: picluster maintenance off"
+
+
+def _heard(node: NodeView) -> bool:
+    return node.uptime_s is not None

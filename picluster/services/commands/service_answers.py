@@ -1,0 +1,141 @@
+"""The answers for a recipe of a service: by `--set`, from the inventory, from a person, or as proposed."""
+
+from __future__ import annotations
+
+import argparse
+import base64
+import os
+import sys
+from collections.abc import Mapping, Sequence
+from ipaddress import IPv4Address
+from pathlib import Path
+
+from picluster.controller.setup.draft import high_addresses
+from picluster.core.model.inventory import Inventory
+from picluster.discovery.system.local_network import occupied, time_zone, uplink
+from picluster.errors import PiclusterError
+from picluster.provision.commands.console import tell, typed
+from picluster.provision.secrets import OPEN_TO_OTHERS
+from picluster.services.install.service_files import OWN_SECRETS
+from picluster.services.recipes.question import (
+    ADAPTER,
+    FREE_ADDRESS,
+    NODE,
+    NODES,
+    PASSWORD,
+    ZONE,
+    Question,
+    known_answer,
+    members,
+    roomiest,
+    zigbee_adapter,
+)
+from picluster.services.recipes.recipe import ServiceRecipe
+
+__all__ = ["answered"]
+
+ASK_S = 0.6
+MOST_LOOKED_AT = 12
+"""Addresses of which a free one is chosen."""
+MOST_TRIES = 5
+COPIES = 2
+"""The number of nodes that are proposed for data."""
+RANDOM_BYTES = 10
+"""Of a password that is made up: sixteen letters and digits."""
+
+
+def answered(recipe: ServiceRecipe, inventory: Inventory, secrets: Path, arguments: argparse.Namespace) -> Mapping[str, str]:
+    """By the names of the questions. Raises PiclusterError where an answer is wrong, or nobody can answer."""
+    given = dict(word.partition("=")[::2] for word in arguments.set)
+    _check_names(recipe, given, secrets)
+    asks = not (arguments.yes or arguments.json or arguments.dry_run)
+    terminal = asks and sys.stdin is not None and sys.stdin.isatty()
+    answers: dict[str, str] = {}
+    for question in recipe.questions:
+        if question.kind == PASSWORD:
+            answers[question.name] = password(question, secrets / question.secret, terminal=terminal)
+            continue
+        known = given.get(question.name) or known_answer(question, inventory)
+        detected = zigbee_adapter(answers.get("stick", "")) if question.kind == ADAPTER else ""
+        proposal = known or detected or proposed(question, inventory)
+        if terminal and not known:
+            answers[question.name] = asked(question, proposal, members(inventory))
+            continue
+        if problem := question.problem(proposal, members(inventory)):
+            raise PiclusterError(f"{question.words}: {problem}. Say --set {question.name}=…")
+        if asks and not known:
+            raise PiclusterError(f"there is no terminal to ask at. Say --set {question.name}={proposal!r}; or --yes for all")
+        answers[question.name] = proposal
+    return answers
+
+
+def _check_names(recipe: ServiceRecipe, given: Mapping[str, str], secrets: Path) -> None:
+    kinds = {question.name: question for question in recipe.questions}
+    open_names = ", ".join(name for name, question in kinds.items() if question.kind != PASSWORD)
+    for name in given:
+        if name not in kinds:
+            raise PiclusterError(f"--set {name}: {recipe.key} asks for {open_names}")
+        if kinds[name].kind == PASSWORD:
+            wrong = "others could read a password in a command line"
+            raise PiclusterError(f"--set {name}: {wrong}. Write it into {secrets / kinds[name].secret} (chmod 600)")
+
+
+def proposed(question: Question, inventory: Inventory) -> str:
+    """What Enter means; empty: nothing can be proposed."""
+    if question.kind == FREE_ADDRESS:
+        return free_address(inventory)
+    if question.kind in (NODE, NODES):
+        return roomiest(inventory, 1 if question.kind == NODE else COPIES)
+    if question.kind == ZONE:
+        return time_zone() or "UTC"
+    return question.proposal
+
+
+def asked(question: Question, proposal: str, nodes: Sequence[str]) -> str:
+    """A person, until the answer is good."""
+    problem = ""
+    for _ in range(MOST_TRIES):
+        answer = typed(f"{question.words}{f' [{proposal}]' if proposal else ''}: ", secret=False) or proposal
+        problem = question.problem(answer, nodes)
+        if not problem:
+            return answer
+        tell(f"  {problem}")
+    raise PiclusterError(f"{question.words}: {problem}")
+
+
+def password(question: Question, path: Path, *, terminal: bool) -> str:
+    """As the file has it already; typed without echo; or made up, unless it has to be that of another program."""
+    if path.name in OWN_SECRETS:
+        raise PiclusterError(f"{path.name} is a secret of picluster itself, which no recipe may read")
+    if path.exists():
+        return _kept(path)
+    fresh = "" if question.service else base64.b32encode(os.urandom(RANDOM_BYTES)).decode().lower()
+    if terminal:
+        answer = typed(f"{question.words}{' [Enter: one is made up]' if fresh else ''}: ", secret=True) or fresh
+    else:
+        answer = fresh
+    if problem := question.problem(answer):
+        raise PiclusterError(f"{question.words}: {problem}. Write it into {path} (chmod 600)")
+    return answer
+
+
+def _kept(path: Path) -> str:
+    try:
+        if path.stat().st_mode & OPEN_TO_OTHERS:
+            raise PiclusterError(f"others may read {path}. Run: chmod 600 {path}")
+        return path.read_text(encoding="utf-8-sig").rstrip("\r\n")
+    except (OSError, UnicodeError) as error:
+        raise PiclusterError(f"{path} cannot be read: {getattr(error, 'strerror', None) or 'it is no text'}") from error
+
+
+def free_address(inventory: Inventory) -> str:
+    """High in the subnet, and nobody has it as far as can be told from here; empty where none is found."""
+    if inventory.subnet is None:
+        return ""
+    floating = (one.address for one in inventory.configuration.addresses)
+    taken = {str(one) for one in (inventory.gateway, *floating, *(node.address for node in inventory.nodes)) if one}
+    candidates = high_addresses(str(inventory.subnet), tuple(taken), MOST_LOOKED_AT)
+    way, found = uplink(), frozenset[IPv4Address]()
+    if way is not None and way.address.network == inventory.subnet:
+        found, _ = occupied(way.interface, candidates, ASK_S)
+    return next((str(one) for one in candidates if one not in found), "")

@@ -1,0 +1,116 @@
+"""The text of a compose file as values, with the lines of its keys.
+
+Plain values keep the letters in which they are written. YAML 1.1, which PyYAML reads, would take the port `22:22` for a
+number to the base 60, drop the nought of the version `3.10`, and turn the answer `on` into `true`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+import yaml
+
+from picluster.errors import InventoryError, Mistake
+from picluster.inventory.toml.positions import KeyPath
+
+__all__ = ["LARGEST", "Document", "parse_document"]
+
+LARGEST = 1 << 18
+"""Characters. Longer files take PyYAML seconds."""
+KEPT = ("tag:yaml.org,2002:null", "tag:yaml.org,2002:merge")
+"""What plain values may mean besides their letters."""
+MEND = "Look at this line and the one above: spaces before the keys, never tabs, and a blank after each colon"
+
+
+class _Loader(yaml.SafeLoader):
+    yaml_implicit_resolvers = {  # noqa: RUF012  so PyYAML has it
+        first: [(tag, pattern) for tag, pattern in resolvers if tag in KEPT]
+        for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()
+    }
+
+
+@dataclass(frozen=True, slots=True)
+class Document:
+    source: str
+    """The file's name, for messages."""
+    content: Mapping[object, object]
+    root: yaml.Node
+
+    def line_of(self, path: KeyPath) -> int | None:
+        """The line of a key, or of the nearest one above it that the file has."""
+        node, line = self.root, None
+        for part in path:
+            found = None
+            if isinstance(node, yaml.MappingNode):
+                found = next((pair for pair in reversed(node.value) if pair[0].value == part), None)
+            elif isinstance(node, yaml.SequenceNode) and part.isdecimal() and int(part) < len(node.value):
+                found = (node.value[int(part)], node.value[int(part)])
+            if found is None:
+                break
+            line, node = found[0].start_mark.line + 1, found[1]
+        return line
+
+
+def parse_document(text: str, source: str) -> Document:
+    """Raises InventoryError where it is no YAML, or no compose file."""
+    if len(text) > LARGEST:
+        raise _mistake(source, None, f"it has more than {LARGEST:_} characters", "Name a compose file")
+    loader = None
+    try:
+        loader = _Loader(text)
+        root = loader.get_single_node()
+        _refuse_twins(root)
+        content = None if root is None else loader.construct_document(root)
+    except yaml.MarkedYAMLError as error:
+        mark = error.problem_mark or error.context_mark
+        raise _mistake(source, mark.line + 1 if mark else None, f"this is no valid YAML: {error.problem}", MEND) from None
+    except yaml.reader.ReaderError as error:
+        line = text.count("\n", 0, int(error.position)) + 1
+        raise _mistake(source, line, "this line has a character that YAML does not allow", "Remove it") from None
+    except (RecursionError, ValueError, yaml.YAMLError):
+        raise _mistake(source, None, "this is no valid YAML", "Name a compose file") from None
+    finally:
+        if loader is not None:
+            loader.dispose()
+    if root is None or not isinstance(content, dict):
+        raise _mistake(
+            source, None, "this is no compose file: it has no services", "Name the file that `docker compose` reads"
+        )
+    if not isinstance(content.get("services"), dict) or not content["services"]:
+        raise _without_services(source, content)
+    return Document(source, content, root)
+
+
+def _without_services(source: str, content: Mapping[object, object]) -> InventoryError:
+    if any(isinstance(value, dict) and ("image" in value or "build" in value) for value in content.values()):
+        mend = 'Write a line "services:" above them, and two more spaces before each of theirs'
+        return _mistake(source, None, "its services stand at the top, as in the first compose files", mend)
+    found = ", ".join(str(key)[:20] for key in [*content][:5])
+    wrong = f"this is no compose file: it has no services, but {found or 'nothing'}"
+    return _mistake(source, None, wrong, "Name the file that `docker compose` reads")
+
+
+def _refuse_twins(root: yaml.Node | None) -> None:
+    """PyYAML keeps the last of two equal keys without a word. Raises MarkedYAMLError."""
+    seen, ahead = set(), [root]
+    while ahead:
+        node = ahead.pop()
+        if id(node) in seen:
+            continue
+        seen.add(id(node))
+        if isinstance(node, yaml.SequenceNode):
+            ahead += node.value
+        elif isinstance(node, yaml.MappingNode):
+            keys: set[object] = set()
+            for key, value in node.value:
+                if isinstance(key, yaml.ScalarNode) and key.value in keys and key.tag not in KEPT:
+                    raise yaml.MarkedYAMLError(
+                        problem=f"the key {key.value[:40]} is there twice", problem_mark=key.start_mark
+                    )
+                keys.add(key.value if isinstance(key, yaml.ScalarNode) else id(key))
+                ahead += (key, value)
+
+
+def _mistake(source: str, line: int | None, wrong: str, mend: str) -> InventoryError:
+    return InventoryError([Mistake(source, line, "", wrong, mend)])

@@ -1,0 +1,174 @@
+"""What an import has found so far: the keys of each service, and the volumes, files and secrets that they share."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Collection
+from dataclasses import dataclass, field
+from ipaddress import IPv4Address
+from typing import Protocol
+
+from picluster.services.compose.section import Notes
+
+__all__ = ["FIRST_CONTAINER", "Declared", "Files", "Keys", "Shared", "Stack", "Target", "Value", "Volume", "joined"]
+
+Value = str | int | list[str] | dict[str, str] | dict[str, str | int]
+LONGEST_NAME = 32
+FIRST_CONTAINER = IPv4Address("10.88.128.1")
+"""In the middle of Podman's default network, 10.88.0.0/16. Containers without a fixed address get the lowest ones."""
+
+
+class Files(Protocol):
+    """The files beside the compose file. Paths are relative to it, or begin with `~`."""
+
+    def is_file(self, path: str) -> bool | None:
+        """None where nothing has that name."""
+
+    def is_private(self, path: str) -> bool:
+        """Whether only its owner may read this file."""
+
+    def text(self, path: str) -> str | None:
+        """None where it is missing, too long, or no text."""
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """Where the services go."""
+
+    name: str
+    """Of the floating address, and the beginning of all other names."""
+    node: str
+    """It gets the data."""
+    project: str = ""
+    """The name by which Docker keeps the volumes: that of the compose file's folder."""
+    folder: str = ".."
+    """The folder of the compose file, relative to that of the inventory."""
+    services: Collection[str] = ()
+    """Names that the inventory has already."""
+    volumes: Collection[str] = ()
+    first_container: IPv4Address = FIRST_CONTAINER
+    """Containers get addresses from this one on."""
+
+
+@dataclass(frozen=True, slots=True)
+class Volume:
+    name: str
+    path: str
+    """On the node."""
+    origin: str
+    """Where the data is now, on the machine that has it; empty where that cannot be told."""
+
+
+@dataclass(frozen=True, slots=True)
+class Declared:
+    """A volume that the compose file declares."""
+
+    name: str
+    """In Docker."""
+    path: str = ""
+    """Where the file says that the data is in a certain directory."""
+
+
+@dataclass(frozen=True, slots=True)
+class Shared:
+    """A file that the compose file declares below `configs` or `secrets`."""
+
+    file: str
+    """Its path, beside the compose file; empty where the content is in there."""
+    content: str = ""
+
+
+@dataclass(slots=True)
+class Keys:
+    """Of one `[services.NAME]`."""
+
+    name: str
+    image: str = ""
+    host_network: bool = False
+    ports: list[str] = field(default_factory=list)
+    published: dict[tuple[int, str], int] = field(default_factory=dict)
+    """Ports of the node, by port in the container and protocol."""
+    volumes: list[str] = field(default_factory=list)
+    devices: list[str] = field(default_factory=list)
+    packages: list[str] = field(default_factory=list)
+    environment: dict[str, str] = field(default_factory=dict)
+    files: dict[str, str] = field(default_factory=dict)
+    secrets: dict[str, str] = field(default_factory=dict)
+    options: list[str] = field(default_factory=list)
+    others: dict[str, Value] = field(default_factory=dict)
+    """`command`, `after`, `check`, and numbers."""
+
+
+class Stack:
+    """All services of a compose file."""
+
+    def __init__(self, notes: Notes, files: Files, target: Target) -> None:
+        self.notes = notes
+        self.files = files
+        self.target = target
+        self.project = _project(target.project)
+        """By which Docker keeps the volumes."""
+        self.names: dict[str, str] = {}
+        """Of the services that are imported: by their name in the compose file."""
+        self.containers: dict[str, str] = {}
+        """The addresses of their containers, where they have networks of their own."""
+        self.aliases: dict[str, tuple[str, ...]] = {}
+        """By which others reach them."""
+        self.replaced: dict[str, str] = {}
+        """Fixed addresses of the compose file, and what stands for them."""
+        self.declared: dict[str, Declared] = {}
+        """Volumes, by their name in the compose file."""
+        self.shared: dict[str, dict[str, Shared]] = {"configs": {}, "secrets": {}}
+        self.volumes: dict[str, Volume] = {}
+        """By origin."""
+        self.copies: dict[str, str] = {}
+        """Files to write beside the inventory, by their path there."""
+        self.private: dict[str, str] = {}
+        """The same for the directory of secrets."""
+
+    def volume(self, origin: str, word: str, path: str = "", *, known: bool = True) -> str:
+        """The name of the volume for the data that is there now, or would be (`known`)."""
+        if origin not in self.volumes:
+            taken = {*self.target.volumes, *(volume.name for volume in self.volumes.values())}
+            name = unused(joined(self.target.name, word), taken)
+            self.volumes[origin] = Volume(name, path or f"/srv/{name}", origin if known else "")
+        return self.volumes[origin].name
+
+    def add_service(self, name: str, *, alone: bool) -> None:
+        """Choose its name in the inventory."""
+        wanted = joined(self.target.name, "" if alone else name)
+        self.names[name] = unused(wanted, {*self.target.services, *self.names.values()})
+
+    def beside_inventory(self, path: str) -> str:
+        """Where a file of the compose file's folder is, seen from the inventory; one that is elsewhere is copied."""
+        there = posixpath.normpath(posixpath.join(self.target.folder, path))
+        if not there.startswith(("../", "/")) and not path.startswith(("/", "~")):
+            return there
+        inside = "/".join(part for part in path.split("/") if part not in ("", ".", "..", "~"))
+        copy = f"{self.target.name}/{inside}"
+        if (text := self.files.text(path)) is not None:
+            self.copies[copy] = text
+        return copy
+
+
+def _project(name: str) -> str:
+    """Docker's own spelling of a folder's name."""
+    return re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-")
+
+
+def unused(name: str, taken: Collection[str]) -> str:
+    """The name, or one like it that nothing has."""
+    numbers = (f"{name[: LONGEST_NAME - 4]}-{number}" for number in range(2, 1_000))
+    return next(one for one in (name, *numbers) if one not in taken)
+
+
+def joined(name: str, word: str) -> str:
+    """Both as one valid name, without saying a thing twice."""
+    word, name = _plain(word), _plain(name) or "stack"
+    whole = word if word == name or word.startswith(f"{name}-") else f"{name}-{word}".strip("-")
+    return whole[:LONGEST_NAME].strip("-")
+
+
+def _plain(text: str) -> str:
+    return re.sub(r"[^a-z0-9]+", "-", text.lower()).strip("-")

@@ -1,0 +1,104 @@
+"""The variables of a service. Passwords go into a file in the directory of secrets, and never into the inventory.
+
+Podman reads that file on the node, as root, before it starts the container (`--env-file`). So it works with each image, also
+with those that know no `PASSWORD_FILE`, and no password is in a command line.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from picluster.core.model.containers import place_of
+from picluster.services.compose.draft import Keys, Stack
+from picluster.services.compose.section import Section
+from picluster.services.compose.variables import parse_environment_file, parse_raw_file
+from picluster.services.containers.inventory import VARIABLE
+
+__all__ = ["LITERAL", "READABLE", "UNSET", "is_secret", "read_environment"]
+
+PRIVATE = re.compile(
+    r"PASSW|PASSPHRASE|TOKEN|SECRET|CREDENTIAL|(?:API|AUTH|PRIVATE)_?KEY|(?:^|[_.-])(?:KEYS?|PASS|PW|PWD|PSK|SALT|DSN)\d*(?:$|[_.-])|PASS$",
+    re.IGNORECASE,
+)
+LOGIN = re.compile(r"://[^/\s:@]*:[^/\s@]+@")
+"""A password in a URL."""
+READABLE = "Save it as text in UTF-8, of at most 64 kB, that you may read"
+UNSET = "uses a variable that has no value, which Compose replaces with nothing"
+LITERAL = "If a $ is part of a password, put the password in single quotes"
+"""The variable's name is not shown, since it may be such a part."""
+ANSWERS = ("", "0", "1", "true", "false", "yes", "no", "on", "off")
+
+
+def is_secret(name: str, value: str) -> bool:
+    if value.lower() in ANSWERS:
+        return False  # MYSQL_RANDOM_ROOT_PASSWORD=yes
+    return bool(LOGIN.search(value) or (PRIVATE.search(name) and not re.search(r"_FILE$|_PATH$", name, re.IGNORECASE)))
+
+
+def read_environment(section: Section, keys: Keys, stack: Stack) -> None:
+    """Of the files first, since `environment` has the last word."""
+    found: dict[str, str | None] = {}
+    for item in section.items("env_file"):
+        path = item if isinstance(item, str) else item.text("path") or ""
+        needed = isinstance(item, str) or (item.text("required") or "true").lower() != "false"
+        raw = not isinstance(item, str) and item.text("format") == "raw"
+        if stack.files.is_file(path):
+            found |= _read_file(section, stack, path, found, raw=raw)
+        elif needed:
+            stack.notes.mistake(
+                section.at("env_file"), f"there is no file {path}", f"Put it beside {stack.notes.document.source}"
+            )
+    found |= section.pairs("environment")
+    _sort(section, keys, stack, found)
+
+
+def _read_file(
+    section: Section, stack: Stack, path: str, earlier: Mapping[str, str | None], *, raw: bool
+) -> dict[str, str | None]:
+    text, place = stack.files.text(path), section.at("env_file")
+    if text is None:
+        stack.notes.mistake(place, f"{path} cannot be read", READABLE)
+        return {}
+    missing: list[str] = []
+    try:
+        found = parse_raw_file(text) if raw else parse_environment_file(text, stack.notes.variables, earlier, missing)
+    except ValueError as error:
+        stack.notes.mistake(place, f"{path}, {error}", "Correct that line")
+        return {}
+    if missing:
+        stack.notes.change(place, f"{path} {UNSET}", LITERAL)
+    return {
+        name: earlier.get(name) if value is None and name not in stack.notes.variables else value
+        for name, value in found.items()
+    }
+
+
+def _sort(section: Section, keys: Keys, stack: Stack, found: Mapping[str, str | None]) -> None:
+    secrets: dict[str, str] = {}
+    for name, given in found.items():
+        path = (*section.at("environment"), name)
+        value = given if given is not None else stack.notes.variables.get(name)
+        if value is None:
+            mend = f"Add a line {name}=… to .env, or to the service's environment"
+            stack.notes.leave(path, "Compose takes its value from your shell", mend)
+        elif not VARIABLE.fullmatch(name):
+            stack.notes.leave(path, "this is no name of a variable", "Use letters, digits and underscores")
+        elif set(value) & set("\n\r\0"):
+            stack.notes.mistake(path, "its value has several lines", "Put it into a file, if the program can read one")
+        elif is_secret(name, value):
+            secrets[name] = value
+        else:
+            keys.environment[name] = _moved(value, stack.replaced)
+    if secrets:
+        file = f"{keys.name}.env"
+        stack.private[file] = "".join(f"{name}={_moved(value, stack.replaced)}\n" for name, value in secrets.items())
+        keys.secrets[f"/run/secrets/{file}"] = file
+        keys.options.append(f"--env-file={place_of(keys.name, f'/run/secrets/{file}')}")
+
+
+def _moved(value: str, replaced: Mapping[str, str]) -> str:
+    """With the new addresses of containers."""
+    for old, new in replaced.items():
+        value = re.sub(rf"(?<![\d.]){re.escape(old)}(?![\d.]*\d)", new, value)
+    return value

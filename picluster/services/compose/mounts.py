@@ -1,0 +1,166 @@
+"""The data of a service: volumes, directories and files that its container sees."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+
+from picluster.inventory.toml.positions import KeyPath
+from picluster.inventory.value_reader import quoted
+from picluster.services.compose.amounts import megabytes
+from picluster.services.compose.draft import Keys, Stack, joined
+from picluster.services.compose.section import Section
+from picluster.volumes.inventory import is_path
+
+__all__ = ["read_mounts"]
+
+SYSTEM = re.compile(
+    r"""/(?:etc|etc/default|home|home/[^/]+|opt|root|srv|var|var/cache|var/lib|var/spool)?
+    | (?:/(?:bin|boot|dev|lib|lib32|lib64|proc|run|sbin|sys|tmp|usr|opt/picluster|var/(?:lock|log|run|tmp))
+        | /(?:root|home/[^/]+)/\.ssh
+        | /var/lib/(?:apt|bluetooth|containers|dbus|docker(?!/volumes/)|dpkg|NetworkManager|picluster[^/]*|systemd)
+        | /var/spool/cron
+        | /etc/(?:apt|ca-certificates|containers|cron[^/]*|dbus-1|fstab|group|gshadow|hostname|hosts|localtime|machine-id
+            |modprobe\.d|network|NetworkManager|os-release|pam\.d|passwd|picluster|pki|resolv\.conf|security|shadow|ssh|ssl
+            |sudoers[^/]*|sysctl[^/]*|systemd|udev)
+    )(?:/.*)?""",
+    re.VERBOSE,
+)
+"""Paths that belong to each node's own system, and are never treated as data: folders that only hold others, and whole
+trees. People keep data elsewhere below /etc, /home and /var/lib."""
+VOLUME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
+DOCKER = "/var/lib/docker/volumes"
+SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
+ENABLE = "picluster run --root -- systemctl enable --now podman.socket"
+FILE = re.compile(
+    r".*\.(?:ya?ml|toml|json|ini|conf|config|cfg|cnf|env|txt|xml|properties|sh|sql|pem|crt|key|js|py|php|html?|lua|acl|csv)"
+)
+"""Names of files, where nothing of that name is there to look at."""
+WITHOUT_MEANING = ("rw", "z", "Z", "cached", "delegated", "consistent", "nocopy", "copy", "volume-nocopy")
+"""SELinux and macOS, neither of which a Pi has; and the first content of a volume."""
+PROPAGATION = ("shared", "slave", "private", "rshared", "rslave", "rprivate")
+
+
+def read_mounts(section: Section, keys: Keys, stack: Stack) -> None:
+    for number, item in enumerate(section.items("volumes")):
+        path = (*section.at("volumes"), str(number))
+        if isinstance(item, str):
+            source, target, how = _parts(item)
+            _mount(keys, stack, path, (source, target, how))
+        else:
+            _read_long(item, keys, stack, path)
+
+
+def _parts(text: str) -> tuple[str, str, tuple[str, ...]]:
+    source, colon, rest = text.partition(":")
+    target, _, how = rest.partition(":")
+    return (source, target, tuple(how.split(",")) if how else ()) if colon else ("", source, ())
+
+
+def _read_long(item: Section, keys: Keys, stack: Stack, path: KeyPath) -> None:
+    kind, source, target = item.text("type") or "volume", item.text("source") or "", item.text("target") or ""
+    read_only = item.flag("read_only")
+    item.skip("consistency", "volume")
+    if kind == "tmpfs":
+        inner = item.section("tmpfs")
+        size, mode = megabytes(inner.text("size") or ""), inner.text("mode")
+        how = [f"size={size}m"] * bool(size) + [f"mode={mode}"] * bool(mode)
+        keys.options.append(f"--tmpfs={target}{':' * bool(how)}{','.join(how)}")
+    elif kind in ("bind", "volume"):
+        bind = item.section("bind")
+        bind.skip("create_host_path", "selinux", "recursive")
+        spread = bind.text("propagation")
+        if kind == "bind" and not source.startswith(("/", ".", "~")):
+            source = f"./{source}"
+        _mount(keys, stack, path, (source, target, (*["ro"] * read_only, *[spread or ""] * bool(spread))))
+    else:
+        item.skip("image", "npipe", "cluster")
+        stack.notes.leave(path, f"picluster has no mounts of the type {kind}", "Use a volume")
+
+
+def _mount(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, tuple[str, ...]]) -> None:
+    source, target, how = words
+    target = posixpath.normpath(target) if target.startswith("/") else target
+    if not is_path(target) or target == "/":
+        stack.notes.mistake(path, f"{quoted(target)} is no path in the container", 'Write "./config:/config"')
+        return
+    if unknown := [one for one in how if one not in (*WITHOUT_MEANING, *PROPAGATION, "ro", "U")]:
+        stack.notes.leave(path, f"picluster does not know {quoted(unknown[0])}", "Look whether the service works without")
+    read_only = ":ro" if "ro" in how else ""
+    if source.startswith("/"):
+        _absolute(keys, stack, path, (posixpath.normpath(f"/{source.lstrip('/')}"), target, read_only, how))
+    elif source.startswith((".", "~")):
+        _relative(keys, stack, path, (posixpath.normpath(source), target, bool(read_only)))
+    else:
+        keys.volumes.append(f"{_named(stack, source, target, path)}:{target}{read_only}")
+
+
+def _named(stack: Stack, source: str, target: str, path: KeyPath) -> str:
+    """A volume that Docker keeps. One without a name gets that of its directory."""
+    if source and not VOLUME.fullmatch(source):
+        stack.notes.mistake(path, f"{quoted(source)} is neither a path nor a volume", "Write a path, such as ./data")
+    elif source and source not in stack.declared:
+        stack.notes.mistake(path, f"the file has no volume {quoted(source)}", f"Add it below volumes:, or write ./{source}")
+    declared = stack.declared.get(source)
+    if declared is not None and SYSTEM.fullmatch(declared.path):
+        return declared.path
+    if declared is not None and declared.path:
+        return stack.volume(declared.path, source, declared.path)
+    if declared is None:
+        return stack.volume(f"{path[1]}{target}", f"{path[1]}-{posixpath.basename(target)}", known=False)
+    return stack.volume(f"{DOCKER}/{declared.name}/_data", source)
+
+
+def _relative(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, bool]) -> None:
+    """A directory beside the compose file becomes a volume, and a file one that `up` brings."""
+    source, target, read_only = words
+    is_file = stack.files.is_file(source)
+    if is_file is False or (is_file is None and not FILE.fullmatch(source)):
+        words_of = re.sub(r"^[./~]+", "", source)
+        origin = source if source.startswith((".", "~")) else f"./{source}"
+        keys.volumes.append(f"{stack.volume(origin, words_of)}:{target}{':ro' * read_only}")
+        return
+    text = stack.files.text(source)
+    if is_file is None:
+        keys.files[target] = stack.beside_inventory(source)
+        stack.notes.leave(path, f"there is no {source}", f"Put the file at {keys.files[target]} beside the inventory")
+        return
+    if text is None:
+        stack.notes.leave(path, f"{source} is no text, or too long", "Put it into a directory, and mount that")
+        return
+    if stack.files.is_private(source):
+        keys.secrets[target] = joined(stack.target.name, source)
+        stack.private[keys.secrets[target]] = text
+    else:
+        keys.files[target] = stack.beside_inventory(source)
+    if not read_only:
+        wrong = "the container can only read this file"
+        stack.notes.change(path, wrong, "If it has to write, put the file into a directory, and mount that")
+
+
+def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, str, tuple[str, ...]]) -> None:
+    """Data gets a volume at the same path, which ties the service to the node that has it."""
+    source, target, read_only, how = words
+    notes = stack.notes
+    if source in SOCKETS:
+        mend = f'If it needs one, add "/run/podman/podman.sock:{target}" to its volumes, and run `{ENABLE}`'
+        notes.leave(path, "nodes run Podman, and have no socket of Docker", mend)
+    elif source == "/var/lib/docker":
+        notes.leave(path, "nodes run Podman, and have no such directory", "Podman has /var/lib/containers")
+    elif source == "/etc/timezone":
+        notes.change(path, "Debian 13 has no such file", "The node's time zone comes with --tz=local")
+        keys.options.append("--tz=local")
+    elif not is_path(source):
+        notes.leave(path, f"{quoted(source)} is no path for Podman", "Use one without .. and special characters")
+    elif spread := [one for one in how if one in PROPAGATION]:
+        keys.options.append(f"--volume={source}:{target}:{','.join([*['ro'] * bool(read_only), *spread])}")
+    elif SYSTEM.fullmatch(source):
+        if re.fullmatch(r"/(?:home|root|opt|srv)(?:/.*)?", source):
+            wrong = f"{source} is the folder of whichever node runs the service, and is not copied or backed up"
+            notes.change(path, wrong, "If it has data, mount the folder with the data instead")
+        keys.volumes.append(f"{source}:{target}{read_only}")
+    elif FILE.fullmatch(source):
+        notes.change(path, f"{source} has to be on each node that may run it", "Or bring it with the key files")
+        keys.volumes.append(f"{source}:{target}{read_only}")
+    else:
+        keys.volumes.append(f"{stack.volume(source, posixpath.basename(source), source)}:{target}{read_only}")

@@ -1,0 +1,105 @@
+"""Keys of a compose file for which `podman run` has an option of the same meaning (docs.podman.io, podman-run)."""
+
+from __future__ import annotations
+
+import re
+
+from picluster.services.compose.amounts import megabytes
+from picluster.services.compose.draft import Keys, Stack
+from picluster.services.compose.section import Section
+
+__all__ = ["read_options"]
+
+TEXTS = {
+    "hostname": "hostname",
+    "user": "user",
+    "working_dir": "workdir",
+    "ipc": "ipc",
+    "uts": "uts",
+    "userns_mode": "userns",
+    "stop_signal": "stop-signal",
+    "mac_address": "mac-address",
+    "oom_score_adj": "oom-score-adj",
+}
+LISTS = {
+    "cap_add": "cap-add",
+    "cap_drop": "cap-drop",
+    "dns": "dns",
+    "dns_search": "dns-search",
+    "dns_opt": "dns-option",
+    "group_add": "group-add",
+    "tmpfs": "tmpfs",
+}
+PAIRS = {"sysctls": "sysctl", "labels": "label", "annotations": "annotation"}
+FLAGS = {"privileged": "privileged", "init": "init", "read_only": "read-only"}
+PI = re.compile(r"linux/(?:arm.*|aarch64)")
+GATEWAY = "10.88.0.1"
+"""The node, seen from a container in Podman's default network. Podman 4.3, of Debian 12, does not know `host-gateway`."""
+OTHER_CONTAINER = re.compile(r"(?:service|container):.*")
+
+
+def read_options(section: Section, keys: Keys, stack: Stack) -> None:
+    for key, option in TEXTS.items():
+        if value := section.text(key):
+            if OTHER_CONTAINER.fullmatch(value):
+                stack.notes.leave(section.at(key), "containers do not share this here", "Look whether it works without")
+            else:
+                _add(section, key, keys, f"{option}={value}")
+    for key, option in LISTS.items():
+        for value in section.texts(key):
+            _add(section, key, keys, f"{option}={value}")
+    for key, option in PAIRS.items():
+        for name, named in section.pairs(key).items():
+            _add(section, key, keys, f"{option}={name}" if named is None else f"{option}={name}={named}")
+    for key, option in FLAGS.items():
+        if section.flag(key):
+            keys.options.append(f"--{option}")
+    if section.flag("init"):
+        keys.packages.append("catatonit")  # which Podman runs for it, and Debian only recommends
+    _read_hosts(section, keys)
+    _read_security(section, keys, stack)
+    _read_limits(section, keys)
+    platform = section.text("platform")
+    if platform and not PI.fullmatch(platform):
+        stack.notes.leave(section.at("platform"), f"a Pi cannot run {platform}", "Use an image for linux/arm64")
+
+
+def _add(section: Section, key: str, keys: Keys, option: str) -> None:
+    if option.isprintable():
+        keys.options.append(f"--{option}")
+    else:
+        section.notes.leave(section.at(key), "its value has several lines", "Look whether the service works without")
+
+
+def _read_hosts(section: Section, keys: Keys) -> None:
+    for name, address in section.pairs("extra_hosts", "=:").items():
+        plain = (address or "").strip().strip("[]")
+        if plain == "host-gateway":
+            plain = "127.0.0.1" if keys.host_network else GATEWAY
+        _add(section, "extra_hosts", keys, f"add-host={name}:{plain}")
+
+
+def _read_security(section: Section, keys: Keys, stack: Stack) -> None:
+    """Podman 4.3 wants an equals sign where Docker takes a colon as well."""
+    for text in section.texts("security_opt"):
+        name, value = [*re.split("[=:]", text, maxsplit=1), ""][:2]
+        if name == "no-new-privileges":
+            keys.options += ["--security-opt=no-new-privileges"] * (value != "false")
+        elif name == "systempaths":
+            keys.options.append("--security-opt=unmask=ALL")
+        elif name == "seccomp" and value != "unconfined":
+            wrong = "the profile is a file of another machine"
+            stack.notes.leave(section.at("security_opt"), wrong, f"Copy it to the node, and add --security-opt={name}=FILE")
+        else:
+            _add(section, "security_opt", keys, f"security-opt={name}={value}")
+
+
+def _read_limits(section: Section, keys: Keys) -> None:
+    if size := section.text("shm_size"):
+        if (found := megabytes(size)) is None:
+            section.notes.mistake(section.at("shm_size"), "this is no size", 'Write "128m"')
+        else:
+            keys.options.append(f"--shm-size={found}m")
+    for name, limit in section.named("ulimits").items():
+        soft, hard = (limit, limit) if isinstance(limit, str) else (limit.text("soft"), limit.text("hard"))
+        keys.options.append(f"--ulimit={name}={soft or hard}:{hard or soft}")

@@ -1,0 +1,206 @@
+"""Reads the keys of a compose file, and remembers which were read: whatever is left over is named, with its line.
+
+A `Section` is one mapping of the file. Its methods return a key's value with variables filled in, or nothing where the key
+is missing or of the wrong kind; then a mistake was noted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from picluster.errors import InventoryError, Mistake
+from picluster.inventory.toml.positions import KeyPath
+from picluster.inventory.value_reader import nearest, quoted, spelled_out
+from picluster.services.compose.document import Document
+from picluster.services.compose.variables import fill
+
+__all__ = ["HOME_FOLDERS", "Notes", "Reasons", "Section"]
+
+Reasons = Mapping[str, tuple[str, str]]
+"""For keys that are not carried over: why, and what to do."""
+TRUE = ("true", "yes", "on", "y")
+HOME_FOLDERS = {"PWD": ".", "HOME": "~"}
+"""Variables that each shell has, as paths beside the compose file."""
+
+
+class Notes:
+    """What a person has to know of an import."""
+
+    def __init__(self, document: Document, variables: Mapping[str, str]) -> None:
+        self.document = document
+        self.variables = {**HOME_FOLDERS, **variables}
+        self.mistakes: list[Mistake] = []
+        """Nothing is imported before they are mended."""
+        self.left: list[Mistake] = []
+        """What is not carried over."""
+        self.changed: list[Mistake] = []
+        """What is carried over, and works differently."""
+        self.own: dict[str, None] = {}
+        """Keys that need no place in an inventory."""
+        self.missing: dict[str, KeyPath] = {}
+        """Variables without a value, and where they are used first."""
+
+    def mistake(self, path: KeyPath, wrong: str, mend: str) -> None:
+        self.mistakes.append(self._at(path, wrong, mend))
+
+    def leave(self, path: KeyPath, wrong: str, mend: str) -> None:
+        self.left.append(self._at(path, wrong, mend))
+
+    def change(self, path: KeyPath, wrong: str, mend: str) -> None:
+        self.changed.append(self._at(path, wrong, mend))
+
+    def _at(self, path: KeyPath, wrong: str, mend: str) -> Mistake:
+        return Mistake(self.document.source, self.document.line_of(path), spelled_out(path), wrong, mend)
+
+    def fill(self, text: str, path: KeyPath) -> str:
+        """The text with variables filled in."""
+        missing: list[str] = []
+        try:
+            filled = fill(text, self.variables, missing)
+        except ValueError as error:
+            self.mistake(path, "its variables cannot be read", str(error))
+            return ""
+        for name in missing:
+            self.missing.setdefault(name, path)
+        return filled
+
+    def raise_if_any(self) -> None:
+        """Raises InventoryError with all mistakes."""
+        for name, path in self.missing.items():
+            self.mistake(path, f"{name} has no value", f"Add a line {name}=… to the file .env beside {self.document.source}")
+        self.missing.clear()
+        if self.mistakes:
+            raise InventoryError(sorted(self.mistakes, key=lambda mistake: mistake.line or 0))
+
+
+class Section:
+    def __init__(self, notes: Notes, content: Mapping[object, object], path: KeyPath = ()) -> None:
+        self.notes = notes
+        self.path = path
+        self._content = {"" if key is None else str(key): value for key, value in content.items()}
+        self._read: set[str] = set()
+        self._sections: list[Section] = []
+
+    def __contains__(self, key: str) -> bool:
+        return self._content.get(key) is not None
+
+    @property
+    def keys(self) -> tuple[str, ...]:
+        return tuple(self._content)
+
+    def is_list(self, key: str) -> bool:
+        return isinstance(self._content.get(key), list)
+
+    def is_section(self, key: str) -> bool:
+        return isinstance(self._content.get(key), dict)
+
+    def at(self, key: str | int) -> KeyPath:
+        return (*self.path, str(key))
+
+    def text(self, key: str) -> str | None:
+        """A single value; None where it is missing or empty."""
+        found = self._take(key)
+        return None if found is None else self._scalar(found, self.at(key))
+
+    def flag(self, key: str) -> bool:
+        return (self.text(key) or "").lower() in TRUE
+
+    def texts(self, key: str) -> tuple[str, ...]:
+        """A list of values, or a single one."""
+        found = self._take(key)
+        if found is None:
+            return ()
+        items = found if isinstance(found, list) else [found]
+        read = [self._scalar(item, (*self.at(key), str(number))) for number, item in enumerate(items) if item is not None]
+        return tuple(item for item in read if item is not None)
+
+    def pairs(self, key: str, separators: str = "=") -> dict[str, str | None]:
+        """A mapping, or a list of `NAME=VALUE`; None for names without a value."""
+        found = self._take(key)
+        pairs: dict[str, str | None] = {}
+        if found is None:
+            return pairs
+        for number, item in enumerate(found if isinstance(found, list) else [found]):
+            if isinstance(item, dict):
+                for name, value in item.items():
+                    path = (*self.at(key), str(name))
+                    pairs[str(name)] = None if value is None else self._scalar(value, path)
+            elif text := self._scalar(item, (*self.at(key), str(number))):
+                at = min((text.find(one) for one in separators if one in text), default=-1)
+                pairs[text if at < 0 else text[:at].strip()] = None if at < 0 else text[at + 1 :]
+        return pairs
+
+    def items(self, key: str) -> Iterator[str | Section]:
+        """A list whose items are texts or sections."""
+        found = self._take(key)
+        for number, item in enumerate(found if isinstance(found, list) else [found]):
+            path = (*self.at(key), str(number))
+            if isinstance(item, dict):
+                yield self._inner(item, path)
+            elif item is not None and (text := self._scalar(item, path)):
+                yield text
+
+    def section(self, key: str) -> Section:
+        """The section with that name; an empty one where there is none."""
+        found = self._take(key)
+        if found is not None and not isinstance(found, dict):
+            self.notes.mistake(self.at(key), "expected keys with values", "Write them below it, further to the right")
+        return self._inner(found if isinstance(found, dict) else {}, self.at(key))
+
+    def sections(self, key: str) -> dict[str, Section]:
+        """The named sections below it; a list of names has empty ones."""
+        found = self._take(key)
+        if isinstance(found, list):
+            names = [self._scalar(name, (*self.at(key), str(number))) for number, name in enumerate(found)]
+            return {name: self._inner({}, (*self.at(key), name)) for name in names if name}
+        outer = Section(self.notes, found if isinstance(found, dict) else {}, self.at(key))
+        self._sections.append(outer)
+        return {name: outer.section(name) for name in outer.keys}
+
+    def named(self, key: str) -> dict[str, str | Section]:
+        """Texts or sections by name."""
+        found = self._take(key)
+        named: dict[str, str | Section] = {}
+        for name, value in found.items() if isinstance(found, dict) else ():
+            path = (*self.at(key), str(name))
+            named[str(name)] = self._inner(value, path) if isinstance(value, dict) else self._scalar(value or "", path) or ""
+        return named
+
+    def skip(self, *keys: str) -> None:
+        """Keys that need no word."""
+        self._read.update(keys)
+
+    def own(self, *keys: str) -> None:
+        """Keys for which picluster needs no setting."""
+        self.notes.own.update(dict.fromkeys(key for key in keys if key in self))
+        self._read.update(keys)
+
+    def finish(self, reasons: Reasons) -> None:
+        """Name all keys that nobody has read."""
+        for key in [key for key in self._content if key not in self._read and not key.startswith("x-")]:
+            wrong, mend = reasons.get(key) or _unknown(key, (*self._read, *reasons))
+            self.notes.leave(self.at(key), wrong, mend)
+        self._read.update(self._content)
+        for inner in self._sections:
+            inner.finish({})
+
+    def _inner(self, content: Mapping[object, object], path: KeyPath) -> Section:
+        inner = Section(self.notes, content, path)
+        self._sections.append(inner)
+        return inner
+
+    def _take(self, key: str) -> object:
+        self._read.add(key)
+        return self._content.get(key)
+
+    def _scalar(self, found: object, path: KeyPath) -> str | None:
+        if isinstance(found, dict | list):
+            self.notes.mistake(path, "expected a single value", "Write it in quotes if it has a colon")
+            return None
+        return self.notes.fill(str(found), path)
+
+
+def _unknown(key: str, known: tuple[str, ...]) -> tuple[str, str]:
+    near = nearest(key, known)
+    mend = f"Perhaps you mean {near}" if near else "If podman run has an option for it, add that to the service's options"
+    return f"picluster does not know {quoted(key)}", mend

@@ -1,0 +1,150 @@
+"""From a compose file to a part of an inventory, and to all that has to be said of it."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from picluster.errors import InventoryError, Mistake
+from picluster.inventory.value_reader import quoted
+from picluster.services.compose.document import Document
+from picluster.services.compose.draft import Declared, Files, Keys, Shared, Stack, Target, Volume, joined
+from picluster.services.compose.network import add_hosts, read_networks
+from picluster.services.compose.section import Notes, Section
+from picluster.services.compose.service import read_service
+
+__all__ = ["Imported", "convert", "proposed_name"]
+
+WHOLE = "Run `docker compose config > whole.yml`, and import that"
+
+
+@dataclass(frozen=True, slots=True)
+class Imported:
+    services: tuple[Keys, ...]
+    volumes: tuple[Volume, ...]
+    files: Mapping[str, str]
+    """To write beside the inventory."""
+    secrets: Mapping[str, str]
+    """To write into the directory of secrets, readable by nobody else."""
+    left: tuple[Mistake, ...]
+    """What was not carried over."""
+    changed: tuple[Mistake, ...]
+    """What works differently."""
+    own: tuple[str, ...]
+    """Keys that need no place in an inventory."""
+
+
+def convert(document: Document, variables: Mapping[str, str], files: Files, target: Target) -> Imported:
+    """Raises InventoryError with all mistakes of the file, or where nothing in it can be imported."""
+    notes = Notes(document, variables)
+    stack = Stack(notes, files, target)
+    top = Section(notes, document.content)
+    top.skip("version")
+    named = top.text("name")
+    stack.project = variables.get("COMPOSE_PROJECT_NAME") or named or stack.project
+    everything = top.sections("services")
+    jobs = _jobs(everything)
+    services = {name: section for name, section in everything.items() if _is_carried(name, section, notes, jobs)}
+    for name in services:
+        stack.add_service(name, alone=len(everything) == 1)
+    _read_volumes(top, stack)
+    _read_shared(top, stack)
+    read_networks(top, services, stack)
+    if "include" in top:
+        notes.mistake(("include",), "picluster reads one file", WHOLE)
+    all_keys = []
+    for name, section in services.items():
+        keys = Keys(stack.names[name])
+        read_service(section, keys, stack)
+        add_hosts(name, section, keys, stack)
+        if unreadable := [option for option in keys.options if not option.isprintable()]:
+            notes.mistake(section.path, f"{quoted(unreadable[0])} has characters that no option may have", "Remove them")
+        all_keys.append(keys)
+    top.finish({})
+    notes.raise_if_any()
+    if not all_keys:
+        raise InventoryError(notes.left)
+    left, changed = (tuple(sorted(some, key=lambda note: note.line or 0)) for some in (notes.left, notes.changed))
+    return Imported(
+        tuple(all_keys), tuple(stack.volumes.values()), stack.copies, stack.private, left, changed, tuple(notes.own)
+    )
+
+
+def proposed_name(document: Document, folder: str) -> str:
+    """For all that comes from this file: that of its only service, or that of its folder."""
+    named, services = document.content.get("name"), document.content["services"]
+    if isinstance(services, dict) and len(services) == 1:
+        return joined(str(next(iter(services))), "")
+    return joined(named if isinstance(named, str) and named else folder, "")
+
+
+def _jobs(services: Mapping[str, Section]) -> set[str]:
+    """Services for whose end others wait."""
+    waits = [pair for section in services.values() for pair in section.sections("depends_on").items()]
+    for _, inner in waits:
+        inner.skip("restart", "required")
+    return {name for name, inner in waits if inner.text("condition") == "service_completed_successfully"}
+
+
+def _is_carried(name: str, section: Section, notes: Notes, jobs: set[str]) -> bool:
+    """Whether it can run as a service of picluster. Otherwise that was noted, or it is a mistake."""
+    network = section.text("network_mode") or ""
+    if "extends" in section:
+        notes.mistake(section.at("extends"), "picluster reads one file", WHOLE)
+        return True
+    if "image" not in section and "build" in section:
+        mend = f"Build it for the Pis' processor, push it to a registry, and write image: REGISTRY/{name}:1 here"
+        notes.leave(section.at("build"), f"{name} is left out: picluster builds no images", mend)
+    elif "image" not in section:
+        notes.mistake(section.path, "it has no image", "Write image: and the name of one")
+    elif section.texts("profiles"):
+        wrong = f"{name} is left out: Compose starts it only with --profile"
+        notes.leave(section.at("profiles"), wrong, "Delete profiles, and import it again, if it should always run")
+    elif network.startswith(("service:", "container:")):
+        wrong = f"{name} is left out: it uses the network of another container, such as a VPN, and would run without it"
+        notes.leave(section.at("network_mode"), wrong, "Leave both where they are, or delete network_mode")
+    elif name in jobs:
+        wrong = f"{name} is left out: it ends when its work is done, and services go on"
+        notes.leave(section.path, wrong, "Run it by hand on the node, with podman run")
+    else:
+        if network not in ("", "host", "bridge", "default"):
+            notes.leave(section.at("network_mode"), f"picluster has no network {network}", "It uses the default one now")
+        return True
+    section.skip(*section.keys)
+    return False
+
+
+def _read_volumes(top: Section, stack: Stack) -> None:
+    for name, section in top.sections("volumes").items():
+        options = section.section("driver_opts")
+        device, kind = options.text("device") or "", options.text("type") or "none"
+        options.skip("o")
+        external = section.flag("external") or section.is_section("external")
+        docker_name = section.text("name") or (name if external else f"{stack.project}_{name}")
+        if kind not in ("none", "bind", "tmpfs", "ext4"):
+            mend = f"Mount it on the node, and write the directory as path of the volume {name}"
+            stack.notes.leave(options.path, f"the data is on a file server ({kind})", mend)
+            device = ""
+        elif device.startswith("/dev/"):
+            mend = f"Mount it on the node, and write the directory as path of the volume {name}"
+            stack.notes.leave(options.path, f"the data is on the disk {device}", mend)
+            device = ""
+        elif (driver := section.text("driver")) not in (None, "local"):
+            stack.notes.leave(
+                section.at("driver"), f"picluster has no driver {driver}", "The data is on the node's disk now"
+            )
+        section.skip(*section.keys)
+        stack.declared[name] = Declared(docker_name, posixpath.normpath(device) if device.startswith("/") else "")
+
+
+def _read_shared(top: Section, stack: Stack) -> None:
+    """Files that services share."""
+    for kind in ("configs", "secrets"):
+        for name, section in top.sections(kind).items():
+            variable = section.text("environment")
+            content = stack.notes.variables.get(variable or "", "") or section.text("content") or ""
+            if section.flag("external"):
+                stack.notes.leave(section.at("external"), "only Swarm keeps it", "Write file: and the path of a file")
+            section.skip("name", "template_driver", "driver", "labels")
+            stack.shared[kind][name] = Shared(section.text("file") or "", content)

@@ -1,0 +1,1 @@
+"""Services in containers: their keys in the inventory, their images, and their Podman units."""

@@ -1,0 +1,100 @@
+"""The folders and devices that a container sees, and the program that prepares its folders at each start.
+
+Every folder is a plain bind mount, whose owner and mode Podman never changes. Podman's own volumes are not used for data:
+before version 5.2 the first container on each node gives their top folder to the image's owner, whatever it contains.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from picluster.core.model.containers import LOCAL_DATA, Container, Mount, is_within
+from picluster.core.model.services import Service
+
+__all__ = ["STARTER", "STARTER_TEXT", "Mounts", "device_option", "mounts_of", "option_values"]
+
+STARTER = "/usr/local/libexec/picluster-start-container"
+STARTER_TEXT = r"""#!/bin/sh
+# Written by picluster. Usage: picluster-start-container NAME IMAGE USER [FOLDER PATH]... -- COMMAND...
+#
+# A FOLDER that is empty and belongs to root gets what a new volume at PATH would get from the image: files, owner and
+# mode. Every other folder stays as it is. Then COMMAND runs in place of this program.
+set -eu
+helper=$1.first image=$2 user=$3
+shift 3
+while [ "$1" != -- ]; do
+    mkdir -p "$1"
+    if [ -n "$(find "$1/" -maxdepth 0 -empty -uid 0)" ]; then
+        # The helper never runs: `init` fills its volume, and only needs an entry point that exists.
+        podman rm --force --ignore --volumes "$helper"
+        podman create --name="$helper" --pull=never --network=none --cgroups=disabled --sdnotify=ignore \
+            --image-volume=ignore ${user:+"--user=$user"} --volume="$2" \
+            --volume=/usr/bin/true:/.true:ro --entrypoint=/.true "$image"
+        podman init "$helper"
+        filled=$(podman inspect --format='{{range .Mounts}}{{if .Name}}{{.Source}}{{end}}{{end}}' "$helper")
+        cp --archive "${filled:?}/." "$1/"
+        podman rm --force --volumes "$helper"
+    fi >/dev/null
+    shift 2
+done
+shift
+exec "$@"
+"""
+TARGET = re.compile(r"(?:^|,)(?:target|dst|destination)=([^,]*)")
+"""In the value of `--mount`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Mounts:
+    bound: tuple[Mount, ...]
+    """All that the container sees."""
+    filled: tuple[Mount, ...]
+    """The folders that get the image's files while they are empty; outer ones first."""
+    local: tuple[Mount, ...]
+    """Where the image keeps data and the inventory names no volume. Each node has its own folder for it."""
+
+
+def mounts_of(service: Service, container: Container, declared: Sequence[str]) -> Mounts:
+    """`declared` are the paths that the image names as VOLUME. Podman would hide each behind an unnamed volume, also inside
+    the owner's volume, and delete that at every stop."""
+    filled = [mount for mount in container.mounts if not mount.read_only and _is_data(mount.source, service)]
+    local: list[Mount] = []
+    taken = {*_targets(container.options), *(posixpath.normpath(mount.target) for mount in container.mounts)}
+    for path in () if option_values(container.options, "--image-volume") else sorted(set(declared) - taken):
+        around = [mount for mount in (*container.mounts, *local) if is_within(path, mount.target)]
+        outer = max(around, key=lambda mount: len(mount.target), default=None)
+        if outer is None or outer.read_only:
+            local.append(Mount(f"{LOCAL_DATA}/{service.name}{path}", path))
+            filled.append(local[-1])
+        elif outer in filled:
+            filled.append(Mount(f"{outer.source}/{posixpath.relpath(path, outer.target)}", path))
+    return Mounts((*container.mounts, *local), tuple(sorted(filled, key=lambda mount: mount.source)), tuple(local))
+
+
+def device_option(path: str) -> str:
+    """Gives the container the device under this name. With one path, `--device` follows a link such as
+    /dev/serial/by-id/…, and uses the name of its target; and it cannot take a name with a colon."""
+    if ":" in path:
+        return f'--mount=type=bind,"source={path}","destination={path}"'
+    return f"--device={path}:{path}"
+
+
+def option_values(options: Sequence[str], *names: str) -> list[str]:
+    """The values of an option of Podman, written as one word or as two."""
+    joined = (f"{word}={after}" if word in names else word for word, after in zip(options, (*options[1:], ""), strict=False))
+    return [word.partition("=")[2] for word in joined if word.partition("=")[0] in names]
+
+
+def _is_data(path: str, service: Service) -> bool:
+    return any(is_within(path, volume.path) for volume in service.volumes)
+
+
+def _targets(options: Sequence[str]) -> Iterator[str]:
+    """The paths in the container at which options mount something."""
+    found = [value.partition(":")[0] for value in option_values(options, "--tmpfs")]
+    found += [value.split(":")[:2][-1] for value in option_values(options, "--volume", "-v")]
+    found += [path for value in option_values(options, "--mount") for path in TARGET.findall(value)]
+    return map(posixpath.normpath, found)

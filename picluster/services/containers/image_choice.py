@@ -1,0 +1,161 @@
+"""Chooses the container images for each node, and fetches them to this machine before they are sent.
+
+A tag such as `2` names another image after each release. So the first run notes which image it found, in a file beside the
+inventory, and every node gets that one, also nodes that come later:
+
+    home.images.json    {"docker.io/koenkk/zigbee2mqtt:2": "sha256:…"}
+
+`picluster services update` looks for newer ones.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Protocol
+
+from picluster.core.model.file_format import newer_format
+from picluster.core.model.inventory import Inventory
+from picluster.errors import ImageError, PiclusterError, ProvisionError
+from picluster.provision.facts import Facts
+from picluster.provision.plan import Plan
+from picluster.provision.steps import LoadImage, StoredBlob
+from picluster.services.containers.image import (
+    Layer,
+    NodeImage,
+    Reference,
+    chosen_manifest,
+    platforms_of,
+    read_architecture,
+    read_layers,
+    read_volumes,
+)
+from picluster.services.install.desired_services import services_of
+
+__all__ = ["ContainerImages", "Notes", "Registry", "read_notes", "written_notes"]
+
+MEGABYTE = 1_000_000
+REPORT_S = 10.0
+
+
+class Registry(Protocol):
+    """The registries of images, and what was fetched from them."""
+
+    def document(self, reference: Reference, which: str) -> bytes:
+        """The index or manifest with this tag or digest. Raises ImageError."""
+        ...
+
+    def blob(self, layer: Layer) -> StoredBlob: ...
+
+    def has(self, digest: str) -> bool:
+        """Whether this layer is here."""
+        ...
+
+    def fetch(self, reference: Reference, layer: Layer, tell: Callable[[int], None]) -> None:
+        """`tell` receives the number of bytes so far. Raises ImageError."""
+        ...
+
+
+Notes = Mapping[str, str]
+"""The digest of each image, `sha256:…`, by its reference."""
+
+
+def read_notes(text: str, source: str) -> Notes:
+    """Raises PiclusterError where the file is damaged, or a later version wrote it."""
+    try:
+        found = json.loads(text)
+        if newer := newer_format(found):
+            raise PiclusterError(f"{source}: {newer}. Use the picluster that wrote it, or a newer one")
+        return {str(name): str(digest) for name, digest in found.items()}
+    except (ValueError, AttributeError):
+        mend = "Correct it, or delete it: then the next run notes the present versions"
+        raise PiclusterError(f"{source} is not the list of images that picluster writes. {mend}") from None
+
+
+def written_notes(notes: Notes) -> str:
+    return json.dumps(dict(sorted(notes.items())), indent=2) + "\n"
+
+
+@dataclass
+class ContainerImages:
+    """`notes` are those of the file; new ones are added."""
+
+    registry: Registry
+    notes: dict[str, str]
+    keep: Callable[[Notes], None]
+    """Writes them."""
+    tell: Callable[[str], None]
+
+    def for_nodes(self, inventory: Inventory, facts: Mapping[str, Facts]) -> Mapping[str, Mapping[str, NodeImage | str]]:
+        """The images of the services that may run on each of these nodes; a text is the reason why one is missing."""
+        found: dict[str, dict[str, NodeImage | str]] = {}
+        for name, one in facts.items():
+            node = inventory.node(name)
+            services = services_of(inventory, node) if node else ()
+            references = [service.container.image for service in services if service.container]
+            found[name] = {reference: self._for_node(reference, one) for reference in dict.fromkeys(references)}
+        return found
+
+    def latest(self, reference: str) -> str:
+        """The digest of the image that the tag names now. Raises ImageError."""
+        place = Reference.read(reference)
+        return f"sha256:{hashlib.sha256(self.registry.document(place, place.tag)).hexdigest()}"
+
+    def fetch(self, plan: Plan) -> None:
+        """Get everything that the plan sends to nodes. Raises ImageError, and then nothing has changed on any node."""
+        steps = [step for node in plan.nodes for step in node.steps if isinstance(step, LoadImage)]
+        if steps:
+            self.keep(self.notes)
+        for step in {step.number: step for step in steps}.values():
+            missing = [part for part in step.parts if not self.registry.has(part.digest)]
+            whole = sum(part.size for part in missing)
+            report = _Report(step.reference, whole, self.tell)
+            for part in missing:
+                self.registry.fetch(Reference.read(step.reference), Layer(part.digest, part.size), report.so_far)
+                report.before += part.size
+
+    def _for_node(self, text: str, facts: Facts) -> NodeImage | str:
+        try:
+            return self._found(text, facts)
+        except (ImageError, ProvisionError) as error:
+            return str(error)
+
+    def _found(self, text: str, facts: Facts) -> NodeImage:
+        reference, platforms = Reference.read(text), platforms_of(facts)
+        if not reference.digest and text not in self.notes:
+            self.notes[text] = self.latest(text)
+        digest = reference.digest or self.notes[text]
+        manifest = self.registry.document(reference, digest)
+        chosen = chosen_manifest(manifest, platforms)
+        if chosen is not None:
+            manifest = self.registry.document(reference, f"sha256:{chosen}")
+        layers = read_layers(manifest)
+        self.registry.fetch(reference, layers[0], lambda _size: None)
+        configuration = b"".join(self.registry.blob(layers[0]).pieces())
+        if chosen is None:
+            made_for = read_architecture(configuration)
+            if made_for not in {architecture for architecture, _ in platforms}:
+                raise ProvisionError(f"it is not made for this board: {platforms[0][0]} is needed, and it is for {made_for}")
+        parts = tuple(map(self.registry.blob, layers))
+        digest = hashlib.sha256(manifest).hexdigest()
+        return NodeImage(text, layers[0].digest, manifest, digest, parts, read_volumes(configuration))
+
+
+@dataclass
+class _Report:
+    """Reports now and then how far a download is."""
+
+    reference: str
+    whole: int
+    tell: Callable[[str], None]
+    before: int = 0
+    told_s: float = 0.0
+
+    def so_far(self, size: int) -> None:
+        now_s = time.monotonic()
+        if now_s >= self.told_s + REPORT_S:
+            self.told_s = now_s
+            self.tell(f"fetching {self.reference}: {(self.before + size) // MEGABYTE} of {self.whole // MEGABYTE} MB")

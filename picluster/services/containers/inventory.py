@@ -1,0 +1,122 @@
+"""The keys of `[services.NAME]` that describe a container, its ports and its data."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from picluster.core.model.containers import Container, Mount, Port, Volume, place_of
+from picluster.inventory.value_reader import Table, quoted, suggestion
+from picluster.volumes.inventory import is_path
+
+__all__ = ["CONTAINER_KEYS", "Data", "is_argument", "read_container", "read_data", "read_ports"]
+
+CONTAINER_KEYS = ("command", "network", "environment", "options")
+"""Keys that need an `image`."""
+IMAGE = re.compile(
+    r"(?:[A-Za-z0-9-]+(?:\.[A-Za-z0-9-]+)*(?::\d{1,5})?/)?"
+    r"[a-z0-9]+(?:(?:[._/]|__|-+)[a-z0-9]+)*"
+    r"(?::\w[\w.-]{0,127})?(?:@sha256:[0-9a-f]{64})?"
+)
+"""A registry, a name, a tag and a digest (distribution/reference, the grammar of references)."""
+HUB = "docker.io"
+"""The registry of images whose name begins with none."""
+PORT = re.compile(r"(?:(\d{1,5}):)?(\d{1,5})(?:/(tcp|udp))?")
+VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_.]*")
+EXAMPLE = '"eclipse-mosquitto:2"'
+
+Data = tuple[tuple[Volume, ...], tuple[Mount, ...]]
+"""Volumes of a service, and what its container sees."""
+
+
+def read_container(section: Table, mounts: tuple[Mount, ...], files: tuple[str, ...], service: str) -> Container | None:
+    """None where the service has no image. `files` are paths in the container of files that the inventory adds."""
+    image = section.text("image", EXAMPLE)
+    if image is None:
+        for key in CONTAINER_KEYS:
+            if key in section and "image" not in section:
+                section.add(key, "only containers have this", f"Add image = {EXAMPLE}, or delete it")
+        return None
+    if "unit" in section:
+        section.add("unit", "a container gets its own unit", "Delete unit, or image")
+    added = tuple(Mount(place_of(service, path), path, read_only=True) for path in files)
+    return Container(
+        _checked_image(section, image),
+        section.words("command", '["--verbose"]', is_argument) if "command" in section else (),
+        section.choice("network", ("bridge", "host"), "bridge") == "host",
+        _read_environment(section),
+        (*mounts, *added),
+        section.words("options", '["--cap-add=NET_ADMIN"]') if "options" in section else (),
+    )
+
+
+def is_argument(word: str) -> bool:
+    """Whether a container's command may have this word: also an empty one, or a script of several lines."""
+    return word.replace("\n", "").replace("\t", "").isprintable()
+
+
+def _checked_image(section: Table, image: str) -> str:
+    """With its registry."""
+    if not IMAGE.fullmatch(image):
+        section.add("image", f"{quoted(image)} is no image", f"Write its name and tag, image = {EXAMPLE}")
+    first, slash, rest = image.partition("/")
+    if first == HUB and rest and "/" not in rest:
+        return f"{HUB}/library/{rest}"
+    if slash and (set(first) & set(".:") or first == "localhost"):
+        return image
+    return f"{HUB}/{image}" if slash else f"{HUB}/library/{image}"
+
+
+def _read_environment(section: Table) -> tuple[tuple[str, str], ...]:
+    found = section.settings("environment", '{ TZ = "Europe/Berlin" }')
+    for name, value in found.items():
+        if not VARIABLE.fullmatch(name):
+            section.add("environment", f"{quoted(name)} is no name of a variable", "Use letters, digits and underscores")
+        if set(value) & set("\n\r\0"):
+            section.add("environment", f"the value of {name} has several lines", "Put it into a file, with the key files")
+    return tuple(found.items())
+
+
+def read_ports(section: Table, *, mapped: bool) -> tuple[Port, ...]:
+    """`mapped`: whether the port in the container may differ."""
+    ports = []
+    for text in section.names("ports", '["8080:80"]') or ():
+        found = PORT.fullmatch(text)
+        numbers = (int(found[1] or found[2]), int(found[2])) if found else (0, 0)
+        if found is None or not all(0 < number < 65_536 for number in numbers):
+            mend = 'Write the port on the node and the one in the container, "8080:80", or one for both, "53/udp"'
+            section.add("ports", f"{quoted(text)} is no port", mend)
+        elif numbers[0] != numbers[1] and not mapped:
+            wrong = f"{quoted(text)} names two ports, but the service uses the node's network"
+            section.add("ports", wrong, f'Write "{numbers[1]}"')
+        else:
+            ports.append(Port(*numbers, found[3] or "tcp"))
+    return tuple(ports)
+
+
+def read_data(section: Table, volumes: Mapping[str, Volume]) -> Data:
+    """The key `volumes`: names of volumes, and paths of the node."""
+    used: list[Volume] = []
+    mounts: list[Mount] = []
+    for text in section.names("volumes", '["home:/config"]') or ():
+        source, _, rest = text.partition(":")
+        target, _, how = rest.partition(":")
+        volume = volumes.get(source)
+        if source.startswith("/"):
+            if not is_path(source):
+                section.add("volumes", f"{quoted(source)} is no path", "Write it without .. and special characters")
+            target = target or source
+        elif volume is None:
+            mend = suggestion(source, tuple(volumes)) if volumes else f"Add a section [volumes.{source or 'data'}]"
+            section.add("volumes", f"{quoted(source)} names no volume", mend)
+            continue
+        else:
+            used.append(volume)
+            source = volume.path
+            target = target or source
+        if not is_path(target) or how not in ("", "ro", "rw"):
+            mend = 'Write the volume and the path in the container, "home:/config", and :ro after it for reading only'
+            section.add("volumes", f"{quoted(text)} is no volume of a container", mend)
+            continue
+        mounts.append(Mount(source, target, read_only=how == "ro"))
+    return tuple(dict.fromkeys(used)), tuple(mounts)

@@ -1,0 +1,181 @@
+"""Stops, starts and restarts services: sends the request to an agent, and waits until the cluster reports the result.
+
+Any agent takes a request to stop or start, and spreads it. A restart goes to the node on which the service runs.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
+from typing import Protocol, TypeVar
+
+from picluster.agent.clients.agent_client import ask_agent, ask_status
+from picluster.core.model.inventory import Node
+from picluster.core.model.services import Run, Service, ServiceState
+from picluster.core.model.snapshot import ClusterSnapshot, ServiceNodeView, ServiceView
+from picluster.core.texts.services import told_state
+from picluster.errors import ControlError, ProvisionError
+from picluster.provision.nodes.pool import NodePool
+from picluster.provision.nodes.shell import Shell
+
+__all__ = ["Cluster", "Remote", "broken", "change", "places", "until", "until_back", "view_of"]
+
+Value = TypeVar("Value")
+
+ASK_S = 60.0
+"""How long a node may be silent after a request."""
+LOOK_S = 0.5
+NOTICE_S = 1.0
+"""How long after a restart request the agent may still report the service's old state."""
+STEADY_S = 2
+"""A service without a check counts as healthy when it has run for so long."""
+PATIENCE_S = 90.0
+"""How long one service may take to start or to stop."""
+ALIVE = (ServiceState.STARTING, ServiceState.RUNNING, ServiceState.UNWELL, ServiceState.STOPPING)
+
+
+class Cluster(Protocol):
+    """Access to the agents of a cluster."""
+
+    def snapshot(self) -> ClusterSnapshot: ...
+
+    def ask(self, node: str | None, request: Mapping[str, str]) -> None:
+        """Send the request to that node's agent; None: to any."""
+        ...
+
+
+class Remote:
+    """Access over SSH, through one of the reached agents: the one that knows most services, then the one with most living
+    voters. Agents of 0.1.0 know no services."""
+
+    def __init__(self, pool: NodePool, nodes: Sequence[Node]) -> None:
+        """Raises ControlError if no agent answers."""
+        self._pool = pool
+        self._nodes = {node.name: node for node in nodes}
+        outcomes = pool.each(nodes, lambda _, shell: ask_status(shell).cluster, ASK_S)
+        known = {name: one.value for name, one in outcomes.items() if one.value is not None}
+        if not known:
+            reasons = "; ".join(f"{name}: {one.failure}" for name, one in outcomes.items())
+            raise ControlError(f"no agent answers: {reasons}")
+        self._node = max(known, key=lambda name: (len(known[name].services), len(known[name].quorum.alive)))
+
+    def snapshot(self) -> ClusterSnapshot:
+        return self._each(self._node, lambda _, shell: ask_status(shell).cluster)
+
+    def ask(self, node: str | None, request: Mapping[str, str]) -> None:
+        self._each(node or self._node, lambda _, shell: ask_agent(shell, **request))
+
+    def _each(self, name: str, task: Callable[[Node, Shell], Value]) -> Value:
+        outcome = self._pool.each([self._nodes[name]], task, ASK_S, quietly=True)[name]
+        if outcome.value is None:
+            raise ControlError(f"{name}: {outcome.failure}")
+        return outcome.value
+
+
+def view_of(snapshot: ClusterSnapshot, service: str) -> ServiceView:
+    """Raises ControlError if the agents do not know the service."""
+    found = next((one for one in snapshot.services if one.name == service), None)
+    if found is None:
+        there = ", ".join(one.name for one in snapshot.services) or "none"
+        raise ControlError(f"the agents know no service {service}, only: {there}. For a new one, run picluster up first")
+    return found
+
+
+def places(service: ServiceView) -> tuple[str, ...]:
+    """The nodes on which it runs; otherwise those on which it tried to start."""
+    tried = (one.node for one in service.nodes if one.state in (*ALIVE, ServiceState.FAILED))
+    return service.runs_on or tuple(tried)
+
+
+def change(cluster: Cluster, deed: str, name: str, pause: Callable[[float], None] = time.sleep) -> ServiceView:
+    """`stop`, `start` or `restart` the service, and wait until that is done; returns its state then. Several nodes restart
+    it one after the other, each when it runs again on the one before. Raises ControlError if an agent refuses."""
+    view = view_of(cluster.snapshot(), name)
+    request = {"do": f"{deed}-service", "service": name}
+    if deed == "stop":
+        cluster.ask(None, request)
+        return _await(cluster, name, lambda now: now.stopped and not any(one.state in ALIVE for one in now.nodes), pause)
+    if deed == "start":
+        cluster.ask(None, request)
+        return _await(cluster, name, lambda now: _runs(now) or _failed(now), pause)
+    if view.stopped:
+        raise ControlError(f"{name} was stopped by hand; start it: picluster services start {name}")
+    if not places(view):
+        raise ControlError(f"{name} runs nowhere; see the reason with picluster services")
+    for node in places(view):
+        cluster.ask(node, request)
+        pause(NOTICE_S)
+        view = _await(cluster, name, partial(_settled, node), pause)
+        if node not in view.runs_on:
+            break
+    return view
+
+
+def _runs(service: ServiceView) -> bool:
+    """Whether it runs on all nodes on which it should, healthy or not."""
+    waiting = (ServiceState.STOPPED, ServiceState.STARTING, ServiceState.STOPPING)
+    return bool(service.runs_on) and (service.run is Run.ONCE or all(one.state not in waiting for one in service.nodes))
+
+
+def _settled(node: str, service: ServiceView) -> bool:
+    return node in service.runs_on or _failed(service, node)
+
+
+def _failed(service: ServiceView, node: str | None = None) -> bool:
+    return any(one.state is ServiceState.FAILED for one in service.nodes if node in (None, one.node))
+
+
+def _await(cluster: Cluster, name: str, done: Callable[[ServiceView], bool], pause: Callable[[float], None]) -> ServiceView:
+    return until(lambda: view_of(cluster.snapshot(), name), done, pause, PATIENCE_S)
+
+
+def until(
+    look: Callable[[], Value], done: Callable[[Value], bool], pause: Callable[[float], None], patience_s: float
+) -> Value:
+    """The last value of `look`: the first one that is `done`, or the one after `patience_s`."""
+    deadline = time.monotonic() + patience_s
+    while not done(seen := look()) and time.monotonic() < deadline:
+        pause(LOOK_S)
+    return seen
+
+
+def broken(snapshot: ClusterSnapshot, changing: Mapping[str, Collection[str]], asked: Collection[str]) -> str:
+    """Why a change of services must not continue: a node that already has the new files, and was `asked`, reports that its
+    copy failed or is unhealthy. `changing`: the nodes that still need the change, by unit. Empty if there is none."""
+    for service in snapshot.services:
+        for one in service.nodes if service.unit in changing else ():
+            troubled = one.state in (ServiceState.FAILED, ServiceState.UNWELL)
+            if troubled and one.node in asked and one.node not in changing[service.unit]:
+                return f"{service.name} with its new files: {told_state(one)}. See picluster services logs {service.name}"
+    return ""
+
+
+def until_back(shell: Shell, node: str, service: Service, pause: Callable[[float], None]) -> None:
+    """After a restart: wait until the service runs and has passed a new check. Raises ProvisionError if it fails or takes
+    too long."""
+    began_s, check = time.monotonic(), service.check
+
+    def look() -> ServiceNodeView | None:
+        try:
+            view = view_of(ask_status(shell).cluster, service.name)
+        except ControlError:
+            return None  # the agent may be restarting too
+        return next((one for one in view.nodes if one.node == node), None)
+
+    def well(seen: ServiceNodeView | None) -> bool:
+        if seen is None or seen.state is not ServiceState.RUNNING:
+            return False
+        if check is None:
+            return seen.for_s >= STEADY_S
+        return seen.passed_s is not None and seen.passed_s < time.monotonic() - began_s - NOTICE_S
+
+    pause(NOTICE_S)
+    patience_s = service.start_s + (check.failures * check.every_s if check else 0)
+    seen = until(look, lambda one: well(one) or (one is not None and one.state is ServiceState.FAILED), pause, patience_s)
+    if not well(seen):
+        why = told_state(seen) if seen else "the agent there does not report it"
+        if seen and seen.state is ServiceState.RUNNING:
+            why = "it has not passed its check" if check else "it keeps restarting"
+        see = f"See picluster services logs {service.name}"
+        raise ProvisionError(f"{service.name} is not healthy after its restart: {why}. {see}")

@@ -1,0 +1,269 @@
+"""One turn of the executor: read the agent's requests and the state of all services, then act by the rules of
+`picluster.services`.
+
+It never waits for a service, a disk or systemd: it sends requests to systemd, and reads the results in a later turn. Only
+the kernel has to work.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, replace
+from typing import Protocol
+
+from picluster.core.model.containers import copies_note
+from picluster.core.model.executor_messages import (
+    Answer,
+    Drain,
+    Drained,
+    Extend,
+    Guard,
+    Hold,
+    Leave,
+    Left,
+    Request,
+    Restart,
+    SendData,
+    Status,
+    Task,
+)
+from picluster.core.model.services import ServiceReport, ServiceState
+from picluster.core.model.volume_notes import closing_note
+from picluster.services.daemon.start_permits import Permits
+from picluster.services.rules.lifecycle import GONE, Effect, Kill, Permit, Reset, Start, Stop, Tenancies, UnitView
+
+__all__ = ["Executor", "World"]
+
+ASK_NS = 40_000_000
+"""Shortest time between two queries to systemd: its answers wake the executor up, too."""
+STATUS_NS = 2_000_000_000
+"""Interval of status reports to the agent while nothing changes."""
+UNCHECKED = "its copy was not checked yet"
+UNKNOWN = "unknown"
+"""The state of a unit until systemd has answered."""
+
+
+class Systemd(Protocol):
+    def start(self, unit: str) -> None: ...
+    def stop(self, unit: str) -> None: ...
+    def restart(self, unit: str) -> None: ...
+    def look(self, units: list[str]) -> None: ...
+    def state(self, unit: str) -> str: ...
+    def forget(self, unit: str) -> None: ...
+    def read(self) -> bool: ...
+
+
+class Processes(Protocol):
+    def pids(self, service: str) -> frozenset[int]: ...
+    def kill(self, service: str) -> None: ...
+
+
+class Agent(Protocol):
+    def requests(self) -> list[Request]: ...
+    def say(self, answer: Answer) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class World:
+    """The executor's access to the clock, the agent, systemd, processes and the board."""
+
+    now_ns: Callable[[], int]
+    """CLOCK_BOOTTIME."""
+    agent: Agent
+    systemd: Systemd
+    processes: Processes
+    permits: Permits
+    exists: Callable[[str], bool]
+    """Whether there is such a device."""
+    memory_mb: int
+    """The memory of this board."""
+    reset: Callable[[str], None]
+    """Resets the board; the argument is the reason."""
+    tell: Callable[[str], None]
+    """Writes a line to the journal."""
+    volume_note: Callable[[str], str | None] = lambda _volume: ""
+    """Why the copy of a volume here cannot be used, as the replicator notes it; empty where it can, None before it knows."""
+    end_wait: Callable[[str], None] = lambda _volume: None
+    """Ends the waiting of writes to a volume whose other copy is silent. A killed process could not end before."""
+
+
+class Executor:
+    """Call `turn` whenever a descriptor is readable, and `pause_s` after the last turn at the latest."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        found = dict(world.permits.read())
+        self._tasks = {task.name: task for task in found}
+        """Every service that may not run twice, by name."""
+        self._tenancies = Tenancies({task.name: life_end_ns for task, life_end_ns in found.items()})
+        self._draining: dict[str, Drain] = {}
+        """By address, the requests that are under way."""
+        self._told: tuple[ServiceReport, ...] = ()
+        self._told_ns = 0
+        self._maintenance = False
+        self._asked_ns = 0
+        self._due_ns = 0
+        self.pause_s = 0.0
+
+    def turn(self) -> None:
+        world = self._world
+        changed, requests = world.systemd.read(), world.agent.requests()
+        if not changed and not requests and (left_ns := self._due_ns - world.now_ns()) > 0:
+            # systemd also sends signals about units that a query made it load. To query again after each signal would be an
+            # endless loop, in a process with real-time priority.
+            self.pause_s = left_ns / 1e9
+            return
+        for request in requests:
+            self._obey(self._hear(request))
+        views = self._look()
+        now_ns = world.now_ns()
+        guarded = [task for task in self._tasks.values() if task.once]
+        effects = self._tenancies.tick(now_ns, guarded, views)
+        self._obey(effects)
+        for started in (effect.task for effect in effects if isinstance(effect, Start)):
+            # After a kill it has been `failed`: that is not the result of this start.
+            world.systemd.forget(started.unit)
+            views[started.name] = replace(views.get(started.name, GONE), state=UNKNOWN)
+        self._end_draining()
+        self._report(now_ns, list(self._tasks.values()), views)
+        # systemd alone looks after services that run on every node, so they need no polling.
+        watched = {task.name: views[task.name] for task in guarded}
+        now_ns = world.now_ns()
+        pause_ns = min(self._tenancies.pause_ns(now_ns, watched), ASK_NS if self._draining else STATUS_NS)
+        self._due_ns, self.pause_s = now_ns + pause_ns, pause_ns / 1e9
+
+    def _hear(self, request: Request) -> Collection[Effect]:
+        match request:
+            case Guard():
+                self._maintain(on=request.maintenance)
+                self._guard(request.tasks)
+                return ()
+            case Hold():
+                self._maintain(on=request.maintenance)
+                self._guard(request.tasks)
+                return self._tenancies.hold(request.address, request.until_ns, request.tasks)
+            case Extend():
+                return self._tenancies.extend(request.address, request.until_ns)
+            case Leave():
+                self._guard(request.tasks)
+                return self._tenancies.leave(request.address, request.number, request.until_ns, request.tasks)
+            case Drain():
+                self._world.tell(f"lets the requests to {request.address} end")
+                self._world.systemd.stop(request.unit)
+                self._world.systemd.forget(request.unit)
+                self._draining[request.address] = request
+                return ()
+            case Restart():
+                return self._restart(request.service)
+            case SendData():
+                return ()  # it is for the replicator
+
+    def _maintain(self, *, on: bool) -> None:
+        if on != self._maintenance:
+            self._world.tell("maintenance began: no service is started or stopped" if on else "maintenance ended")
+        self._maintenance = on
+        self._tenancies.maintain(on=on)
+
+    def _guard(self, tasks: Collection[Task]) -> None:
+        """Add these services to the guarded ones. A service that has left the inventory stays guarded until the next boot,
+        since it may still run."""
+        self._tasks.update((task.name, task) for task in tasks)
+        for task in () if self._maintenance else tasks:
+            if task.stopped and not task.once and self._world.systemd.state(task.unit) == "active":
+                self._world.tell(f"stops {task.name} ({task.unit}): ordered by a user")
+                self._world.systemd.stop(task.unit)
+
+    def _end_draining(self) -> None:
+        """Answer where the unit has stopped, and start it again for the next time."""
+        for drain in list(self._draining.values()):
+            if self._world.systemd.state(drain.unit) in ("inactive", "failed"):
+                del self._draining[drain.address]
+                self._world.agent.say(Drained(drain.address, drain.number))
+                self._world.systemd.start(drain.unit)
+
+    def _restart(self, service: str) -> Collection[Effect]:
+        task = self._tasks.get(service)
+        if task is None or task.stopped or self._maintenance:
+            return ()
+        if task.once:
+            return self._tenancies.restart(service, self._world.now_ns())
+        self._world.tell(f"restarts {service} ({task.unit})")
+        self._world.systemd.restart(task.unit)
+        return ()
+
+    def _look(self) -> dict[str, UnitView]:
+        systemd, processes = self._world.systemd, self._world.processes
+        now_ns = self._world.now_ns()
+        if now_ns >= self._asked_ns + ASK_NS:
+            self._asked_ns = now_ns
+            draining = (drain.unit for drain in self._draining.values())
+            systemd.look([*(task.unit for task in self._tasks.values()), *draining])
+        return {
+            name: UnitView(systemd.state(task.unit) or UNKNOWN, processes.pids(name), self._is_sending(task, now_ns))
+            for name, task in self._tasks.items()
+        }
+
+    def _is_sending(self, task: Task, now_ns: int) -> bool:
+        notes = (self._world.volume_note(closing_note(volume)) or "" for volume in task.volumes)
+        return any(note.isdecimal() and now_ns < int(note) for note in notes)
+
+    def _obey(self, effects: Collection[Effect]) -> None:
+        world = self._world
+        for effect in effects:
+            match effect:
+                case Permit():
+                    self._permit(effect)
+                case Start(task=task):
+                    world.tell(f"starts {task.name} ({task.unit})")
+                    world.systemd.start(task.unit)
+                case Stop(task=task):
+                    world.tell(f"stops {task.name} ({task.unit})")
+                    world.systemd.stop(task.unit)
+                case Kill(task=task):
+                    world.tell(f"kills {task.name}: its lease ends")
+                    world.processes.kill(task.name)
+                case Reset():
+                    world.tell(f"resets this board: {effect.reason}")
+                    world.reset(effect.reason)
+                case Left():
+                    world.agent.say(effect)
+        self._release_writes([effect.task for effect in effects if isinstance(effect, Kill)])
+
+    def _release_writes(self, killed: Collection[Task]) -> None:
+        """Only if no program is left that could be told of a write which the other node lacks."""
+        for volume in {volume for task in killed for volume in task.volumes}:
+            others = (task for task in self._tasks.values() if volume in task.volumes and task not in killed)
+            if not any(self._world.processes.pids(task.name) for task in others):
+                self._world.end_wait(volume)
+
+    def _permit(self, permit: Permit) -> None:
+        try:
+            self._world.permits.write(permit, self._tasks[permit.service])
+        except OSError as error:
+            self._world.tell(f"cannot record the lease of {permit.service}: {error}")
+
+    def _report(self, now_ns: int, tasks: list[Task], views: dict[str, UnitView]) -> None:
+        reports = tuple(self._judged(report) for report in self._tenancies.reports(now_ns, tasks, views))
+        changed = [(one.service, one.state, one.note) for one in reports] != [
+            (one.service, one.state, one.note) for one in self._told
+        ]
+        if changed or now_ns >= self._told_ns + STATUS_NS:
+            self._told, self._told_ns = reports, now_ns
+            self._world.agent.say(Status(reports))
+
+    def _judged(self, report: ServiceReport) -> ServiceReport:
+        """The report, with the state `MISSING` where this board lacks a device or memory that the service needs, and a note
+        while there is one copy of its data."""
+        task = self._tasks[report.service]
+        missing = [f"no {device}" for device in task.devices if not self._world.exists(device)]
+        if task.image and not self._world.exists(task.image):
+            missing.append("no image; run picluster up")
+        if task.memory_mb > self._world.memory_mb:
+            missing.append(f"needs {task.memory_mb} MB of memory, and this board has {self._world.memory_mb}")
+        notes = map(self._world.volume_note, task.volumes)  # last, since a planned move can bring a copy up to date
+        missing += filter(None, (UNCHECKED if note is None else note for note in notes))
+        if not missing:
+            copies = "; ".join(dict.fromkeys(filter(None, map(self._world.volume_note, map(copies_note, task.volumes)))))
+            return replace(report, note=copies) if copies and report.state is ServiceState.RUNNING else report
+        self._tenancies.forgive(report.service)
+        return replace(report, state=ServiceState.MISSING, note=missing[0])

@@ -1,0 +1,73 @@
+"""Starts the executor with its adapters: the only module in `picluster.services.daemon` that chooses adapters."""
+
+from __future__ import annotations
+
+import os
+import select
+import sys
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+
+from picluster.agent.system.executor_socket import EXECUTOR_SOCKET, ExecutorEnd
+from picluster.agent.system.service_processes import ServiceProcesses
+from picluster.core.model.services import LEASES
+from picluster.core.ports import Order
+from picluster.core.system import board_reset
+from picluster.core.system.clock import BootClock
+from picluster.core.system.realtime import become_urgent
+from picluster.core.system.sd_notify import Supervisor
+from picluster.core.system.signals import Signals
+from picluster.core.system.systemd import Systemd
+from picluster.services.daemon.daemon import Executor, World
+from picluster.services.daemon.start_permits import Permits
+from picluster.volumes.system.drbd_kernel import end_wait
+from picluster.volumes.system.replicator_socket import read_note
+
+__all__ = ["run_executor"]
+
+
+def run_executor() -> None:
+    """Run until a signal asks to stop. Raises OSError where the executor cannot start."""
+    with ExitStack() as last:
+        agent = ExecutorEnd(EXECUTOR_SOCKET)
+        last.callback(agent.close)
+        systemd, supervisor, signals, clock = Systemd(), Supervisor(), Signals(), BootClock()
+        last.callback(supervisor.close)
+        last.callback(systemd.close)
+        for gap in become_urgent():
+            tell(gap)
+        world = World(
+            now_ns=clock.now_ns,
+            agent=agent,
+            systemd=systemd,
+            processes=ServiceProcesses(),
+            permits=Permits(Path(LEASES)),
+            exists=os.path.exists,
+            memory_mb=os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") >> 20,
+            reset=reset,
+            tell=tell,
+            volume_note=read_note,
+            end_wait=partial(end_wait, log=tell),
+        )
+        executor = Executor(world)
+        supervisor.ready()
+        while True:
+            executor.turn()
+            supervisor.alive(clock.now_ns())
+            watched = [one for one in (agent.fileno(), signals.fileno(), systemd.fileno()) if one >= 0]
+            readable, _, _ = select.select(watched, [], [], executor.pause_s)
+            if signals.fileno() in readable and Order.STOP in signals.given():
+                return
+
+
+def reset(_reason: str) -> None:
+    try:
+        board_reset.reset()
+    except OSError as error:
+        tell(f"this board cannot be reset: {error}")
+
+
+def tell(text: str) -> None:
+    """Write a line to the journal."""
+    print(text, file=sys.stderr, flush=True)

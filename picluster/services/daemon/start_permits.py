@@ -1,0 +1,46 @@
+"""Records for each service that may not run twice until when it may be started, and when it is killed.
+
+Each service has a file of its name below /run, with one line:
+
+    UNTIL LIFE-END UNIT AFTER…
+
+UNTIL is what systemd's start condition compares with /proc/uptime (`picluster.core.model.services.start_condition`), in
+hundredths of a second; LIFE-END is in nanoseconds, for the next run of the executor.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from picluster.core.model.executor_messages import Task
+from picluster.services.rules.lifecycle import Permit
+
+__all__ = ["Permits"]
+
+HUNDREDTH_NS = 10_000_000
+
+
+class Permits:
+    """The directory with one file for each service."""
+
+    def __init__(self, directory: Path) -> None:
+        """Raises OSError where the directory cannot be created."""
+        self._directory = directory
+        directory.mkdir(parents=True, exist_ok=True)
+
+    def write(self, permit: Permit, task: Task) -> None:
+        """Replace the file atomically: a reader sees the old line or the new one. Raises OSError; the old line then
+        stays."""
+        line = " ".join([str(permit.until_ns // HUNDREDTH_NS), str(permit.life_end_ns), task.unit, *task.after])
+        fresh = self._directory / f".{task.name}"
+        fresh.write_text(f"{line}\n", encoding="utf-8")
+        fresh.replace(self._directory / task.name)
+
+    def read(self) -> Iterator[tuple[Task, int]]:
+        """Every service recorded in this boot, and when it is to be killed."""
+        for file in sorted(self._directory.glob("[!.]*")):
+            with suppress(OSError, ValueError):
+                _, life_end, unit, *after = file.read_text(encoding="utf-8").split()
+                yield Task(file.name, unit, tuple(after)), int(life_end)

@@ -1,0 +1,1 @@
+"""What `picluster up` installs for services: packages, files, units, and the executor."""

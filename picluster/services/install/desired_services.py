@@ -1,0 +1,275 @@
+"""The part `services` of the wanted state: what a node needs to run the services of the inventory (docs/guides/services.md).
+
+A service that runs once may only be started by the holder of its address, but Debian starts services when it installs their
+package. So the drop-in is written before any package is installed. The node keeps a list of everything that was added, so
+that `up` can remove what the inventory no longer has.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from picluster.core.model.containers import VOLUME_CLIENT, place_of
+from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.services import Run, Service, drain_unit, slice_of, start_condition
+from picluster.provision.facts import Question
+from picluster.provision.node_context import NodeContext
+from picluster.provision.resources import HEADING, Resource, TextFile
+from picluster.provision.settings import Packages
+from picluster.services.containers import install as containers
+from picluster.services.containers.container_mounts import STARTER, STARTER_TEXT, mounts_of
+from picluster.services.containers.image import NodeImage
+from picluster.services.containers.install import (
+    UNKNOWN,
+    ContainerImage,
+    DataDirectory,
+    image_marker,
+    old_images,
+    unit_path,
+    unit_text,
+)
+from picluster.services.install.draining import drain_path, drain_text, is_drained
+from picluster.services.install.service_resources import (
+    DropIn,
+    Everywhere,
+    Leftovers,
+    Once,
+    ServiceFile,
+    drop_in_path,
+    file_entry,
+    listed,
+    unit_entry,
+)
+from picluster.volumes.install import volume_disks, volume_space
+from picluster.volumes.install.volume_sizes import size_notes
+from picluster.volumes.install.volume_space import COPIES
+
+__all__ = ["conditions", "files", "handlers", "notes", "packages", "question", "services_of"]
+
+PART = "services"
+COPYING, MIRRORING = ("btrfs-progs",), ("drbd-utils", "e2fsprogs")
+"""Packages for volumes that are copied by snapshots, and for mirrored ones."""
+UNIT_FILES = "/etc/systemd/"
+MEGABYTE = 1_000_000
+
+
+def services_of(inventory: Inventory, node: Node) -> tuple[Service, ...]:
+    """The services that the inventory plans for a node, regardless of its devices and memory."""
+    return tuple(one for one in inventory.services if node.name in {able.name for able in inventory.candidates(one)})
+
+
+def question(inventory: Inventory, node: Node) -> Question:
+    """The facts that decide what services need on a node."""
+    services = services_of(inventory, node)
+    devices = (path for service in services for path in service.devices)
+    images = (image_marker(service.name) for service in services if service.container)
+    copies = (f"{COPIES}/{one.name}" for service in services for one in service.volumes if not one.is_copied)
+    return Question(
+        secrets=tuple(images),
+        folders=tuple(dict.fromkeys(copies)),
+        devices=tuple(dict.fromkeys(devices)),
+        sizes=volume_space.files(inventory, node.name),
+        space=(COPIES,) if volume_space.files(inventory, node.name) else (),
+        modules=needed_modules(inventory, node),
+        disks=volume_disks.serials(services, node.name),
+    )
+
+
+def needed_modules(inventory: Inventory, node: Node) -> tuple[str, ...]:
+    """The modules of the kernel that the services of this node need."""
+    return tuple(dict.fromkeys(name for service in services_of(inventory, node) for name in _modules(service)))
+
+
+def conditions(context: NodeContext) -> Iterator[Resource]:
+    """Drop-ins that prevent services that run once from starting, and what the inventory says of other units of their
+    packages. They must exist before the packages are installed, which start all of their units."""
+    for service in _able(context):
+        if service.run is Run.ONCE:
+            yield _drop_in(service)
+        yield from (file for file in _files(context, service) if _is_of_another_unit(file))
+
+
+def packages(context: NodeContext) -> tuple[str, ...]:
+    """The distribution's packages for services on this node."""
+    able = _able(context)
+    found = [name for service in able for name in service.packages]
+    found += containers.PACKAGES if any(service.container for service in able) else ()
+    volumes = [volume for service in able for volume in service.volumes]
+    found += COPYING if any(volume.copy_s or volume.disks for volume in volumes) else ()
+    found += MIRRORING if any(volume.mirrored for volume in volumes) else ()
+    return tuple(dict.fromkeys(found))
+
+
+def files(context: NodeContext) -> Iterator[Resource]:
+    """Missing packages, and the files of services. A broken dpkg is repaired by the part `packages`."""
+    if any(name not in context.facts.packages for name in packages(context)):
+        yield Packages(PART, packages(context))
+    able = _able(context)
+    yield from (volume_disks.VolumeDisk(PART, serial) for serial in volume_disks.serials(able, context.node.name))
+    yield from (DataDirectory(PART, path) for path in dict.fromkeys(one.path for some in able for one in some.volumes))
+    if any(service.container for service in able):
+        yield TextFile(PART, STARTER, STARTER_TEXT.encode(), 0o755)
+    yield from _images(context)
+    for service in able:
+        yield from (file for file in _files(context, service) if not _is_of_another_unit(file))
+
+
+def handlers(context: NodeContext) -> Iterator[Resource]:
+    """Removes what has left the inventory, and restarts or reloads services whose files changed. This follows the agent,
+    which has read the inventory by then, and no longer starts a service that left it."""
+    expected = {entry for service in _expected(context) for entry in _entries(service)}
+    yield Leftovers(PART, frozenset(expected))
+    for service in _able(context):
+        brought = _files(context, service)
+        # A container sees the file that was there at its start.
+        restart_for = tuple(file for file in brought if service.container or file.path.startswith(UNIT_FILES))
+        if any(volume.is_copied for volume in service.volumes):
+            restart_for += (_drop_in(service),)  # it opens the volume
+        reload_for = tuple(file for file in brought if file not in restart_for)
+        handler: Everywhere | Once = Everywhere(PART, service.unit, restart_for, reload_for, service=service.name)
+        if service.run is Run.ONCE:
+            is_new = drop_in_path(service.unit) not in context.facts.files
+            handler = Once(PART, service.unit, restart_for, reload_for, slice=slice_of(service.name), is_new=is_new)
+        yield replace(handler, restart_meaning=f"{service.name} is unavailable while it restarts")
+        if is_drained(service):
+            unit = drain_unit(service.name)
+            drain = ServiceFile(PART, drain_path(service.name), drain_text(service).encode(), unit=unit)
+            yield from (drain, Everywhere(PART, unit, (drain,), service=service.name))
+    yield from old_images(PART, _images(context), context.facts)
+
+
+def notes(context: NodeContext) -> Iterator[str]:
+    """Services that cannot run on this node, and why; and data that no volume has."""
+    for service in services_of(context.inventory, context.node):
+        if why_not := _lack(service, context):
+            yield f"cannot run {service.name}: {why_not}"
+        elif service.container and isinstance(image := _image(service, context), NodeImage):
+            paths = [mount.target for mount in mounts_of(service, service.container, image.volumes).local]
+            if paths:
+                wrong = (
+                    f"{service.name} keeps data in {' and '.join(paths)} without a volume, so it is not copied or backed up"
+                )
+                yield f'{wrong}. Add "VOLUME:{paths[0]}" to its volumes, or "--tmpfs={paths[0]}" to its options'
+    volumes = (volume for service in _able(context) for volume in service.volumes if volume.is_copied)
+    yield from size_notes(dict.fromkeys(volumes), context.facts)
+
+
+def _lack(service: Service, context: NodeContext) -> str:
+    """What the node lacks for the service; empty where it lacks nothing."""
+    if missing := [path for path in service.devices if path not in context.facts.devices]:
+        return f"it has no {' and no '.join(missing)}"
+    memory_mb = context.facts.memory_bytes // MEGABYTE
+    if 0 < memory_mb < service.memory_mb:
+        return f"it has {memory_mb} MB of memory, but needs {service.memory_mb} MB"
+    if away := service.data_elsewhere(context.node.name):
+        return away
+    if left := [one.name for one in service.volumes if not one.is_copied and f"{COPIES}/{one.name}" in context.facts.files]:
+        return f"the data of {left[0]} is in {COPIES}, since it was copied. Write keep again, if you like with one node"
+    if without := [name for name in _modules(service) if name in context.facts.missing_modules]:
+        return f"its kernel has no module {without[0]}, which volumes that move need. Raspberry Pi OS has it"
+    if without_disk := volume_disks.lack(service, context):
+        return without_disk
+    image = _image(service, context)
+    return f"its image is not available: {image}" if isinstance(image, str) else ""
+
+
+def _modules(service: Service) -> Iterator[str]:
+    """The modules of the kernel that its volumes need."""
+    for volume in service.volumes:
+        if volume.is_copied:
+            yield from ("loop", *(["drbd"] if volume.mirrored else []))
+            yield from ["btrfs"] if volume.copy_s or volume.disks else []
+
+
+def _image(service: Service, context: NodeContext) -> NodeImage | str | None:
+    """The image for this node, or why there is none; None where the service is no container."""
+    if service.container is None:
+        return None
+    found = context.material.images
+    return UNKNOWN if found is None else found[service.container.image]
+
+
+def _images(context: NodeContext) -> tuple[ContainerImage, ...]:
+    found = ((service.name, _image(service, context)) for service in _able(context))
+    return tuple(ContainerImage(PART, name, image) for name, image in found if isinstance(image, NodeImage))
+
+
+def _able(context: NodeContext) -> tuple[Service, ...]:
+    return tuple(one for one in services_of(context.inventory, context.node) if not _lack(one, context))
+
+
+def _expected(context: NodeContext) -> Iterator[Service]:
+    """Services whose files stay on the node if they are there. A USB stick may be unplugged for a moment, and a registry
+    out of reach; without its drop-in the service would start at the next boot."""
+    there = listed(context.facts)
+    for service in services_of(context.inventory, context.node):
+        stays = unit_entry(service.unit) in there and not service.data_elsewhere(context.node.name)
+        if stays or not _lack(service, context):
+            yield service
+
+
+def _entries(service: Service) -> Iterator[str]:
+    yield unit_entry(service.unit)
+    if service.run is Run.ONCE:
+        yield file_entry(drop_in_path(service.unit))
+    if service.container:
+        yield file_entry(unit_path(service))
+    yield from (file_entry(_path(service, path)) for path, _ in (*service.files, *service.secrets))
+    yield from (file_entry(path) for path, _ in (*service.made_files, *service.certificates))
+    if is_drained(service):
+        yield from (unit_entry(drain_unit(service.name)), file_entry(drain_path(service.name)))
+
+
+def _path(service: Service, path: str) -> str:
+    """The path on the node of a file that the service sees at `path`."""
+    return place_of(service.name, path) if service.container else path
+
+
+def _drop_in(service: Service) -> DropIn:
+    """The condition runs as root, outside the service's sandbox (the plus sign, man 5 systemd.service): otherwise a service
+    without access to /run could never start."""
+    lines = (
+        "[Service]",
+        f"ExecCondition=+{start_condition(service.name)}",
+        f"Slice={slice_of(service.name)}",
+        f"TimeoutStartSec={service.start_s}",
+        f"TimeoutStopSec={service.stop_s}",
+        *(
+            f"ExecStartPre=+{VOLUME_CLIENT} open {volume.name} {service.name}"
+            for volume in service.volumes
+            if volume.is_copied
+        ),
+        *(
+            f"ExecStopPost=+{VOLUME_CLIENT} close {volume.name} {service.name}"
+            for volume in service.volumes
+            if volume.is_copied
+        ),
+    )
+    text = "".join(f"{line}\n" for line in lines)
+    return DropIn(PART, drop_in_path(service.unit), f"{HEADING}{text}".encode(), unit=service.unit)
+
+
+def _is_of_another_unit(file: ServiceFile) -> bool:
+    return file.path.startswith(UNIT_FILES) and f"/{file.unit}" not in file.path
+
+
+def _files(context: NodeContext, service: Service) -> tuple[ServiceFile, ...]:
+    """The files that the inventory adds for a service, secrets last. Any user of a container may read its secrets; on the
+    node only root can enter their directory."""
+    contents, secrets = context.material.service_files, context.material.service_secrets
+    private = 0o444 if service.container else 0o600
+    files = [(path, contents[source].content, contents[source].mode, False) for path, source in service.files]
+    files += [(path, secrets[name], private, True) for path, name in service.secrets]
+    found = [(_path(service, path), content, mode, secret) for path, content, mode, secret in files]
+    found += [(path, text.encode(), 0o644, False) for path, text in service.made_files]
+    found += [(path, secrets[name], 0o600, True) for path, name in service.certificates if name in secrets]
+    image = _image(service, context)
+    if service.container and isinstance(image, NodeImage):
+        unit = unit_text(service, service.container, image.number, image.volumes)
+        found.insert(0, (unit_path(service), unit.encode(), 0o644, False))
+    everywhere = service.run is Run.EVERYWHERE
+    return tuple(
+        ServiceFile(PART, path, content, mode, secret=secret, unit=service.unit, everywhere=everywhere)
+        for path, content, mode, secret in found
+    )

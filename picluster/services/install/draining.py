@@ -1,0 +1,65 @@
+"""Lets requests end before a service stops that belongs to the front door (docs/guides/sites.md).
+
+Beside the service runs a unit that does nothing but wait when it stops. systemd stops it first (man 5 systemd.unit, `After=`
+and `PartOf=`), whoever stops or restarts the service: `up`, a user, an upgrade of its package, or a reboot.
+
+- A service behind the door waits until nobody uses it any more: the companion tells each HAProxy to send no more requests
+  (`picluster.sites.readiness`).
+- The door waits until it has answered (`picluster.sites.system.front_door_drain`). The executor also stops this unit when
+the
+  door's address is about to move, and starts it again after that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from picluster.core.model.services import LEAVING, Service, drain_unit
+
+__all__ = ["drain_path", "drain_text", "is_drained"]
+
+NOTICED_S = 1.5
+"""Each HAProxy asks twice a second."""
+BUSY = 'ss -Htn state established "{ports}" | grep -q .'
+"""Whether the service has open connections (man 8 ss)."""
+DOOR = "-/opt/picluster/bin/python3 -m picluster.sites.system.front_door_drain"
+TEXT = """\
+[Unit]
+Description=picluster: lets the requests to {name} end before it stops
+PartOf={unit}
+After={unit} picluster-companion.service
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=/bin/rm -f {place}/{name}
+{stop}TimeoutStopSec=25s
+
+[Install]
+WantedBy={unit}
+"""
+
+
+def is_drained(service: Service) -> bool:
+    return bool(service.drained_ports or service.answers_at)
+
+
+def drain_path(service: str) -> str:
+    return f"/etc/systemd/system/{drain_unit(service)}"
+
+
+def drain_text(service: Service) -> str:
+    """The unit's file."""
+    stop = "".join(f"ExecStop={command}\n" for command in _commands(service))
+    return TEXT.format(name=service.name, unit=service.unit, place=LEAVING, stop=stop)
+
+
+def _commands(service: Service) -> Iterator[str]:
+    if service.drained_ports:
+        yield f"/bin/mkdir -p {LEAVING}"
+        yield f"/bin/touch {LEAVING}/{service.name}"
+        yield f"/bin/sleep {NOTICED_S}"
+        busy = BUSY.format(ports=" or ".join(f"sport = :{port}" for port in service.drained_ports))
+        yield f"/bin/sh -c 'for turn in $$(seq 20); do {busy} || exit 0; sleep 0.5; done'"
+    if service.answers_at:
+        yield f"{DOOR} {service.answers_at}"

@@ -1,0 +1,112 @@
+"""Reads the files that services need from this machine: files beside the inventory, and secrets.
+
+All are read before any node is contacted, so that missing files are reported before anything is changed.
+"""
+
+from __future__ import annotations
+
+import stat
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TypeVar
+
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.services import Service
+from picluster.errors import InventoryError, Mistake, PiclusterError
+from picluster.provision.node_context import Source
+from picluster.provision.secrets import OPEN_TO_OTHERS, Secrets
+from picluster.provision.steps import SMALL_BYTES
+
+__all__ = ["ServiceFiles", "read_service_files"]
+
+Value = TypeVar("Value")
+
+OWN_SECRETS = frozenset(
+    {
+        *("cluster.key", "controller", "controller.pub", "hosts", "known_hosts", "lock", "history.jsonl", "volumes.pem"),
+        *("backup", "authority", "sites"),
+    }
+)
+"""picluster's own secrets, which no service may get: each helps to control the cluster."""
+OWN_PLACES = ("/etc/picluster/", "/opt/picluster", "/var/lib/picluster/", "/etc/systemd/system/picluster")
+EXECUTABLE = 0o100
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceFiles:
+    """The contents, by their names in the inventory."""
+
+    files: Mapping[str, Source]
+    secrets: Mapping[str, bytes]
+
+
+def read_service_files(inventory: Inventory, path: Path, secrets: Secrets) -> ServiceFiles:
+    """`path` is the inventory's. Raises InventoryError with all mistakes."""
+    mistakes = [
+        Mistake(str(path), None, f"services.{name}", wrong, mend) for name, wrong, mend in _conflicts(inventory.services)
+    ]
+
+    def read(service: Service, key: str, name: str, reader: Callable[[str], Value]) -> dict[str, Value]:
+        try:
+            return {name: reader(name)}
+        except PiclusterError as error:
+            wrong, _, mend = str(error).partition(". ")
+            mistakes.append(Mistake(str(path), None, f"services.{service.name}.{key}", wrong, mend))
+            return {}
+
+    files: dict[str, Source] = {}
+    private: dict[str, bytes] = {}
+    for service in inventory.services:
+        for _, name in service.files:
+            files |= {} if name in files else read(service, "files", name, lambda one: _file(path.parent / one))
+        for _, name in service.secrets:
+            private |= {} if name in private else read(service, "secrets", name, lambda one: _secret(secrets, one))
+        for _, name in service.certificates:
+            if (secrets.directory / name).exists():
+                private |= read(service, "certificates", name, lambda one: _secret(secrets, one))
+    if mistakes:
+        raise InventoryError(mistakes)
+    return ServiceFiles(files, private)
+
+
+def _file(path: Path) -> Source:
+    """The file's content; it stays executable if it is here."""
+    content, mode = _read(path)
+    return Source(content, 0o755 if mode & EXECUTABLE else 0o644)
+
+
+def _secret(secrets: Secrets, name: str) -> bytes:
+    if name in OWN_SECRETS:
+        raise PiclusterError(f"{name} is a secret of picluster itself. Give the service a file of its own")
+    path = secrets.directory / name
+    content, mode = _read(path)
+    if mode & OPEN_TO_OTHERS:
+        raise PiclusterError(f"others may read {path}. Run: chmod 600 {path}")
+    return content
+
+
+def _read(path: Path) -> tuple[bytes, int]:
+    """The content and the mode. Raises PiclusterError with the problem and its fix."""
+    try:
+        found = path.stat()
+        if not stat.S_ISREG(found.st_mode):
+            raise PiclusterError(f"{path} is no regular file. Name each file separately")
+        if found.st_size > SMALL_BYTES:
+            limit = f"at most {SMALL_BYTES // 1024} KiB"
+            raise PiclusterError(f"{path} has {found.st_size // 1024} KiB, and may have {limit}. Install it by a package")
+        return path.read_bytes(), found.st_mode
+    except OSError as error:
+        raise PiclusterError(f"{path} cannot be read: {error.strerror}. Create it, or name another file") from error
+
+
+def _conflicts(services: tuple[Service, ...]) -> Iterator[tuple[str, str, str]]:
+    """Paths on a node that conflict: the service's name, the problem, and the fix."""
+    owners: dict[str, tuple[str, str]] = {}
+    for service in services:
+        for path, source in (*service.files, *service.secrets):
+            if path.startswith(OWN_PLACES) or path.endswith(".service.d/picluster.conf"):
+                yield service.name, f"{path} belongs to picluster itself", "Choose another path"
+            owner, other = owners.setdefault(path, (service.name, source))
+            if other != source:
+                yield service.name, f"{path} is another file of the service {owner}", "Choose another path for one of them"

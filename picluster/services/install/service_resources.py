@@ -1,0 +1,211 @@
+"""The resources of a service on a node. Each change first writes what it adds to a list in a stamp, one entry per line:
+
+    unit dnsmasq.service
+    file /etc/dnsmasq.d/home.conf
+
+A later inventory may not have the service any more, but the list still has it. `reset` uses the manifest, which has
+everything.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+
+from picluster.core.model.containers import service_of
+from picluster.core.model.services import ORDERS_FILE_NAME
+from picluster.provision import steps
+from picluster.provision.facts import Facts, Question, UnitFact
+from picluster.provision.plan import Change
+from picluster.provision.resources import Dependency, TextFile
+from picluster.provision.restarts import RUNNING, Service, digest_of, is_due
+from picluster.provision.steps import Step
+
+__all__ = [
+    "DropIn",
+    "Everywhere",
+    "Leftovers",
+    "Once",
+    "ServiceFile",
+    "drop_in_path",
+    "file_entry",
+    "listed",
+    "unit_entry",
+]
+
+LIST = "services"
+UNITS = "/etc/systemd/system"
+ORDERS = f"/run/picluster/{ORDERS_FILE_NAME}"
+
+
+def drop_in_path(unit: str) -> str:
+    return f"{UNITS}/{unit}.d/picluster.conf"
+
+
+def unit_entry(unit: str) -> str:
+    return f"unit {unit}"
+
+
+def file_entry(path: str) -> str:
+    return f"file {path}"
+
+
+def listed(facts: Facts) -> frozenset[str]:
+    """Everything that was added for services and not removed yet."""
+    return frozenset(facts.stamps.get(LIST, "").splitlines())
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceFile(TextFile):
+    """A file that a service needs."""
+
+    unit: str = ""
+    everywhere: bool = False
+    """Whether the unit runs on several nodes."""
+
+    def changes(self, facts: Facts) -> Iterator[Change]:
+        rolls = self.unit if self.everywhere and _runs(self.unit, facts) else ""
+        for change in TextFile.changes(self, facts):
+            yield _listing(replace(change, rolls=rolls), facts, unit_entry(self.unit), file_entry(self.path))
+
+
+@dataclass(frozen=True, slots=True)
+class DropIn(ServiceFile):
+    """Settings for a unit that is started and stopped with the lease of its address. systemd reads them at once, since the
+    next change may install the unit, which starts it.
+
+    The executor finds a service by its slice. A unit that runs already is outside of it, so it is stopped; the executor
+    starts it on the node that holds the lease.
+    """
+
+    def changes(self, facts: Facts) -> Iterator[Change]:
+        is_stray = self.path not in facts.files and _runs(self.unit, facts)
+        read = steps.RefreshUnit(self.unit, "stopped") if is_stray else steps.ChangeUnit(self.unit)
+        meaning = f"{self.unit} is running: it stops, and starts on the node that holds its address" if is_stray else ""
+        for change in ServiceFile.changes(self, facts):
+            yield replace(change, steps=(*change.steps, read), meaning=meaning)
+
+
+@dataclass(frozen=True, slots=True)
+class Everywhere(Service):
+    """The unit of a service that runs on every candidate. If it was stopped by hand, it stays stopped."""
+
+    service: str = ""
+    """Its name in the inventory."""
+
+    @property
+    def question(self) -> Question:
+        return Question(units=(self.name,), stamps=tuple(self.dependencies), files=(ORDERS,))
+
+    @property
+    def dependencies(self) -> Mapping[str, tuple[Dependency, ...]]:
+        return _dependencies(self)
+
+    def changes(self, facts: Facts) -> Iterator[Change]:
+        if self.service in _stopped_by_hand(facts):
+            yield from self._noted(facts)
+            return
+        for change in Service.changes(self, facts):
+            runs = _runs(self.name, facts)
+            told = replace(change, meaning=change.meaning if runs else "", rolls=self.name if runs else "")
+            yield _listing(told, facts, unit_entry(self.name))
+
+    def _noted(self, facts: Facts) -> Iterator[Change]:
+        """Only updates the stamps: the unit will start with the present files."""
+        digests = {name: digest_of(needed) for name, needed in self.dependencies.items()}
+        if any(is_due(facts, name, digest) for name, digest in digests.items()):
+            done = (steps.RefreshUnit(self.name), *(steps.Stamp(name, digest) for name, digest in digests.items()))
+            change = Change(self.part, self.name.removesuffix(".service"), "has changed, but was stopped by hand", done)
+            yield _listing(change, facts, unit_entry(self.name))
+
+    def _state(self, facts: Facts, unit: UnitFact) -> tuple[str, str]:
+        """A unit that was not running is restarted, since its package may have started it before its files were written."""
+        state, reason = Service._state(self, facts, unit)
+        return ("restarted" if state == "started" and unit.active not in RUNNING else state), reason
+
+
+@dataclass(frozen=True, slots=True)
+class Once(Service):
+    """The unit of a service that starts and stops with the lease of its address; `up` never starts it."""
+
+    slice: str = ""
+    """The executor finds and stops the service in this slice, so a change of it requires a restart."""
+    is_new: bool = False
+    """Whether picluster did not control it before."""
+
+    @property
+    def dependencies(self) -> Mapping[str, tuple[Dependency, ...]]:
+        return _dependencies(self)
+
+    def changes(self, facts: Facts) -> Iterator[Change]:
+        restart, reload = f"{digest_of(self.restart_for)} {self.slice}", digest_of(self.reload_for)
+        stamps = {self.name: restart, f"{self.name}.reload": reload}
+        due = [name for name, digest in stamps.items() if facts.stamps.get(name) != digest]
+        if not due:
+            return
+        state = "" if self.is_new else "restarted" if self.name in due else "reloaded"
+        done = (steps.RefreshUnit(self.name, state), *(steps.Stamp(name, digest) for name, digest in stamps.items()))
+        meaning = self.restart_meaning if state == "restarted" and _runs(self.name, facts) else ""
+        change = Change(self.part, self.name.removesuffix(".service"), self._reason(facts), done, meaning=meaning)
+        yield _listing(change, facts, unit_entry(self.name))
+
+    def _reason(self, facts: Facts) -> str:
+        if self.is_new:
+            return "starts with its address"
+        return "has not read the changed files" if _runs(self.name, facts) else "has changed, but is not running here"
+
+
+@dataclass(frozen=True, slots=True)
+class Leftovers:
+    """Removes what was added for services and is no longer needed here: units are stopped, and replaced files are restored.
+    Packages stay, since other programs may use them by now."""
+
+    part: str
+    expected: frozenset[str]
+    """The entries that are still needed."""
+
+    @property
+    def question(self) -> Question:
+        return Question(stamps=(LIST,))
+
+    def changes(self, facts: Facts) -> Iterator[Change]:
+        there = listed(facts)
+        # Units before files: a unit needs its files until it has stopped.
+        for entry in sorted(there - self.expected, key=lambda entry: (not entry.startswith("unit "), entry)):
+            there -= {entry}
+            kind, _, name = entry.partition(" ")
+            if kind == "unit":
+                images = (steps.RemoveImages(service_of(name)),) if service_of(name) else ()
+                done: tuple[Step, ...] = (steps.ChangeUnit(name, enabled=False, state="stopped"), *images)
+            else:
+                reread = (steps.Run("systemctl", "daemon-reload"),) if name.startswith(f"{UNITS}/") else ()
+                done = (steps.Restore(name), *reread)
+            yield Change(self.part, name, "is no longer needed here", (*done, _list(there)))
+
+
+def _stopped_by_hand(facts: Facts) -> frozenset[str]:
+    """Names of services, from the agent's file. The boot's name in it is ignored: /run is empty after each boot, and a
+    container may show the agent another name."""
+    found = facts.files.get(ORDERS)
+    lines = ((found.content if found else None) or b"").decode(errors="replace").splitlines()
+    words = (line.split() for line in lines[1:])
+    return frozenset(some[2] for some in words if len(some) == 3 and some[1] == "stopped")
+
+
+def _runs(unit: str, facts: Facts) -> bool:
+    return unit in facts.units and facts.units[unit].active in RUNNING
+
+
+def _dependencies(service: Service) -> Mapping[str, tuple[Dependency, ...]]:
+    """Always both stamps, even without files: removing the last file is a change, too."""
+    return {service.name: service.restart_for, f"{service.name}.reload": service.reload_for}
+
+
+def _listing(change: Change, facts: Facts, *entries: str) -> Change:
+    """The change, with a step before it that lists what it adds."""
+    there = listed(facts)
+    return change if there.issuperset(entries) else replace(change, steps=(_list(there.union(entries)), *change.steps))
+
+
+def _list(entries: frozenset[str]) -> Step:
+    return steps.Stamp(LIST, "\n".join(sorted(entries)))

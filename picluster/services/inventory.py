@@ -1,0 +1,266 @@
+"""The sections `[services.NAME]`: the services of the cluster, and the floating address that each follows."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from urllib.parse import urlsplit
+
+from picluster.core.model.containers import Volume, unit_of
+from picluster.core.model.inventory import FloatingAddress
+from picluster.core.model.services import Check, CheckKind, Run, Service
+from picluster.core.model.timing import LONGEST_LEASE_MS, Timing, own_timing
+from picluster.inventory.failover import SHORTEST_LEASE_MS
+from picluster.inventory.system import PACKAGE
+from picluster.inventory.value_reader import Table, quoted, suggestion
+from picluster.services.containers.inventory import read_container, read_data, read_ports
+from picluster.services.placement import check_places
+
+__all__ = ["read_services", "with_leases"]
+
+UNIT = re.compile(r"[A-Za-z0-9:_.\\-]+(?:@[A-Za-z0-9:_.\\-]*)?\.service")
+"""Names of systemd's units (man 5 systemd.unit)."""
+OUR_UNITS = re.compile(r"picluster.*")
+SECRET = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+HOST = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_.-]{0,251}[A-Za-z0-9_.])?")
+ONCE_LEASE_MS = 4_000
+"""Lease of an address with a `once` service, if the inventory sets none: the time after a power cut until another node may
+start the service. The service must be stopped, if necessary killed, before the lease ends."""
+SHORTEST_ONCE_LEASE_MS = 3_000
+
+
+def read_services(
+    sections: Mapping[str, Table],
+    addresses: Sequence[FloatingAddress],
+    volumes: Mapping[str, Volume],
+    members: Sequence[str],
+    *,
+    gateway_decides: bool,
+) -> tuple[Service, ...]:
+    """All valid services, in the order of the file. `members` are the nodes that can run services without an address."""
+    names = tuple(floating.name for floating in addresses)
+    found = [service for name, section in sections.items() if (service := _read_service(name, section, names, volumes))]
+    _check_units(sections, found)
+    _check_order(sections, found)
+    candidates = {floating.name: floating.candidate_names for floating in addresses}
+    check_places(sections, {one: candidates[one.address] if one.address else members for one in found})
+    for service in found:
+        if gateway_decides and service.run is Run.ONCE:
+            wrong = 'two_node = "gateway" cannot prevent two copies: the gateway may answer both Pis'
+            mend = 'Add a witness as the third voter ([nodes.NAME] with role = "witness") and delete two_node'
+            sections[service.name].add("run", wrong, mend)
+    return tuple(found)
+
+
+def with_leases(
+    addresses: Sequence[FloatingAddress], sections: Mapping[str, Table], services: Sequence[Service], timing: Timing
+) -> tuple[FloatingAddress, ...]:
+    """The addresses with what their services require: timers of their own, and the nodes that keep the data."""
+    alone = {service.address for service in services if service.run is Run.ONCE}
+    copied = {service.address for service in services if service.moving_volumes}
+    return tuple(
+        replace(
+            floating,
+            once=floating.name in alone,
+            copied=floating.name in copied,
+            timing=_own_timing(floating, sections[floating.name], alone, timing),
+            homes=_homes(floating, [service for service in services if service.address == floating.name]),
+        )
+        for floating in addresses
+    )
+
+
+def _homes(floating: FloatingAddress, services: Sequence[Service]) -> tuple[str, ...]:
+    able = [name for name in floating.candidate_names if not any(service.data_elsewhere(name) for service in services)]
+    return tuple(able) if len(able) < len(floating.candidates) else ()
+
+
+def _own_timing(floating: FloatingAddress, section: Table, alone: Collection[str | None], timing: Timing) -> Timing | None:
+    once = floating.name in alone
+    lease_ms = section.whole("lease_ms", SHORTEST_LEASE_MS, LONGEST_LEASE_MS, ONCE_LEASE_MS if once else timing.lease_ms)
+    if once and lease_ms < SHORTEST_ONCE_LEASE_MS:
+        wrong = f"{lease_ms} ms is too short to stop a service that must not run twice"
+        section.add("lease_ms", wrong, f"Write {SHORTEST_ONCE_LEASE_MS} or more, or delete it: default {ONCE_LEASE_MS}")
+    return own_timing(timing, lease_ms) if lease_ms != timing.lease_ms else None
+
+
+def _read_service(name: str, section: Table, addresses: Sequence[str], volumes: Mapping[str, Volume]) -> Service | None:
+    unit = unit_of(name) if "image" in section else section.text("unit", f'"{name}.service"', required=True)
+    if unit is not None:
+        unit = _checked_unit(section, unit)
+    run = Run(section.choice("run", tuple(run.value for run in Run), Run.ONCE.value))
+    address = section.text("address", quoted(addresses[0] if addresses else "web"))
+    if address is not None and address not in addresses:
+        mend = suggestion(address, addresses) if addresses else f"Add a section [addresses.{address}]"
+        section.add("address", f"{quoted(address)} is no floating address", mend)
+        return None
+    if address is None and run is Run.ONCE and "address" not in section:
+        wrong = "a service that runs once needs a floating address"
+        section.add("address", wrong, 'Add a line such as address = "web", or write run = "everywhere"')
+    check = _read_check(section)
+    paths = _read_files(section), _read_secrets(section)
+    used, mounts = read_data(section, volumes)
+    container = read_container(section, mounts, tuple(path for some in paths for path, _ in some), name)
+    service = Service(
+        name,
+        unit or "",
+        run,
+        address,
+        packages=_read_packages(section),
+        files=paths[0],
+        secrets=paths[1],
+        ports=read_ports(section, mapped=container is not None and not container.host_network),
+        volumes=used,
+        container=container,
+        after=section.names("after", '["database"]') or (),
+        devices=_read_devices(section),
+        check=check,
+        memory_mb=section.whole("memory_mb", 0, 1 << 20, 0),
+        start_s=section.whole("start_s", 1, 3_600, 60),
+        stop_s=section.whole("stop_s", 1, 600, 20),
+        dump=_read_dump(section, used),
+    )
+    return service if unit else None
+
+
+def _read_dump(section: Table, volumes: Sequence[Volume]) -> str:
+    example = '"pg_dumpall --file=/data/dump.sql"'
+    found = section.text("dump", example) or ""
+    if found and not volumes:
+        section.add(
+            "dump", "the service has no volume to write it to", 'Add one, such as volumes = ["home"], or delete dump'
+        )
+    return found
+
+
+def _checked_unit(section: Table, unit: str) -> str | None:
+    if "." not in unit:
+        unit += ".service"
+    if OUR_UNITS.fullmatch(unit):
+        section.add("unit", f"{unit} is a part of picluster itself", "Name the service that you want to run")
+        return None
+    if not UNIT.fullmatch(unit) or unit.endswith("@.service"):
+        wrong = f"{quoted(unit)} is no service of systemd"
+        section.add("unit", wrong, 'Write its name as "systemctl list-unit-files" shows it, such as "dnsmasq.service"')
+        return None
+    return unit
+
+
+def _read_packages(section: Table) -> tuple[str, ...]:
+    named = section.names("packages", '["dnsmasq"]') or ()
+    for name in named:
+        if not PACKAGE.fullmatch(name):
+            rule = "lower-case letters, digits and + - ., as apt accepts it"
+            section.add("packages", f"{quoted(name)} is no package's name", f"Write it with {rule}, without a version")
+    return named
+
+
+def _read_files(section: Table) -> tuple[tuple[str, str], ...]:
+    found = section.settings("files", '{ "/etc/dnsmasq.d/home.conf" = "names/home.conf" }')
+    for path, source in found.items():
+        _check_path(section, "files", path)
+        if not source or source.startswith("/") or ".." in source.split("/"):
+            wrong = f"{quoted(source)} is no file in the inventory's folder"
+            section.add("files", wrong, "Write a path relative to the inventory's folder, without ..")
+    return tuple(found.items())
+
+
+def _read_secrets(section: Table) -> tuple[tuple[str, str], ...]:
+    found = section.settings("secrets", '{ "/etc/app/password" = "app-password" }')
+    for path, secret in found.items():
+        _check_path(section, "secrets", path)
+        if not SECRET.fullmatch(secret):
+            wrong = f"{quoted(secret)} is no name of a file in the cluster's secrets"
+            section.add("secrets", wrong, "Write letters, digits, dots, hyphens and underscores")
+    return tuple(found.items())
+
+
+def _check_path(section: Table, key: str, path: str) -> None:
+    if not path.startswith("/") or ".." in path.split("/") or path.endswith("/") or not path.isprintable():
+        section.add(key, f"{quoted(path)} is no absolute path of a file", 'Write one such as "/etc/dnsmasq.d/home.conf"')
+
+
+def _read_devices(section: Table) -> tuple[str, ...]:
+    example = '["/dev/serial/by-id/usb-ITead_Sonoff-if00"]'
+    named = section.names("devices", example) or ()
+    for path in named:
+        if not path.startswith("/dev/") or ".." in path.split("/"):
+            section.add("devices", f"{quoted(path)} is no device", f"Write its path below /dev, devices = {example}")
+    return named
+
+
+def _read_check(section: Table) -> Check | None:
+    table = section.table("check")
+    if table is None:
+        return None
+    kinds = [kind for kind in CheckKind if kind.value in table]
+    if len(kinds) != 1:
+        wrong = "it names no kind of check" if not kinds else f"it has {' and '.join(kind.value for kind in kinds)}"
+        section.add(
+            "check", wrong, 'Write one of tcp, http, dns and command, such as check = { http = "http://localhost/" }'
+        )
+        return None
+    (kind,) = kinds
+    target = _read_target(table, kind)
+    defaults = Check(kind, target)
+    return Check(
+        kind,
+        target,
+        table.whole("every_s", 1, 3_600, defaults.every_s),
+        table.whole("timeout_s", 1, 60, defaults.timeout_s),
+        table.whole("failures", 1, 100, defaults.failures),
+    )
+
+
+def _read_target(table: Table, kind: CheckKind) -> tuple[str, ...]:
+    if kind is CheckKind.TCP:
+        return (str(table.whole("tcp", 1, 65_535, 80)),)
+    if kind is CheckKind.COMMAND:
+        return table.words("command", '["/usr/bin/pg_isready", "-q"]')
+    example = '"http://localhost:8123/"' if kind is CheckKind.HTTP else '"router.lan"'
+    found = table.text(kind.value, example)
+    if found is None:
+        return ()
+    if kind is CheckKind.HTTP and not _is_url(found):
+        table.add("http", f"{quoted(found)} is no URL", f"Write http = {example}")
+    if kind is CheckKind.DNS and not HOST.fullmatch(found):
+        table.add("dns", f"{quoted(found)} is no name", f"Write dns = {example}")
+    return (found,)
+
+
+def _is_url(text: str) -> bool:
+    try:
+        parts = urlsplit(text)
+        return parts.scheme in ("http", "https") and bool(parts.hostname) and (parts.port is None or parts.port > 0)
+    except ValueError:
+        return False
+
+
+def _check_units(sections: Mapping[str, Table], services: Sequence[Service]) -> None:
+    owners: dict[str, str] = {}
+    for service in services:
+        if service.unit in owners:
+            wrong = f"{service.unit} is already the unit of {owners[service.unit]}"
+            sections[service.name].add("unit", wrong, "Delete one of the two sections")
+        owners.setdefault(service.unit, service.name)
+
+
+def _check_order(sections: Mapping[str, Table], services: Sequence[Service]) -> None:
+    """Every name in `after` must be a service, and no service may wait for itself."""
+    after = {service.name: service.after for service in services}
+    for service in services:
+        for name in service.after:
+            if name not in sections:
+                wrong = f"{quoted(name)} names no service"
+                sections[service.name].add("after", wrong, suggestion(name, tuple(sections)))
+    for name, first in after.items():
+        reached, ahead = set(), [*first]
+        while ahead:
+            other = ahead.pop()
+            if other not in reached:
+                reached.add(other)
+                ahead += after.get(other, ())
+        if name in reached:
+            sections[name].add("after", f"{name} waits for itself", "Remove one of the services from the circle")
+            return

@@ -1,0 +1,59 @@
+"""Whether the services can run where the inventory wants them: next to their data, and each with ports of its own."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from picluster.core.model.services import Run, Service
+from picluster.inventory.value_reader import Table
+
+__all__ = ["check_places"]
+
+
+def check_places(sections: Mapping[str, Table], candidates: Mapping[Service, Sequence[str]]) -> None:
+    """`candidates` are the nodes of each service, without regard to its data."""
+    for service, nodes in candidates.items():
+        _check_data(sections[service.name], service, nodes)
+    _check_copied(sections, tuple(candidates))
+    places = {service: [node for node in nodes if not service.data_elsewhere(node)] for service, nodes in candidates.items()}
+    _check_ports(sections, places)
+
+
+def _check_data(section: Table, service: Service, candidates: Sequence[str]) -> None:
+    for volume in service.volumes:
+        if not volume.nodes:
+            continue  # noted there
+        if not set(volume.nodes) & set(candidates):
+            wrong = f"{service.name} can run on {', '.join(candidates)}, but its data is on {', '.join(volume.nodes)}"
+            section.add("volumes", wrong, f"Name a candidate of its address in [volumes.{volume.name}]")
+        elif service.run is Run.ONCE and len(volume.nodes) > 1 and not volume.is_copied:
+            wrong = f"{service.name} runs once, and would find other data on each of {', '.join(volume.nodes)}"
+            section.add("volumes", wrong, f'Add keep = "10 s" to [volumes.{volume.name}] for copies, or name one node there')
+        elif service.run is Run.EVERYWHERE and volume.is_copied:
+            wrong = f"{service.name} runs everywhere, but only one node at a time can change a copied volume"
+            keys = " and ".join(["keep"] * (not volume.disks or len(volume.nodes) > 1) + ["disks"] * bool(volume.disks))
+            section.add("volumes", wrong, f"Delete {keys} in [volumes.{volume.name}]: then each node has its own data")
+
+
+def _check_copied(sections: Mapping[str, Table], services: Sequence[Service]) -> None:
+    """A copied volume is in use on one node at a time, so all of its services have to move together."""
+    owners: dict[str, Service] = {}
+    for service in services:
+        for volume in service.volumes:
+            other = owners.setdefault(volume.name, service)
+            if volume.is_copied and other.address != service.address:
+                wrong = f"{other.name} uses {volume.name} too, and may run on another node: it has another address"
+                sections[service.name].add("volumes", wrong, f"Give both the same address, or {service.name} its own volume")
+
+
+def _check_ports(sections: Mapping[str, Table], places: Mapping[Service, Sequence[str]]) -> None:
+    """Services that may run on the same node need different ports."""
+    owners: dict[tuple[str, str], Service] = {}
+    for service, nodes in places.items():
+        for port in service.ports:
+            other = next((owners[str(port), node] for node in nodes if (str(port), node) in owners), None)
+            if other is not None and other is not service:
+                node = next(node for node in nodes if (str(port), node) in owners)
+                wrong = f"{service.name} and {other.name} both want port {port} on {node}"
+                sections[service.name].add("ports", wrong, "Choose another port, or candidates that the two do not share")
+            owners.update({(str(port), node): service for node in nodes if (str(port), node) not in owners})

@@ -1,0 +1,129 @@
+"""The questions of a recipe for a service, what the inventory answers by itself, and the check of each answer."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from picluster.cards.card import TIME_ZONE
+from picluster.core.model.inventory import Inventory, Role
+
+__all__ = [
+    "ADAPTER",
+    "ADDRESSES",
+    "FREE_ADDRESS",
+    "KINDS",
+    "NODE",
+    "NODES",
+    "PASSWORD",
+    "ZONE",
+    "Question",
+    "known_answer",
+    "members",
+    "roomiest",
+    "zigbee_adapter",
+]
+
+FREE_ADDRESS = "free address"
+ADDRESSES = "addresses"
+NODE, NODES, ZONE, PASSWORD = "node", "nodes", "time zone", "password"
+HOST, WORD = "host", "word"
+ADAPTER = "zigbee adapter"
+STICKS = {
+    "deconz": r"conbee",
+    "ember": r"skyconnect|zbt-[12]|slzb-06m|slzb-07(?!p)|sonoff.*(?:plus_v2|mg2[14])",
+    "zboss": r"zephyr",
+    "zigate": r"zigate",
+    "zstack": r"sonoff.*plus|cc2[56]\d\d|slzb-0[67]|electrolama|texas_instruments",
+}
+"""Zigbee2MQTT's types of adapters, each with what the names of such sticks contain. The first match counts."""
+NAME = r"[A-Za-z0-9-]{1,63}(?:\.[A-Za-z0-9-]{1,63})*"
+SHAPES = {
+    "domain": (re.compile(NAME.replace("A-Z", "")), "domain"),
+    HOST: (re.compile(NAME), "address or name of a machine"),
+    WORD: (re.compile(r"[A-Za-z0-9._@-]+"), "name"),
+    "serial port": (re.compile(r"/dev/serial/by-id/[A-Za-z0-9.,:_+-]+"), "path below /dev/serial/by-id"),
+    ADAPTER: (re.compile("|".join((*STICKS, "ezsp", "zoh"))), "type of Zigbee adapter"),
+    ZONE: (TIME_ZONE, "time zone"),
+}
+"""Kinds of answers that are one word, each with what it is."""
+KINDS = (FREE_ADDRESS, ADDRESSES, NODE, NODES, PASSWORD, *SHAPES)
+
+
+@dataclass(frozen=True, slots=True)
+class Question:
+    name: str
+    words: str
+    kind: str
+    proposal: str = ""
+    """Empty where the proposal is looked for, such as a free address."""
+    service: str = ""
+    """If the inventory has this service, nobody is asked: a host is the service's address, others are as proposed."""
+    secret: str = ""
+    """The file among the cluster's secrets that keeps a password."""
+
+    def problem(self, answer: str, nodes: Sequence[str] = ()) -> str:
+        """What is wrong with the answer; empty: nothing. `nodes` are those that may be chosen."""
+        words = answer.replace(",", " ").split()
+        if not (answer if self.kind == PASSWORD else words):
+            return "an answer is needed"
+        if self.kind == PASSWORD:
+            return "" if answer.isprintable() else "a password is one line without control characters"
+        if self.kind in (NODE, NODES):
+            if self.kind == NODE and len(words) > 1:
+                return "one node is needed"
+            wrong = next((word for word in words if word not in nodes), None)
+            return "" if wrong is None else f"{wrong!r} is none of {', '.join(nodes)}"
+        if self.kind in SHAPES:
+            shape, noun = SHAPES[self.kind]
+            if self.kind == HOST and _is_address(answer):
+                return ""
+            example = f"; write one such as {self.proposal}" if self.proposal else ""
+            return "" if shape.fullmatch(answer) else f"{answer!r} is no {noun}{example}"
+        wrong = next((word for word in words if not _is_address(word)), None)
+        if wrong is None and self.kind == FREE_ADDRESS and len(words) > 1:
+            return "one address is needed"
+        return "" if wrong is None else f"{wrong!r} is no IP address"
+
+
+def known_answer(question: Question, inventory: Inventory) -> str:
+    """What the inventory says already; empty: nothing, so somebody is asked."""
+    if question.kind == ZONE:
+        return inventory.system.time_zone or ""
+    if question.kind in (NODE, NODES):
+        return members(inventory)[0] if len(members(inventory)) == 1 else ""
+    service = next((one for one in inventory.services if one.name == question.service), None)
+    if service is None or question.kind == PASSWORD:
+        return ""
+    floating = inventory.configuration.floating(service.address) if service.address else None
+    return question.proposal if question.kind != HOST else str(floating.address) if floating else ""
+
+
+def members(inventory: Inventory) -> tuple[str, ...]:
+    """The nodes that run services."""
+    return tuple(node.name for node in inventory.nodes if node.role is Role.MEMBER)
+
+
+def roomiest(inventory: Inventory, count: int = 1) -> str:
+    """The nodes on whose cards volumes reserve the least space, and then those with the fewest volumes."""
+
+    def load(node: str) -> tuple[int, int]:
+        kept = {volume for service in inventory.services for volume in service.volumes if node in volume.nodes}
+        return sum(volume.size_mb for volume in kept if not volume.disk_on(node)), len(kept)
+
+    return " ".join(sorted(members(inventory), key=load)[:count])
+
+
+def zigbee_adapter(stick: str) -> str:
+    """The type of adapter that the name of a stick suggests; empty where it suggests none."""
+    return next((adapter for adapter, names in STICKS.items() if re.search(names, stick, re.IGNORECASE)), "")
+
+
+def _is_address(word: str) -> bool:
+    try:
+        ipaddress.ip_address(word)
+    except ValueError:
+        return False
+    return True

@@ -1,0 +1,141 @@
+"""A recipe for a service: a file `inventory/services/KEY.toml`, of which `picluster services add KEY` makes a part of an
+inventory.
+
+    title = "…"
+    inventory = '''…'''       appended to the inventory
+    then = "…"                what is left to do by hand, such as in the router
+    untested = true           marks it in the list: no test runs it with its real program
+    [questions]
+    address = { words = "…", kind = "free address" }
+    upstream = { words = "…", kind = "addresses", proposal = "9.9.9.9 1.1.1.1" }
+    [files]
+    "dns/dnsmasq.conf" = '''…'''     written beside the inventory
+    [secrets]
+    "app-users" = "home:{password:mosquitto}"     written among the cluster's secrets
+
+In the texts `{address}` stands for the answer, `{address:FORM}` for another form of it (`answer_forms.py`). A line with an
+answer of several addresses is repeated for each of them. `FACTS` has what a text may name without a question.
+"""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from picluster.core.model.inventory import Inventory
+from picluster.errors import InventoryError, Mistake, PiclusterError
+from picluster.inventory import load
+from picluster.services.recipes.answer_forms import FORMS
+from picluster.services.recipes.question import ADDRESSES, KINDS, PASSWORD, Question
+
+__all__ = ["FACTS", "RANDOM_KEY", "Filled", "ServiceRecipe", "parse_service_recipe", "refuse_existing", "with_service"]
+
+RANDOM_KEY = "random_key"
+FACTS = ("members", "http_port", "alerts", RANDOM_KEY)
+"""The nodes that run services, the port of picluster's pages, its alert rules for Prometheus, and a new key, which only
+`[secrets]` may have."""
+NAME = re.compile(r"\{(\w+)(?::(\w+))?\}")
+FILE = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*(?:/[A-Za-z0-9_][A-Za-z0-9._-]*)*")
+"""A file below the inventory's folder: no part begins with a dot."""
+SECRET = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+
+
+@dataclass(frozen=True, slots=True)
+class Filled:
+    """A recipe with its answers in place."""
+
+    inventory: str
+    files: Mapping[str, str]
+    then: str
+    secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceRecipe:
+    key: str
+    """Its file's name without `.toml`, and the name of its service: `dns`."""
+    title: str
+    inventory: str
+    then: str
+    questions: tuple[Question, ...]
+    files: Mapping[str, str]
+    secrets: Mapping[str, str]
+    untested: bool = False
+    """Whether no test runs it with its real program."""
+
+    def filled(self, answers: Mapping[str, str], salt: bytes = b"") -> Filled:
+        """`salt` goes into the hashes of passwords, and differs each time."""
+        lists = {question.name for question in self.questions if question.kind == ADDRESSES}
+
+        def fill(text: str) -> str:
+            return "".join(_filled(line, answers, lists, salt) for line in text.lstrip("\n").splitlines(keepends=True))
+
+        files, secrets = ({name: fill(text) for name, text in some.items()} for some in (self.files, self.secrets))
+        return Filled(fill(self.inventory), files, fill(self.then), secrets)
+
+
+def parse_service_recipe(text: str, source: str) -> ServiceRecipe:
+    """Raises InventoryError where it is no recipe."""
+    key = source.rpartition("/")[2].removesuffix(".toml")
+    try:
+        table = tomllib.loads(text)
+        questions = tuple(Question(name, **asked) for name, asked in table.get("questions", {}).items())
+        texts = (table["title"], table["inventory"], table["then"])
+        files, secrets = ({**table.get(name, {})} for name in ("files", "secrets"))
+    except (ValueError, LookupError, TypeError) as error:
+        raise _mistake(source, f"this is no recipe for a service: {error}") from None
+    if not all(isinstance(one, str) for one in (*texts, *files.values(), *secrets.values())):
+        raise _mistake(source, "this is no recipe for a service: title, inventory, then, files and secrets are texts")
+    recipe = ServiceRecipe(key, texts[0], texts[1], texts[2], questions, files, secrets, bool(table.get("untested")))
+    if problem := _problem(recipe):
+        raise _mistake(source, problem)
+    return recipe
+
+
+def _problem(recipe: ServiceRecipe) -> str:
+    """What is wrong with it; empty: nothing."""
+    names = {RANDOM_KEY: PASSWORD, **{question.name: question.kind for question in recipe.questions}}
+    public = (recipe.inventory, recipe.then, *recipe.files.values())
+    used = [found for text in (*public, *recipe.secrets.values()) for found in NAME.findall(text)]
+    unknown = {name for name, _ in used} - names.keys() - set(FACTS)
+    unknown |= {form for _, form in used if form} - FORMS.keys()
+    unknown |= set(names.values()) - set(KINDS)
+    if unknown:
+        return f"nothing is known of {', '.join(sorted(unknown))}"
+    if open_names := {name for text in public for name, _ in NAME.findall(text) if names.get(name) == PASSWORD}:
+        return f"{min(open_names)} is a secret, which only [secrets] may have"
+    kept = [question.secret for question in recipe.questions if question.kind == PASSWORD]
+    if wrong := [name for name in (*recipe.secrets, *kept) if not SECRET.fullmatch(name)]:
+        return f"{wrong[0]!r} is no name of a file in the cluster's secrets"
+    if wrong := [name for name in recipe.files if not FILE.fullmatch(name)]:
+        return f"{wrong[0]!r} is no file in the inventory's folder"
+    return ""
+
+
+def refuse_existing(inventory: Inventory, recipe: ServiceRecipe, source: str) -> None:
+    """Raises PiclusterError where the inventory has a service or an address of that name."""
+    names = {one.name for one in inventory.services} | {one.name for one in inventory.configuration.addresses}
+    if recipe.key in names:
+        raise PiclusterError(f"{source} has {recipe.key} already: change it there, or remove its sections first")
+
+
+def with_service(text: str, source: str, filled: Filled) -> str:
+    """The inventory's text with the service. Raises InventoryError where the answers do not fit into it."""
+    end = "\r\n" if "\r\n" in text else "\n"
+    whole = text.rstrip("\r\n") + end * 2 + filled.inventory.replace("\n", end)
+    load(whole, source)
+    return whole
+
+
+def _filled(line: str, answers: Mapping[str, str], lists: set[str], salt: bytes) -> str:
+    several = next((name for name, form in NAME.findall(line) if name in lists and not form), None)
+    if several is not None:
+        words, rest = answers[several].replace(",", " ").split(), lists - {several}
+        return "".join(_filled(line, {**answers, several: word}, rest, salt) for word in words)
+    return NAME.sub(lambda found: FORMS[found[2]](answers[found[1]], salt) if found[2] else answers[found[1]], line)
+
+
+def _mistake(source: str, wrong: str) -> InventoryError:
+    return InventoryError([Mistake(source, None, "", wrong, "inventory/services/dns.toml is one that works")])

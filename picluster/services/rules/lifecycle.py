@@ -1,0 +1,414 @@
+"""Decides when a service that may never run twice may run on this node, and when to start, stop or kill it.
+
+The lease of its address decides. With each renewal the agent sends the lease's end to the executor, and until then no other
+node holds the address. So all processes of the service have to be dead by that time, even if the agent hangs, systemd is
+busy or the network is down:
+
+    ├──────────── may run ─────────────┤ killed ──┤ board reset ──┤ lease ends
+                                       KILL_NS    RESET_NS
+
+A process that waits for a disk that hangs does not react to SIGKILL; then only a reset of the board ends it in time.
+
+Times are CLOCK_BOOTTIME in nanoseconds. The caller passes in the state of units and processes, and gets back effects, which
+it has to carry out in their order.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from picluster.core.model.executor_messages import Left, Task
+from picluster.core.model.services import ServiceReport, ServiceState
+
+__all__ = [
+    "GONE",
+    "KILL_NS",
+    "RESET_NS",
+    "Effect",
+    "Kill",
+    "Permit",
+    "Reset",
+    "Start",
+    "Stop",
+    "Tenancies",
+    "UnitView",
+    "in_order",
+]
+
+KILL_NS = 1_500_000_000
+"""So long before the lease ends, services that still run are killed."""
+RESET_NS = 400_000_000
+"""So long before the lease ends the board is reset, if a process has survived SIGKILL."""
+LOOK_NS = 50_000_000
+"""Polling interval while services start or stop; a kill is repeated as often."""
+IDLE_NS = 450_000_000
+"""Polling interval while nothing changes: twice within the watchdog's time."""
+AGAIN_NS = 3_000_000_000
+"""After so long without effect a request to systemd is repeated."""
+STRAY_NS = 1_000_000_000
+"""A process that runs without any lease is killed after so long. Not at once, because systemd's start condition runs as a
+process of the service, too."""
+GRACE_NS = 5_000_000_000
+"""So much longer than its `stop_s` a service may take to stop, before it is killed without systemd."""
+MORTAL_NS = 900_000_000
+"""A process that still exists so long after SIGKILL is blocked in the kernel, such as by a disk that hangs."""
+MOST_STARTS = 3
+"""A service that ends at once without a failure is started so often before that counts as a failure."""
+FORGET_NS = 3_600_000_000_000
+"""After so long a failure is forgotten."""
+RETRY_NS, LONGEST_RETRY_NS = 12_000_000_000, 300_000_000_000
+"""A failed service is started again after a pause that doubles each time. The first is longer than systemd's limit on
+starts (StartLimitIntervalSec)."""
+STATES = {
+    "active": ServiceState.RUNNING,
+    "reloading": ServiceState.RUNNING,
+    "inactive": ServiceState.STOPPED,
+    "deactivating": ServiceState.STOPPING,
+    "failed": ServiceState.FAILED,
+}
+"""By systemd's ActiveState, for services that systemd alone starts and stops."""
+NOBODY, NEVER_NS = 0, 1 << 63
+
+
+@dataclass(frozen=True, slots=True)
+class UnitView:
+    """The present state of a service, from systemd and the kernel."""
+
+    state: str = "inactive"
+    """ActiveState (man 5 org.freedesktop.systemd1)."""
+    pids: frozenset[int] = frozenset()
+    """Its processes."""
+    sending: bool = False
+    """Whether its last changes are still being sent to other nodes; that needs the lease."""
+
+    @property
+    def alive(self) -> bool:
+        return bool(self.pids)
+
+    @property
+    def lives(self) -> bool:
+        return self.alive or self.state in ("active", "activating", "deactivating", "reloading")
+
+
+GONE = UnitView()
+
+
+@dataclass(frozen=True, slots=True)
+class Permit:
+    """Record these times, for systemd's start condition and for the next run of the executor."""
+
+    service: str
+    until_ns: int
+    """The service may be started until then; 0: it may not."""
+    life_end_ns: int
+    """When it is killed, if it still runs; 0: it does not run."""
+
+
+@dataclass(frozen=True, slots=True)
+class Start:
+    task: Task
+
+
+@dataclass(frozen=True, slots=True)
+class Stop:
+    """Stop it cleanly, by systemd."""
+
+    task: Task
+
+
+@dataclass(frozen=True, slots=True)
+class Kill:
+    """Kill all its processes at once, without systemd."""
+
+    task: Task
+
+
+@dataclass(frozen=True, slots=True)
+class Reset:
+    """Reset the board at once."""
+
+    reason: str
+
+
+Effect = Permit | Start | Stop | Kill | Reset | Left
+
+
+@dataclass(slots=True)
+class _Tenancy:
+    """One address that is held here, with its services."""
+
+    tasks: tuple[Task, ...]
+    """In the order in which they start."""
+    until_ns: int
+    leaving: int = NOBODY
+    """The number of the request to stop all its services; 0 where there is none."""
+    asked: dict[str, tuple[type[Start | Stop], int, int]] = field(default_factory=dict)
+    """The last request to systemd, when it was sent, and how often, by service."""
+    retries: dict[str, tuple[int, int]] = field(default_factory=dict)
+    """By service that has failed here, when it is started again, and after which pause."""
+
+    def is_retry_due(self, service: str, now_ns: int) -> bool:
+        """For a service that was started and has failed."""
+        due_ns, pause_ns = self.retries.get(service, (NOBODY, 0))
+        if due_ns == NOBODY:
+            has_run_long = now_ns - self.asked[service][1] > FORGET_NS
+            pause_ns = RETRY_NS if has_run_long or not pause_ns else min(2 * pause_ns, LONGEST_RETRY_NS)
+            due_ns = now_ns + pause_ns
+        self.retries[service] = (NOBODY if now_ns >= due_ns else due_ns, pause_ns)
+        return now_ns >= due_ns
+
+    def stops_for_ns(self, service: str, now_ns: int) -> int:
+        """How long ago systemd was asked to stop it; 0 where it was not."""
+        what, asked_ns, times = self.asked.get(service, (None, now_ns, 1))
+        return now_ns - asked_ns + (times - 1) * AGAIN_NS if what is Stop else 0
+
+    def in_vain(self, service: str, view: UnitView) -> bool:
+        """Whether the service was started and does not run."""
+        what, _, times = self.asked.get(service, (None, 0, 0))
+        return what is Start and (view.state == "failed" or (view.state == "inactive" and times >= MOST_STARTS))
+
+
+class Tenancies:
+    """All addresses of one node that have services which may not run twice."""
+
+    kill_ns = KILL_NS
+    reset_ns = RESET_NS
+
+    def __init__(self, life_ends_ns: Mapping[str, int] | None = None) -> None:
+        """`life_ends_ns`: when to kill each service, as recorded by an earlier run of the executor."""
+        self._addresses: dict[str, _Tenancy] = {}
+        self._life_ends_ns = dict(life_ends_ns or {})
+        self._since: dict[str, tuple[ServiceState, int]] = {}
+        self._failed_ns: dict[str, int] = {}
+        """By service, when it last failed to start or to keep running."""
+        self._seen: dict[str, dict[int, int]] = {}
+        """By service, the processes that should not exist, and when each was first seen."""
+        self._maintenance = False
+        self._renamed: list[Task] = []
+        """Services whose unit has changed, with the old unit, which is stopped outside maintenance."""
+
+    # ── requests of the agent ───────────────────────────────────────────────────────────────────────────────────────
+
+    def maintain(self, *, on: bool) -> None:
+        """Begin or end maintenance. During it services are stopped only where their lease ends, and none is started. After
+        it running services are adopted, and earlier failures are forgotten."""
+        if self._maintenance and not on:
+            self._failed_ns.clear()
+            for tenancy in self._addresses.values():
+                tenancy.asked.clear()
+        self._maintenance = on
+
+    def hold(self, address: str, until_ns: int, tasks: Iterable[Task]) -> list[Effect]:
+        """The address is held here until `until_ns`, and these services are to run with it."""
+        ordered = in_order(tasks)
+        tenancy = self._addresses.setdefault(address, _Tenancy(ordered, until_ns))
+        if tenancy.leaving:
+            tenancy.leaving = NOBODY
+            tenancy.asked.clear()
+        units = {task.name: task.unit for task in ordered}
+        elsewhere = {task.name for other in self._addresses.values() if other is not tenancy for task in other.tasks}
+        # A service that has left the inventory is stopped with its own `stop_s`, and stays stopped here.
+        left = [replace(task, stopped=True) for task in tenancy.tasks if task.name not in elsewhere | units.keys()]
+        self._renamed += [task for task in tenancy.tasks if units.get(task.name, task.unit) != task.unit]
+        tenancy.tasks, tenancy.until_ns = (*ordered, *left), max(tenancy.until_ns, until_ns)
+        life_end_ns = self._life_end_ns(tenancy)
+        allowed: list[Effect] = [
+            # In maintenance users may start services that they have stopped.
+            self._permit(task, 0 if task.stopped and not self._maintenance else life_end_ns, life_end_ns)
+            for task in tenancy.tasks
+        ]
+        if self._maintenance:
+            return allowed
+        renamed, self._renamed = self._renamed, []
+        return [*allowed, *map(Stop, renamed)]
+
+    def extend(self, address: str, until_ns: int) -> list[Effect]:
+        """The address is held until `until_ns`, while its services stop."""
+        tenancy = self._addresses.get(address)
+        if tenancy is None:
+            return []
+        tenancy.until_ns = max(tenancy.until_ns, until_ns)
+        return [self._permit(task, 0, self._life_end_ns(tenancy)) for task in tenancy.tasks]
+
+    def leave(self, address: str, number: int, until_ns: int, tasks: Iterable[Task]) -> list[Effect]:
+        """Stop the services of the address, in order and before the lease ends; then answer `Left`. The services are
+        arguments, because an executor that has just started may not know the address, while its services run."""
+        tenancy = self._addresses.setdefault(address, _Tenancy(in_order(tasks), until_ns))
+        tenancy.leaving = number
+        return [self._permit(task, 0, self._life_end_ns(tenancy)) for task in tenancy.tasks]
+
+    def restart(self, service: str, now_ns: int) -> list[Effect]:
+        """Restart the service as ordered by a user, and forget earlier failures. This only stops it: `tick` starts a stopped
+        service as long as its address is held here."""
+        for tenancy in self._addresses.values():
+            for task in tenancy.tasks:
+                if task.name == service and not tenancy.leaving:
+                    self._failed_ns.pop(service, None)
+                    tenancy.asked[service] = (Stop, now_ns, 1)
+                    return [Stop(task)]
+        return []
+
+    def forgive(self, service: str) -> None:
+        """Forget that it failed: it lacked something here, and may run when it has that."""
+        self._failed_ns.pop(service, None)
+
+    # ── time ────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def tick(self, now_ns: int, guarded: Sequence[Task], views: Mapping[str, UnitView]) -> list[Effect]:
+        """What has to be done now. `guarded` are all services of this node that may not run twice, `views` their present
+        state."""
+        effects: list[Effect] = []
+        for address, tenancy in list(self._addresses.items()):
+            if now_ns >= self._life_end_ns(tenancy):
+                effects += self._end(address, tenancy, now_ns, views)
+            elif tenancy.leaving:
+                effects += self._stop(address, tenancy, now_ns, views)
+            elif not self._maintenance:
+                effects += _start(tenancy, now_ns, views)
+                stopped = [task for task in tenancy.tasks if task.stopped and views.get(task.name, GONE).lives]
+                effects += _end(tenancy, stopped, now_ns)
+        return [*effects, *self._sweep(now_ns, guarded, views)]
+
+    def pause_ns(self, now_ns: int, views: Mapping[str, UnitView]) -> int:
+        """How long the next `tick` can wait."""
+        ends_ns = [self._life_end_ns(tenancy) for tenancy in self._addresses.values()]
+        busy = any(tenancy.leaving or now_ns >= self._life_end_ns(tenancy) for tenancy in self._addresses.values())
+        tasks = [task for tenancy in self._addresses.values() for task in tenancy.tasks]
+        held = {task.name for task in tasks if self._maintenance or not task.stopped}
+        changing = any(views.get(name, GONE).state not in ("active", "failed") for name in held)
+        busy = busy or (changing and not self._maintenance)
+        busy = busy or any(view.alive for name, view in views.items() if name not in held)
+        return max(0, min([LOOK_NS if busy else IDLE_NS, *(end_ns - now_ns for end_ns in ends_ns if end_ns > now_ns)]))
+
+    def reports(self, now_ns: int, tasks: Sequence[Task], views: Mapping[str, UnitView]) -> list[ServiceReport]:
+        """The state of each service, and how long it has lasted."""
+        tenancies = {task.name: tenancy for tenancy in self._addresses.values() for task in tenancy.tasks}
+        found = []
+        for task in tasks:
+            view, tenancy = views.get(task.name, GONE), tenancies.get(task.name)
+            state = self._state(task, view, tenancy, now_ns) if task.once else STATES.get(view.state, ServiceState.STARTING)
+            before, since_ns = self._since.get(task.name, (None, now_ns))
+            if state is not before:
+                since_ns = now_ns
+                self._since[task.name] = (state, now_ns)
+            found.append(ServiceReport(task.name, state, (now_ns - since_ns) // 1_000_000_000))
+        return found
+
+    # ── inside ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _state(self, task: Task, view: UnitView, tenancy: _Tenancy | None, now_ns: int) -> ServiceState:
+        """A failure is reported for a while (`FORGET_NS`), so that the address does not return here at once."""
+        if self._maintenance and tenancy is not None and not tenancy.leaving:
+            return STATES.get(view.state, ServiceState.STARTING)
+        if task.stopped:
+            self._failed_ns.pop(task.name, None)
+            return ServiceState.STOPPING if view.lives else ServiceState.STOPPED
+        if view.state in ("active", "reloading") and tenancy is not None and not tenancy.leaving:
+            self._failed_ns.pop(task.name, None)
+            return ServiceState.RUNNING
+        if tenancy is not None and tenancy.in_vain(task.name, view):
+            self._failed_ns[task.name] = now_ns
+        if now_ns < self._failed_ns.get(task.name, -FORGET_NS) + FORGET_NS:
+            return ServiceState.FAILED
+        if tenancy is None or tenancy.leaving or view.state == "deactivating":
+            return ServiceState.STOPPING if view.lives else ServiceState.STOPPED
+        return ServiceState.STARTING
+
+    def _life_end_ns(self, tenancy: _Tenancy) -> int:
+        return tenancy.until_ns - self.kill_ns
+
+    def _permit(self, task: Task, until_ns: int, life_end_ns: int) -> Permit:
+        self._life_ends_ns[task.name] = life_end_ns
+        return Permit(task.name, until_ns, life_end_ns)
+
+    def _end(self, address: str, tenancy: _Tenancy, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[Effect]:
+        """The lease is about to end: kill the services that still run."""
+        alive = [task for task in tenancy.tasks if views.get(task.name, GONE).alive]
+        if not alive:
+            del self._addresses[address]
+            yield from (self._permit(task, 0, 0) for task in tenancy.tasks)
+            yield Left(address, tenancy.leaving)
+            return
+        yield from self._kill(alive, tenancy.until_ns - self.reset_ns, now_ns, views)
+        yield from _ask(tenancy, Stop, alive, now_ns)  # or systemd would start them again and again
+
+    def _stop(self, address: str, tenancy: _Tenancy, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[Effect]:
+        """Stop the services in reverse order of their start."""
+        running = [task for task in tenancy.tasks if views.get(task.name, GONE).lives]
+        if not running and not any(views.get(task.name, GONE).sending for task in tenancy.tasks):
+            del self._addresses[address]
+            yield from (self._permit(task, 0, 0) for task in tenancy.tasks)
+            yield Left(address, tenancy.leaving)
+        yield from _end(tenancy, running, now_ns)
+        # systemd kills a service that exceeds its `stop_s`. A process that survives this is blocked by a disk that hangs,
+        # and would keep the address here.
+        lasting = [
+            task for task in running if tenancy.stops_for_ns(task.name, now_ns) > task.stop_s * 1_000_000_000 + GRACE_NS
+        ]
+        yield from self._kill(lasting, now_ns, now_ns, views)
+
+    def _sweep(self, now_ns: int, guarded: Sequence[Task], views: Mapping[str, UnitView]) -> Iterable[Effect]:
+        """Kill services that run without a lease: the agent or an earlier executor has ended, or a user started them without
+        systemd."""
+        held = {task.name for tenancy in self._addresses.values() for task in tenancy.tasks}
+        for task in guarded:
+            life_end_ns = self._life_ends_ns.get(task.name, 0)
+            if task.name in held or not views.get(task.name, GONE).alive or now_ns < life_end_ns:
+                continue
+            if life_end_ns:
+                yield from self._kill([task], life_end_ns + self.kill_ns - self.reset_ns, now_ns, views)
+            elif any(now_ns >= since_ns + STRAY_NS for since_ns in self._overdue(task, now_ns, views)):
+                yield Kill(task)
+
+    def _kill(self, tasks: Sequence[Task], last_ns: int, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[Effect]:
+        """Kill these services; from `last_ns` on, reset the board if a process has survived that."""
+        for task in tasks:
+            overdue = self._overdue(task, now_ns, views)
+            if now_ns >= last_ns and any(now_ns >= since_ns + MORTAL_NS for since_ns in overdue):
+                yield Reset(f"{task.name} survived SIGKILL")
+            yield Kill(task)
+
+    def _overdue(self, task: Task, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[int]:
+        """When each process of the service was first seen after it should have ended."""
+        before = self._seen.get(task.name, {})
+        self._seen[task.name] = {pid: before.get(pid, now_ns) for pid in views[task.name].pids}
+        return self._seen[task.name].values()
+
+
+def _start(tenancy: _Tenancy, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[Effect]:
+    """Start each service as soon as those run that it comes after. A failed service is started at once, since its failure
+    may be an earlier kill. If it fails again it is reported, and retried as long as no other node takes it."""
+    wanted = [task for task in tenancy.tasks if not task.stopped]
+    states = {task.name: views.get(task.name, GONE).state for task in wanted}
+    ready = [task for task in wanted if all(states.get(name, "active") == "active" for name in task.after)]
+    tried = {service for service, (what, _, _) in tenancy.asked.items() if what is Start}
+    failed = [task for task in ready if states[task.name] == "failed"]
+    fresh = [task for task in failed if task.name not in tried or tenancy.is_retry_due(task.name, now_ns)]
+    return _ask(tenancy, Start, [*(task for task in ready if states[task.name] == "inactive"), *fresh], now_ns)
+
+
+def _end(tenancy: _Tenancy, running: Sequence[Task], now_ns: int) -> Iterable[Effect]:
+    """Stop these services in reverse order of their start."""
+    needed = {name for task in running for name in task.after}
+    return _ask(tenancy, Stop, [task for task in running if task.name not in needed], now_ns)
+
+
+def _ask(tenancy: _Tenancy, what: type[Start | Stop], tasks: Iterable[Task], now_ns: int) -> Iterable[Effect]:
+    for task in tasks:
+        before, asked_ns, times = tenancy.asked.get(task.name, (None, 0, 0))
+        if before is not what or now_ns >= asked_ns + AGAIN_NS:
+            tenancy.asked[task.name] = (what, now_ns, times + 1 if before is what else 1)
+            yield what(task)
+
+
+def in_order(tasks: Iterable[Task]) -> tuple[Task, ...]:
+    """The services in the order of their start, by `after`. A dependency on a service of another address, or in a cycle, is
+    ignored."""
+    waiting, done = {task.name: task for task in tasks}, []
+    while waiting:
+        ready = [task for task in waiting.values() if not waiting.keys() & set(task.after)] or list(waiting.values())
+        done += ready
+        for task in ready:
+            del waiting[task.name]
+    return tuple(done)

@@ -1,0 +1,50 @@
+"""The check for `picluster doctor`: certificates that devices refuse, or soon will."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from picluster.monitoring.doctor.checks import Check, Checks
+from picluster.monitoring.doctor.evidence import Evidence
+from picluster.monitoring.doctor.findings import Finding, bad, good, warning
+from picluster.sites.certificates.domains import domain_of
+from picluster.sites.certificates.renewal import Certificate, Origin, Store, date, refusal, shortcoming
+
+__all__ = ["PART"]
+
+SOON_S = 60 * 86_400
+ROOT_SOON_S = 365 * 86_400
+"""A new root certificate has to get to every device."""
+
+
+def look(evidence: Evidence) -> Iterator[Finding]:
+    store = evidence.certificates
+    if store is None:
+        return
+    up = f"picluster up {evidence.place}"
+    for site in store.sites:
+        found = store.certificates.get(site)
+        if found is None:
+            why_not = refusal(site, store)
+            yield bad(f"{site} has no certificate" + f": {why_not}" * bool(why_not), "", "" if why_not else up)
+        else:
+            yield _judged(site, found, store, up)
+    for domain, root in store.roots.items():
+        if root.ends_s - store.now_s < ROOT_SOON_S and domain in map(domain_of, store.sites):
+            seen = f"the root certificate for .{domain} ends on {date(root.ends_s)}"
+            yield warning(seen, "Make another, and install it on all devices", f"{store.restart(domain)}; {up}")
+
+
+def _judged(site: str, found: Certificate, store: Store, up: str) -> Finding:
+    is_own = found.origin is Origin.OWN
+    mend = f"Put a new one with its key into {store.place(site)}, then" if is_own else refusal(site, store)
+    if wrong := shortcoming(site, found, store.now_s):
+        return bad(f"{site}: {wrong}", mend, up)
+    if found.ends_s - store.now_s < SOON_S:
+        return warning(f"the certificate of {site} ends on {date(found.ends_s)}", mend, up)
+    if not is_own and mend:
+        return warning(f"the certificate of {site} cannot be renewed: {mend}")
+    return good(f"{site}: until {date(found.ends_s)}, issued by {found.issuer}")
+
+
+PART = Checks((Check("certificates", "services", "browsers warn of a site whose certificate is not valid", look),))

@@ -1,0 +1,64 @@
+"""The page on which a phone or laptop gets the root certificates of the house.
+
+For the front door: it hands out the files that `served_files` names, at `/NAME` of its bare address. It does so by plain
+HTTP too, since a new device does not trust the sites yet. The files are in the directory `SERVED` of the cluster's secrets
+whenever `picluster up` reads these.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from html import escape
+
+from picluster.sites.certificates.devices import SYSTEMS
+from picluster.sites.certificates.domains import domain_of
+from picluster.sites.certificates.renewal import Root
+
+__all__ = ["PAGE", "SERVED", "install_page", "root_file", "served_files"]
+
+SERVED = "root-certificates"
+PAGE = "certificates.html"
+HTML, CERTIFICATE = "text/html; charset=utf-8", "application/x-x509-ca-cert"
+STYLE = (
+    ":root{color-scheme:light dark}body{font:1.05rem/1.5 system-ui,sans-serif;max-width:42rem;margin:0 auto;padding:1rem}"
+    "h1{font-size:1.5rem}h2{font-size:1.15rem;margin-top:1.8rem}li{margin:.4rem 0;overflow-wrap:anywhere}"
+    ".get{display:block;padding:.8rem;border:2px solid;border-radius:.5rem;text-align:center;font-weight:600}"
+    "small{overflow-wrap:anywhere}"
+)
+
+
+def root_file(domain: str) -> str:
+    """The file name of a domain's root certificate; phones know what to do with `.crt`."""
+    return f"{domain}-root.crt"
+
+
+def served_files(sites: Sequence[str]) -> dict[str, str]:
+    """The media type of each file: the page, and a root certificate for each private domain of these sites. Empty if none is
+    in a private domain."""
+    domains = {domain: CERTIFICATE for site in sites if (domain := domain_of(site))}
+    return {PAGE: HTML} | {root_file(domain): kind for domain, kind in domains.items()} if domains else {}
+
+
+def install_page(roots: Mapping[str, Root]) -> str:
+    """The whole page, HTML without any other file. Its links lead to `root_file(domain)` beside it."""
+    return "\n".join(_lines(roots))
+
+
+def _lines(roots: Mapping[str, Root]) -> Iterator[str]:
+    yield '<!doctype html><html lang="en"><head><meta charset="utf-8">'
+    yield '<meta name="viewport" content="width=device-width,initial-scale=1">'
+    yield f"<title>Certificates</title><style>{STYLE}</style></head><body>"
+    yield "<h1>Open the sites of this house without a warning</h1>"
+    if not roots:
+        yield "<p>There is nothing to install: they have certificates from elsewhere.</p></body></html>"
+        return
+    yield "<p>Install this certificate once on each phone and laptop. It can only vouch for names of this house.</p>"
+    for domain, root in roots.items():
+        yield f'<p><a class="get" href="{escape(root_file(domain))}">Certificate for .{escape(domain)}</a>'
+        yield f"<small>{escape(root.name)}, SHA-256 {escape(root.fingerprint)}</small></p>"
+    domain, root = next(iter(roots.items()))
+    for system in SYSTEMS:
+        yield f"<h2>{escape(system.name)}</h2><ol>"
+        yield from (f"<li>{escape(step)}</li>" for step in system.steps_for(root_file(domain), root.name))
+        yield "</ol>"
+    yield "</body></html>"

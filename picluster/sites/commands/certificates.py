@@ -1,0 +1,140 @@
+"""List the HTTPS certificates of your sites, or export the root certificate for phones and laptops.
+
+    picluster certificates                      show each site's expiry date and issuer
+    picluster certificates root                 export the root certificate, with installation steps
+    picluster certificates root --to ~/share    export it to this folder
+
+`picluster up` issues and renews the certificates. See docs/guides/certificates.md.
+
+Exit code 0: all are valid; 1: a site has no certificate, or one that browsers reject.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from picluster.agent.configuration import read_inventory
+from picluster.core.system.files import create_file
+from picluster.errors import PiclusterError
+from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory
+from picluster.sites.certificates.devices import SYSTEMS
+from picluster.sites.certificates.page import root_file
+from picluster.sites.certificates.renewal import Origin, Root, Store, date, refusal, shortcoming
+
+if TYPE_CHECKING:  # loaded where it is wanted
+    from picluster.sites.system.site_certificates import SiteCertificates
+
+PUBLIC = 0o644
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("what", nargs="?", choices=("root",), help="write the root certificate")
+    add_inventory_option(parser)
+    parser.add_argument("--to", type=Path, default=Path(), metavar="DIR", help="root: write it there (default: here)")
+    parser.add_argument("--json", action="store_true", help="print everything as JSON")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    from picluster.provision.commands.console import show_lines  # noqa: PLC0415  loaded where it is wanted
+    from picluster.sites.commands.site_certificates import certificates_of, site_names  # noqa: PLC0415  as above
+
+    path = find_inventory(arguments.inventory)
+    inventory = read_inventory(path)
+    certificates = certificates_of(path, inventory)
+    store = certificates.store(site_names(inventory))
+    if arguments.what == "root":
+        written = write_roots(certificates, store.roots, arguments.to)
+        show_lines(json.dumps(roots_as_json(store, written)) if arguments.json else "\n".join(told_roots(store, written)))
+        return 0
+    show_lines(json.dumps(as_json(store), indent=2) if arguments.json else "\n".join(told(store)))
+    return 1 if any(problem_of(site, store) for site in store.sites) else 0
+
+
+# ── the list ────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def listed(store: Store) -> tuple[str, ...]:
+    """The sites, and names whose certificates are still there."""
+    return tuple(dict.fromkeys((*store.sites, *store.certificates)))
+
+
+def problem_of(site: str, store: Store) -> str:
+    """Why browsers refuse the site; empty if they do not."""
+    found = store.certificates.get(site)
+    return shortcoming(site, found, store.now_s) if found else refusal(site, store) or "none yet; picluster up makes it"
+
+
+def told(store: Store) -> Iterator[str]:
+    if not listed(store):
+        yield "there are no certificates: the inventory has no sites"
+    width = max(map(len, listed(store)), default=0)
+    for site in listed(store):
+        found, problem = store.certificates.get(site), problem_of(site, store)
+        if found is None or problem:
+            yield f"✗ {site:<{width}}  {problem}"
+        else:
+            whose = f"your own, issued by {found.issuer}" if found.origin is Origin.OWN else f"issued by {found.issuer}"
+            yield f"✓ {site:<{width}}  until {date(found.ends_s)}, {whose}"
+    for domain, root in store.roots.items():
+        yield f"  root certificate for .{domain}: until {date(root.ends_s)}. For phones: picluster certificates root"
+
+
+def as_json(store: Store) -> dict[str, object]:
+    sites = []
+    for site in listed(store):
+        found = store.certificates.get(site)
+        more: dict[str, object] = {}
+        if found:
+            more = {"names": found.names, "begins": date(found.begins_s), "ends": date(found.ends_s)}
+            more |= {"issuer": found.issuer, "own": found.origin is Origin.OWN}
+        sites.append({"site": site, "problem": problem_of(site, store), **more})
+    return {"certificates": sites, "roots": roots_as_json(store, {})}
+
+
+# ── root certificates ───────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def write_roots(certificates: SiteCertificates, roots: Mapping[str, Root], place: Path) -> dict[str, Path]:
+    """The new files by domain. Files that are there are kept. Raises PiclusterError."""
+    if not roots:
+        raise PiclusterError(
+            "there is no root certificate yet; picluster up makes it with the first site (docs/guides/certificates.md)"
+        )
+    written = {}
+    for domain in roots:
+        path, text = place / root_file(domain), certificates.root(domain)
+        try:
+            if not path.exists():
+                create_file(path, text, PUBLIC)
+            elif path.read_bytes() != text.encode():
+                raise PiclusterError(f"{path} is there already, with another content; remove it, or choose a place by --to")
+        except OSError as error:
+            raise PiclusterError(f"{path} cannot be written: {error.strerror}") from error
+        written[domain] = path
+    return written
+
+
+def told_roots(store: Store, written: Mapping[str, Path]) -> Iterator[str]:
+    for domain, path in written.items():
+        root = store.roots[domain]
+        yield f"✓ {path}: {root.name}, until {date(root.ends_s)}"
+        yield f"  SHA-256 {root.fingerprint}"
+    yield "Bring it to each phone and laptop that opens your sites, and install it there:"
+    domain, path = next(iter(written.items()))
+    for system in SYSTEMS:
+        yield f"\n{system.name}"
+        yield from (
+            f"  {number}. {step}" for number, step in enumerate(system.steps_for(path.name, store.roots[domain].name), 1)
+        )
+
+
+def roots_as_json(store: Store, written: Mapping[str, Path]) -> list[dict[str, object]]:
+    return [
+        {"domain": domain, "name": root.name, "ends": date(root.ends_s), "sha256": root.fingerprint}
+        | ({"file": str(written[domain])} if domain in written else {})
+        for domain, root in store.roots.items()
+    ]

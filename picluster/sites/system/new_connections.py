@@ -1,0 +1,76 @@
+"""Leaves new connections to an address without an answer for a while, by nftables. Their clients ask again after a second
+(RFC 6298, section 5.7), and reach whoever has the address then.
+
+    table inet picluster-door {
+        set closed { type time; flags interval, timeout; elements = { 0 - <the last moment> timeout 4500ms } }
+        chain incoming { type filter hook input priority -500;
+            ip daddr 10.0.0.5 tcp flags syn meta time @closed drop }
+    }
+
+The element's timeout opens the door again, also if this program is killed.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+
+from picluster.core.model.inventory import IPAddress
+from picluster.core.system.network.netlink import Netlink
+from picluster.core.system.network.nftables import (
+    DROP,
+    NETLINK_NETFILTER,
+    NFPROTO_INET,
+    NFT_META_L4PROTO,
+    NFT_META_NFPROTO,
+    NFT_META_TIME_NS,
+    NFT_PAYLOAD_TRANSPORT_HEADER,
+    batch,
+    chain,
+    delete_table,
+    equal,
+    fill_set,
+    is_in,
+    load,
+    meta,
+    network_order,
+    new_set,
+    new_table,
+    rule,
+)
+from picluster.errors import KernelError
+from picluster.failover.system.gate import LAST_MOMENT, NFPROTO_IPV4, NFPROTO_IPV6, PRIORITY, TIME
+from picluster.failover.system.nat_rules import NF_INET_LOCAL_IN
+
+__all__ = ["ignore_new_connections"]
+
+TABLE, CLOSED = "picluster-door", "closed"
+FLAGS_AT, SYN, ECN_SYN = 13, b"\x02", b"\xc2"
+"""The byte with the flags of TCP, and its two values in a first packet (RFC 9293, RFC 3168)."""
+
+
+def ignore_new_connections(address: IPAddress, for_s: float) -> None:
+    """From now on for so long, in place of what was said before. Raises KernelError if the kernel has no nftables."""
+    try:
+        netlink = Netlink(NETLINK_NETFILTER)
+        try:
+            netlink.commit(batch(*_table(address, for_s)))
+        finally:
+            netlink.close()
+    except OSError as error:
+        raise KernelError(f"new connections cannot be held back ({error.strerror})") from error
+
+
+def _table(address: IPAddress, for_s: float) -> Iterator[bytes]:
+    yield from (new_table(NFPROTO_INET, TABLE), delete_table(NFPROTO_INET, TABLE), new_table(NFPROTO_INET, TABLE))
+    yield new_set(NFPROTO_INET, TABLE, CLOSED, 1, TIME.size)
+    yield chain(NFPROTO_INET, TABLE, "incoming", NF_INET_LOCAL_IN, PRIORITY)
+    ipv4, packed = address.version == 4, address.packed
+    family = meta(NFT_META_NFPROTO) + equal(bytes([NFPROTO_IPV4 if ipv4 else NFPROTO_IPV6]))
+    destination = load(16 if ipv4 else 24, len(packed)) + equal(packed)
+    tcp = meta(NFT_META_L4PROTO) + equal(bytes([socket.IPPROTO_TCP]))
+    for flags in (SYN, ECN_SYN):
+        first = load(FLAGS_AT, 1, NFT_PAYLOAD_TRANSPORT_HEADER) + equal(flags)
+        closed = meta(NFT_META_TIME_NS) + network_order(TIME.size) + is_in(CLOSED, 1)
+        yield rule(NFPROTO_INET, TABLE, "incoming", family, destination, tcp, first, closed, DROP)
+    yield fill_set(NFPROTO_INET, TABLE, CLOSED, TIME.pack(LAST_MOMENT), TIME.pack(round(for_s * 1_000)))

@@ -1,0 +1,79 @@
+"""Show the copied data of services on this node: which copy is in use, and how old the others are.
+
+    picluster volumes               on a node, as root
+    picluster run -- sudo picluster volumes         on all nodes, from your own machine
+
+    picluster volumes accept home   use this node's older copy, if the node with the newest data is lost for good
+    picluster volumes discard home  delete this node's data, after older data was accepted on another node
+    picluster volumes move home     bring this node's data from its card to the disk that the inventory names
+
+The units of services open their volumes when they start, and close them when they have stopped (docs/guides/services.md).
+
+Exit code 0: done; 1: the volume cannot be opened here, with the reason.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from picluster.core.texts.amounts import duration
+from picluster.core.texts.copies import told_sending
+from picluster.errors import PiclusterError
+from picluster.provision.commands.console import tell
+from picluster.volumes.daemon.client import obey
+from picluster.volumes.system.replicator_socket import ask_replicator
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "do", nargs="?", choices=("open", "close", "accept", "discard", "move"), help="what to do (default: show all)"
+    )
+    parser.add_argument("volume", nargs="?", help="its name in the inventory")
+    parser.add_argument("--json", action="store_true", help="print everything as JSON")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    if arguments.do is None:
+        return show(ask_replicator({"do": "state"}, answer_s=10.0)["volumes"], as_json=arguments.json)
+    if arguments.volume is None:
+        raise PiclusterError(f"which volume? Name one: picluster volumes {arguments.do} NAME")
+    code = obey(arguments.do, arguments.volume)
+    if code != 0:
+        return code
+    if arguments.do == "discard":
+        tell(f"{arguments.volume}: the data here is replaced by that of the other node")
+    if arguments.do == "move":
+        tell(f"{arguments.volume}: the data of this node is on its disk now")
+    if arguments.do == "accept":
+        tell(f"{arguments.volume}: this node's copy counts now. Start its services: picluster services restart NAME")
+    return 0
+
+
+def show(volumes: Mapping[str, Mapping[str, Any]], *, as_json: bool) -> int:
+    if as_json:
+        print(json.dumps(volumes, indent=2))
+    else:
+        print("\n".join(line for name, volume in volumes.items() for line in lines_of(name, volume)) or "no copied volumes")
+    return 0
+
+
+def lines_of(name: str, volume: Mapping[str, Any]) -> Iterator[str]:
+    if "mirror" in volume:
+        done = volume["done_percent"]
+        yield f"{name}: {'in use here, ' * volume['open']}{volume['mirror']}{'' if done is None else f', {done:.0f} %'}"
+        return
+    if not volume["open"]:
+        age_s = volume["copied_s"]
+        yield f"{name}: {'no copy was confirmed since the start' if age_s is None else f'a copy of {duration(age_s)} ago'}"
+        return
+    yield f"{name}: in use here"
+    for node, age_s in volume["copies_s"].items():
+        old = "" if node in volume["current"] else ", too old to take over"
+        yield f"  {node} has a copy of {duration(age_s)} ago{old}"
+    for node, problem in volume.get("problems", {}).items():
+        yield f"  {node} gets no copy: {problem}"
+    for node, sending in volume["sending"].items():
+        yield f"  {node} gets what it lacks: {told_sending(sending)}"

@@ -1,0 +1,36 @@
+"""Opens and closes a volume for the unit of its service, and answers DRBD:
+
+    python3 -m picluster.volumes.daemon.client open home SERVICE
+
+A takeover waits for this program twice, and writes wait for it if a node falls silent. So it imports little, and not the
+command line with all verbs.
+"""
+
+from __future__ import annotations
+
+import sys
+
+from picluster.volumes.system.replicator_request import NoReplicatorError, request
+
+__all__ = ["obey"]
+
+PEER_IS_OUT = 7
+"""What DRBD wants to hear from its handler `fence-peer` (man 5 drbd.conf-8.4); 1 is a refusal."""
+
+
+def obey(do: str, volume: str, service: str = "") -> int:
+    """Returns the exit code. `service` is the one that starts or has stopped."""
+    try:
+        answer = request({"do": do, "volume": volume, "service": service})
+    except NoReplicatorError as error:
+        answer = {"error": error}
+    if "error" in answer:
+        print(f"{volume} cannot {'grow' if do == 'grow' else 'be used here'}: {answer['error']}", file=sys.stderr)
+        return 1
+    if "data" in answer:
+        print(f"{volume}: {answer['data']}", file=sys.stderr)
+    return PEER_IS_OUT if do == "strike" else 0
+
+
+if __name__ == "__main__":
+    sys.exit(obey(*sys.argv[1:4]))

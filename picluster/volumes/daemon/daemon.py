@@ -1,0 +1,252 @@
+"""Makes data available to services, and has the voters record whose copy of it is current.
+
+A service that uses a copied volume asks here before it starts, and after it has stopped (`picluster volumes open`, `close`).
+`snapshot_copies` and `mirrors` are the two ways to copy.
+
+All this rests on the lease of the service's address (docs/guides/services.md): no other node opens the volume before it has
+ended.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import asdict
+from typing import Any
+
+from picluster.core.model.containers import Volume, copies_note
+from picluster.core.model.volume_notes import size_note
+from picluster.core.texts.copies import told_copies, told_space
+from picluster.errors import DataElsewhereError, DiskMissingError, VolumeError, VolumeWaitsError
+from picluster.volumes.daemon.majority_record import MajorityRecord
+from picluster.volumes.daemon.mirrors import Mirrors
+from picluster.volumes.daemon.node import LocalNode, S
+from picluster.volumes.daemon.snapshot_copies import SnapshotCopies
+from picluster.volumes.rules import messages
+from picluster.volumes.rules.record import Writer
+
+__all__ = ["LOOK_S", "Replicator"]
+
+LOOK_S = 2.0
+RETRY_S = 1.0
+PATIENCE_S = 50
+"""Less than a service may take to start."""
+
+
+class Replicator:
+    def __init__(self, node: LocalNode) -> None:
+        self._node = node
+        self._record = MajorityRecord(node)
+        self._copies = SnapshotCopies(node, self._record)
+        self._mirrors = Mirrors(node, self._record)
+        self._locks: dict[str, threading.Lock] = defaultdict(threading.Lock)
+        """By volume: it is not closed for one service while it is opened for another."""
+        self._stopped: set[str] = set()
+        """Services that have closed their volumes, though their last processes may still be ending."""
+        self._wanted: set[str] = set()
+        """Volumes whose services run or start: the others must not be opened by an attempt that has waited meanwhile."""
+        self._errors: dict[str, str] = {}
+        """By volume, what went wrong at the last look."""
+        self._grown: set[str] = set()
+        """Volumes that this process has tried to give the size in the inventory."""
+        self._space_warnings: dict[str, int] = {}
+        """By volume, what users were warned of: 1, that it runs full; 2, that it is full."""
+        self._checked: set[str] = set()
+        """Volumes of which this process has found out whether the copy here is current."""
+
+    # ── for services and users ──────────────────────────────────────────────────────────────────────────────────────
+
+    def open(self, name: str, service: str = "") -> str:
+        """Make the volume's data available at its path for this service; returns which data that is. Waits for nodes that do
+        not answer yet, as long as the lease lasts. Raises VolumeError if this node's copy is not current."""
+        node, volume = self._node, self._volume(name)
+        end_ns = node.now_ns() + PATIENCE_S * S
+        self._wanted.add(name)
+        while True:
+            try:
+                with self._locks[name]:
+                    self._stopped.discard(service)
+                    about = self._way(volume).open(volume)
+                break
+            except VolumeWaitsError as error:
+                if node.now_ns() >= end_ns or node.lease_ns(name) <= node.now_ns() or name not in self._wanted:
+                    raise
+                node.log(f"{name} {error}")
+            except (DataElsewhereError, DiskMissingError) as error:
+                node.write_note(name, str(error))  # before its service fails, which counts for an hour if it lacks nothing
+                raise
+            threading.Event().wait(RETRY_S)
+        try:
+            node.fit_owners(volume)
+        except OSError as error:
+            node.log(f"{name}: files may belong to another user than before: {error}")
+        self._checked.add(name)
+        node.write_note(name, "")
+        node.log(f"opened {name}: {about}")
+        return about
+
+    def close(self, name: str, service: str = "") -> None:
+        """The service has stopped. The last one closes the volume; without a name it is closed in any case."""
+        volume = self._volume(name)
+        with self._locks[name]:
+            self._stopped.add(service)
+            if service and (others := set(self._node.users(name)) - self._stopped):
+                self._node.log(f"{name} stays open for {', '.join(sorted(others))}")
+                return
+            self._wanted.discard(name)
+            self._way(volume).close(volume)
+
+    def resume(self, name: str) -> None:
+        """The data was mounted before this process began: go on if a service may use it, and else unmount it."""
+        if self._node.lease_ns(name) > self._node.now_ns():
+            self.open(name)
+        else:
+            self.close(name)
+
+    def accept(self, name: str) -> None:
+        """A user wants the copy of this node, though another one had newer data. Raises VolumeError unless this node holds
+        the address, so that nobody else writes."""
+        volume = self._volume(name)
+        self._way(volume).check_copy(volume)
+        before = self._record.read(volume)
+        self._record.write(volume, Writer(self._node.name, before.turn + 1, before.current), (self._node.name,))
+        self._way(volume).accept(volume)
+        self._node.write_note(name, "")
+        self._node.log(f"a user accepted the copy of {name} here; before, {' and '.join(before.current)} had the newest")
+
+    def move(self, name: str) -> None:
+        """A user wants the data of this node on the disk that the inventory names. Raises VolumeError."""
+        volume = self._volume(name)
+        if volume.mirrored:
+            raise VolumeError("a volume with keep = “every write” stays on the card if it began there")
+        self._copies.move(volume)
+
+    def grow(self, name: str) -> None:
+        """Give the volume the size that the inventory names. Raises VolumeError."""
+        volume = self._volume(name)
+        try:
+            self._way(volume).grow(volume)
+        finally:
+            self._node.write_note(size_note(name), str(self._way(volume).size_mb(volume) or ""))
+
+    def send_to(self, name: str, heir: str, report: Callable[[str], None]) -> None:
+        """Before a planned move, send that node the data: nearly all while a service uses it, and all after that. `report`
+        gets the progress. Raises VolumeError."""
+        volume = self._volume(name)
+        if heir in volume.nodes:
+            self._way(volume).send_to(volume, heir, report)
+
+    def strike(self, name: str) -> None:
+        """DRBD asks whether it may write without the other node. Raises VolumeError if not."""
+        self._mirrors.strike(self._volume(name))
+
+    def discard(self, name: str) -> None:
+        """A user gives up the data of this node. Raises VolumeError."""
+        self._mirrors.discard(self._volume(name))
+
+    # ── for other nodes ─────────────────────────────────────────────────────────────────────────────────────────────
+
+    def answer(self, request: messages.Request[Any], pieces: Iterator[bytes]) -> messages.Answer:
+        """Raises VolumeError or OSError."""
+        match request:
+            case messages.ReadRecord() | messages.WriteRecord():
+                return self._record.answer(request)
+            case messages.OfferSnapshot():
+                return self._copies.receive(self._volume(request.volume), request, pieces)
+            case messages.AskAccepted() | messages.DiscardData():
+                return self._mirrors.answer(self._volume(request.volume), request)
+        return self._copies.list_snapshots(self._volume(request.volume))
+
+    # ── time ────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def look(self, name: str) -> None:
+        """Find out whether a service can use the copy here; if not, its address goes to another node."""
+        volume, error = self._volume(name), ""
+        try:
+            self._note(volume)
+        except VolumeWaitsError as waits:
+            if name not in self._checked:
+                self._node.write_note(name, f"its data {waits}")
+            return  # a voter that cannot be asked proves nothing
+        except (VolumeError, OSError) as failed:
+            error = str(failed)
+            self._node.write_note(name, error)
+        self._checked.add(name)
+        if error != self._errors.get(name, ""):
+            self._errors[name] = error
+            self._node.log(f"{name}: {error or 'usable again'}")
+        if not error and name not in self._grown:
+            self._grown.add(name)
+            try:
+                self.grow(name)
+            except VolumeError as failed:
+                self._node.log(f"{name} cannot grow: {failed}")
+        try:
+            self._take_up(volume)
+            self._note_warnings(volume)
+        except (VolumeError, OSError) as failed:
+            if not error:
+                self._node.log(f"{name}: {failed}")
+
+    def _take_up(self, volume: Volume) -> None:
+        """If `resume` has failed, a service writes to a volume that is not copied: try it again. Raises VolumeError."""
+        if volume.mirrored or self._copies.is_open(volume):
+            return
+        with self._locks[volume.name]:
+            if self._node.files.is_mounted(volume) and self._node.lease_ns(volume.name) > self._node.now_ns():
+                self._copies.open(volume)
+
+    def _note(self, volume: Volume) -> None:
+        way = self._way(volume)
+        note = way.note(volume)
+        if way.is_open(volume):
+            note = ""
+        elif note is None:
+            current = self._record.read(volume).current
+            note = "" if self._node.name in current else f"its newest data is on {' and '.join(current)}"
+        self._node.write_note(volume.name, note)
+
+    def _note_warnings(self, volume: Volume) -> None:
+        """The service's state says so while there is one copy, or little space."""
+        way = self._way(volume)
+        warnings = [told_copies(volume.nodes, way.state(volume))]
+        if way.is_open(volume):
+            space, warned = way.space(volume), self._space_warnings.get(volume.name, 0)
+            warnings.append(told_space(volume.name, space))
+            if (level := space.is_low + space.is_full) > warned:
+                self._node.report_space(warnings[-1])
+            self._space_warnings[volume.name] = 0 if space.is_ample else max(level, warned)
+        self._node.write_note(copies_note(volume.name), "; ".join(filter(None, warnings)))
+
+    def end(self) -> None:
+        """The replicator ends. Volumes that services use stay, and are copied again after its next start."""
+        for volume in self._mine():
+            with suppress(VolumeError):
+                self._way(volume).release(volume)
+
+    def state(self) -> dict[str, Any]:
+        """What this node has, for `picluster volumes`."""
+        return {volume.name: self._state_of(volume) for volume in self._mine()}
+
+    def _state_of(self, volume: Volume) -> dict[str, Any]:
+        way = self._way(volume)
+        state = way.state(volume)
+        with suppress(VolumeError):
+            state |= asdict(way.space(volume)) if state["open"] else {}
+        return state
+
+    # ── inside ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _way(self, volume: Volume) -> SnapshotCopies | Mirrors:
+        return self._mirrors if volume.mirrored else self._copies
+
+    def _mine(self) -> list[Volume]:
+        return [volume for volume in self._node.volumes().values() if self._node.name in volume.nodes]
+
+    def _volume(self, name: str) -> Volume:
+        volume = self._node.volumes().get(name)
+        if volume is None or self._node.name not in volume.nodes:
+            raise VolumeError(f"{self._node.name} has no copy of a volume {name}")
+        return volume

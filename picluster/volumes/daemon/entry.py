@@ -1,0 +1,228 @@
+"""Starts the replicator with its adapters: the only module in `picluster.volumes.daemon` that chooses adapters."""
+
+from __future__ import annotations
+
+import select
+import sys
+import threading
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from picluster.agent.configuration import Place, read_place
+from picluster.agent.system.control import ask
+from picluster.agent.system.executor_socket import REPLICATOR_SOCKET, ExecutorEnd
+from picluster.agent.system.service_processes import ServiceProcesses
+from picluster.core.model.containers import Volume, copies_note, mirror_number
+from picluster.core.model.executor_messages import SendData
+from picluster.core.model.status import read_status
+from picluster.core.model.volume_notes import closing_note
+from picluster.core.system import board_reset
+from picluster.core.system.clock import BootClock
+from picluster.core.system.sd_notify import Supervisor
+from picluster.core.system.signals import Signals
+from picluster.errors import ControlError, VolumeError
+from picluster.volumes.daemon.daemon import LOOK_S, Replicator
+from picluster.volumes.daemon.handovers import Handovers
+from picluster.volumes.daemon.node import LocalNode
+from picluster.volumes.rules import messages
+from picluster.volumes.system.btrfs import PLACE, VolumeFiles
+from picluster.volumes.system.drbd import DrbdDisks
+from picluster.volumes.system.owners import fit_owners, own_accounts
+from picluster.volumes.system.record_file import RecordFile
+from picluster.volumes.system.replication_channel import ANSWER_S, TRANSFER_S, ReplicationServer, call, own_address
+from picluster.volumes.system.replicator_socket import RUN_DIR, serve_locally, write_note
+from picluster.volumes.system.service_leases import lease_end_ns
+
+__all__ = ["run_replicator"]
+
+KEY = "volumes.pem"
+"""Beside the agent's configuration."""
+VOTE_S = 5.0
+PATIENCE_S = {messages.ReadRecord: VOTE_S, messages.WriteRecord: VOTE_S, messages.TakeSnapshot: TRANSFER_S}
+"""How long answers may take, where that is not `ANSWER_S`."""
+PORT_STEP = 1
+"""It listens on the TCP port after that of the agents."""
+
+
+def run_replicator(path: Path) -> None:
+    """Run until a signal asks to stop, or to read the files again. `path` is the agent's configuration file. Raises
+    PiclusterError or OSError where it cannot start."""
+    signals, supervisor = Signals(), Supervisor()
+    place, key = read_place(path), path.with_name(KEY)
+    PLACE.mkdir(mode=0o700, parents=True, exist_ok=True)
+    RUN_DIR.mkdir(exist_ok=True)
+    for old in (*RUN_DIR.glob(f"{copies_note('*')}.note"), *RUN_DIR.glob(f"{closing_note('*')}.note")):
+        old.unlink()
+    reports, ended = Reports(place), threading.Event()
+    node = node_of(place, key, reports)
+    replicator = Replicator(node)
+    server = ReplicationServer(place.node.port + PORT_STEP, key, partial(answer, replicator))
+    local, agent = serve_locally(partial(obey, replicator)), ExecutorEnd(REPLICATOR_SOCKET)
+    handovers = Handovers(replicator.send_to, agent.say)
+    supervisor.ready()
+    mine = [volume for volume in node.volumes().values() if node.name in volume.nodes]
+    watchers = [threading.Thread(target=watch, args=(replicator, volume, ended), daemon=True) for volume in mine]
+    for thread in (*watchers, threading.Thread(target=reports.deliver_until, args=(ended,), daemon=True)):
+        thread.start()
+    while signals.fileno() not in select.select([signals.fileno(), agent.fileno()], [], [], LOOK_S)[0]:
+        if not all(watcher.is_alive() for watcher in watchers):
+            raise VolumeError("a volume is not watched any more; see the error above")
+        for request in agent.requests():
+            if isinstance(request, SendData):
+                handovers.handle(request)
+    ended.set()
+    for listener in (agent, local, server):
+        listener.close()
+    for watcher in watchers:
+        watcher.join(LOOK_S)  # or it would mount its volume again
+    replicator.end()
+
+
+def watch(replicator: Replicator, volume: Volume, ended: threading.Event) -> None:
+    """Each volume has a thread, so that a slow disk delays no other volume."""
+    try:
+        if Path(volume.path).is_mount():
+            replicator.resume(volume.name)
+    except (VolumeError, OSError) as error:
+        tell(f"{volume.name}: {error}")
+    while not ended.is_set():
+        replicator.look(volume.name)
+        ended.wait(LOOK_S)
+
+
+def answer(replicator: Replicator, request: Mapping[str, Any], pieces: Iterator[bytes]) -> dict[str, Any]:
+    """For another node. Raises VolumeError."""
+    try:
+        return messages.encode(replicator.answer(messages.read_request(request), pieces))
+    except OSError as error:
+        raise VolumeError(str(error)) from error
+
+
+def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
+    clock, places = BootClock(), Endpoints(place)
+    volumes = {volume.name: volume for service in place.inventory.services for volume in service.volumes if volume.is_copied}
+    services = {
+        name: [service.name for service in place.inventory.services if volume in service.volumes]
+        for name, volume in volumes.items()
+    }
+    processes = ServiceProcesses()
+    in_containers = {volume.name for service in place.inventory.services if service.container for volume in service.volumes}
+
+    def send(node: str, request: messages.Request[messages.AnswerKind], pieces: Iterable[bytes] = ()) -> messages.AnswerKind:
+        answer_s = PATIENCE_S.get(type(request), ANSWER_S)
+        return messages.read_answer(request, call(places.of(node), key, messages.encode(request), pieces, answer_s))
+
+    return LocalNode(
+        place.node.name,
+        lambda: place.inventory.configuration.voters,
+        lambda: volumes,
+        VolumeFiles(node=place.node.name),
+        DrbdDisks(PLACE, key, places.of_mirror, place.node.name),
+        RecordFile(PLACE / "records.json"),
+        send,
+        lambda volume: max(map(lease_end_ns, services.get(volume, ())), default=0),
+        clock.now_ns,
+        tell,
+        write_note,
+        partial(fit, frozenset(in_containers)),
+        reset,
+        lambda volume: [service for service in services.get(volume, ()) if processes.pids(service)],
+        reports.kept,
+        reports.space,
+    )
+
+
+class Reports:
+    """What belongs into the events of the agent. At a boot that starts later than the first copy may arrive."""
+
+    def __init__(self, place: Place) -> None:
+        self._run_dir = place.run_dir
+        self._waiting: list[dict[str, str]] = []
+
+    def kept(self, volume: str, place: str) -> None:
+        tell(f"{volume}: what this node had beyond the others is in {place} for a week")
+        self._waiting.append({"do": "data-kept", "volume": volume, "place": place})
+
+    def space(self, text: str) -> None:
+        tell(text)
+        self._waiting.append({"do": "low-space", "text": text})
+
+    def deliver_until(self, ended: threading.Event) -> None:
+        while not ended.wait(LOOK_S):
+            with suppress(ControlError):
+                while self._waiting:
+                    ask(self._run_dir, self._waiting[0])
+                    del self._waiting[0]
+
+
+class Endpoints:
+    """Where other nodes are, as the agent knows it."""
+
+    def __init__(self, place: Place) -> None:
+        self._place = place
+
+    def of(self, node: str) -> tuple[str, int]:
+        """The address and port of its replicator. Raises VolumeError."""
+        known = self._place.inventory.node(node)
+        if known is None:
+            raise VolumeError(f"{node} is not in the inventory")
+        port = known.port + PORT_STEP
+        if known.address is not None:
+            return str(known.address), port
+        try:
+            cluster = read_status(ask(self._place.run_dir, {"do": "status"})["status"]).cluster
+        except (ControlError, LookupError) as error:
+            raise VolumeError(f"the agent does not tell where {node} is: {error}") from error
+        found = next((one.endpoint for one in cluster.nodes if one.name == node and one.endpoint), "")
+        if not found:
+            raise VolumeError(f"{node} is silent")
+        return found.rpartition(":")[0].strip("[]"), port
+
+    def of_mirror(self, volume: Volume) -> tuple[tuple[str, int], tuple[str, int]]:
+        """The ends of the connection between the two disks: here, and on the other node. Raises VolumeError."""
+        own, number = self._place.node, mirror_number(volume.name)
+        address, port = self.of(next(node for node in volume.nodes if node != own.name))
+        return (own_address(address), own.port + number), (address, port - PORT_STEP + number)
+
+
+def obey(replicator: Replicator, request: Mapping[str, Any]) -> Mapping[str, Any]:
+    """For a program of this node (`picluster.volumes.daemon.client`). Raises VolumeError."""
+    do, volume, service = (str(request.get(field, "")) for field in ("do", "volume", "service"))
+    commands: dict[str, Callable[[str], None]] = {
+        "close": partial(replicator.close, service=service),
+        "accept": replicator.accept,
+        "move": replicator.move,
+        "grow": replicator.grow,
+        "strike": replicator.strike,
+        "discard": replicator.discard,
+    }
+    if do == "state":
+        return {"volumes": replicator.state()}
+    if do == "open":
+        return {"data": replicator.open(volume, service)}
+    if do not in commands:
+        raise VolumeError(f"unknown request {do}")
+    commands[do](volume)
+    return {}
+
+
+def fit(in_containers: frozenset[str], volume: Volume) -> None:
+    """The users of a container are not those of the node, and have the same numbers everywhere. Raises OSError."""
+    if volume.name not in in_containers and (changed := fit_owners(Path(volume.path), own_accounts())):
+        tell(f"{volume.name}: {changed} files belong to users who have other numbers here")
+
+
+def reset(reason: str) -> None:
+    tell(f"resets this board: {reason}")
+    try:
+        board_reset.reset()
+    except OSError as error:
+        tell(f"this board cannot be reset: {error}")
+
+
+def tell(text: str) -> None:
+    """Write a line to the journal."""
+    print(text, file=sys.stderr, flush=True)

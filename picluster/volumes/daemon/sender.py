@@ -1,0 +1,333 @@
+"""Sends the changes of a volume that was opened here to the other nodes, and keeps the record of whose copy is current.
+
+Each other node has a thread that works in rounds: take a snapshot, send its difference, delete the old one. One more thread
+writes the record, so that no transfer can delay it. A copy is current
+
+    while the volume is open    if it lacks less than `keep`; it is struck out shortly before it would lack more
+    after it was closed         if it has everything, or is still receiving the rest
+
+So a power cut loses at most `keep`, and an orderly stop nothing.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from typing import Any
+
+from picluster.core.model.containers import Volume
+from picluster.core.model.volume_notes import closing_note
+from picluster.core.texts.copies import told_sending
+from picluster.errors import VolumeError
+from picluster.volumes.daemon.majority_record import MajorityRecord
+from picluster.volumes.daemon.node import LocalNode, S
+from picluster.volumes.rules.messages import ListSnapshots, OfferSnapshot, TakeSnapshot
+from picluster.volumes.rules.progress import Progress
+from picluster.volumes.rules.record import Writer
+from picluster.volumes.rules.snapshots import obsolete, parent_of
+
+__all__ = ["Sender"]
+
+WATCH_S = 0.5
+REFRESH_S = 30
+RETRY_S, LONGEST_RETRY_S = 1, 300
+"""The pause after a failed round doubles. It gets that long only if transfers fail, since each one writes to a card."""
+SILENT_RETRY_S = 5
+STALL_S = 60
+"""A stopping service waits no longer for a transfer that makes no progress."""
+NOTE_S = 10
+"""How long the executor believes a note that the last changes are being sent. This process may hang or end."""
+LITTLE_BYTES, SHORT_S = 1_000_000, 1
+"""After a round that sent less or was shorter, little is left to send."""
+NEVER_NS = -(1 << 62)
+
+
+@dataclass
+class Copy:
+    """What is known of another node's copy."""
+
+    confirmed_ns: int = NEVER_NS
+    """It has everything that was written until then."""
+    snapshot: str = ""
+    """Its newest one; empty until the first round has succeeded."""
+    in_transfer: tuple[str, ...] = ()
+    """The snapshot that is being sent, and its parent."""
+    progress: Progress | None = None
+    due_ns: int = NEVER_NS
+    started_ns: int = NEVER_NS
+    """When the present round started, or the last one."""
+    active_ns: int = NEVER_NS
+    """When that round last made progress."""
+    finished_round_ns: int = NEVER_NS
+    """When the last round started that has ended."""
+    problem: str = ""
+    """Why that round failed."""
+    failures: int = 0
+    took_ns: int = 0
+    sent_bytes: int = 0
+
+
+class Sender:
+    """For one turn of a volume. It ends with the lease, or when the volume is closed and all copies have everything."""
+
+    def __init__(self, node: LocalNode, record: MajorityRecord, volume: Volume, writer: Writer) -> None:
+        """Raises VolumeError."""
+        self.writer = writer
+        self._node, self._record, self._volume = node, record, volume
+        self._copies = {peer: Copy() for peer in volume.nodes if peer != node.name}
+        self._change = threading.Condition()
+        self._ended = False
+        self._closed_ns: int | None = None
+        self._wanted_ns = NEVER_NS
+        """Rounds that started before this do not suffice: somebody waits for a newer one."""
+        self._snapshots = threading.Lock()
+        """Held while snapshots are taken, chosen for a transfer, or deleted."""
+        self._latest, self._latest_ns = "", NEVER_NS
+        names = node.files.snapshots(volume)
+        self._bases = (*names[:1], *names[-2:])
+        """Snapshots of earlier turns that other nodes may have."""
+
+    def start(self, complete: Iterable[str], on_lease_end: Callable[[], None]) -> None:
+        """`complete` are the nodes that have all data. Other copies are of unknown age until their first round."""
+        for peer in self._copies.keys() & set(complete):
+            self._copies[peer].confirmed_ns = self._node.now_ns()
+        threading.Thread(target=self._watch, args=(on_lease_end,), daemon=True).start()
+        for peer in self._copies:
+            threading.Thread(target=self._send_rounds, args=(peer,), daemon=True).start()
+
+    @property
+    def is_open(self) -> bool:
+        return not self._ended and self._closed_ns is None
+
+    @property
+    def has_ended(self) -> bool:
+        return self._ended
+
+    def complete(self) -> tuple[str, ...]:
+        """The nodes that have everything of the closed volume, and may open it."""
+        closed_ns, copies = self._closed_ns, self._copies.items()
+        peers = () if closed_ns is None else (peer for peer, copy in copies if copy.confirmed_ns >= closed_ns)
+        return tuple(peer for peer in peers if peer in self.writer.current)
+
+    def close(self) -> None:
+        """No service writes any more: send the rest. The executor keeps the address here until that has succeeded, or the
+        voters know that it has failed."""
+        with self._change:
+            if self.is_open:
+                self._closed_ns = self._wanted_ns = self._node.now_ns()
+                self._note_closing(True)
+                self._change.notify_all()
+
+    def reopen(self) -> bool:
+        """A service uses the volume again, and no other node has opened it meanwhile. False if this sender has ended."""
+        with self._change:
+            if not self._ended:
+                self._closed_ns = None
+                self._note_closing(False)
+            return not self._ended
+
+    def end(self) -> None:
+        with self._change:
+            if not self._ended:
+                self._ended = True
+                self._note_closing(False)
+                self._change.notify_all()
+
+    def catch_up(self, peer: str, report: Callable[[str], None]) -> None:
+        """Send to that node until little is left, or until the rounds get no shorter, as in a live migration. `report` gets
+        the progress at intervals. Raises VolumeError if a round fails."""
+        copy, before_ns = self._copies[peer], -NEVER_NS
+        while True:
+            with self._change:
+                self._wanted_ns = asked_ns = self._node.now_ns()
+                self._change.notify_all()
+                while not self._change.wait_for(lambda: self._ended or copy.finished_round_ns >= asked_ns, WATCH_S):  # noqa: B023  called at once
+                    if self._has_stalled(copy, asked_ns):
+                        raise VolumeError(f"{peer} has received nothing for {STALL_S} s")
+                    report(told_sending(self._sending(copy.progress)) if copy.progress else "")
+                if self._ended:
+                    return
+                if copy.problem:
+                    raise VolumeError(copy.problem)
+                if copy.sent_bytes < LITTLE_BYTES or not SHORT_S * S < copy.took_ns < 0.8 * before_ns:
+                    return
+                before_ns = copy.took_ns
+
+    def state(self) -> dict[str, Any]:
+        """For `picluster volumes`."""
+        now_ns, copies = self._node.now_ns(), self._copies.items()
+        return {
+            "turn": self.writer.turn,
+            "current": self.writer.current,
+            "copies_s": {peer: (now_ns - copy.confirmed_ns) / S for peer, copy in copies if copy.snapshot},
+            "sending": {peer: self._sending(progress) for peer, copy in copies if (progress := copy.progress)},
+            "problems": {peer: copy.problem for peer, copy in copies if copy.problem},
+        }
+
+    def _sending(self, progress: Progress) -> dict[str, Any]:
+        left_s = progress.left_s(self._node.now_ns())
+        return {"sent_bytes": progress.sent_bytes, "percent": progress.percent, "left_s": left_s}
+
+    # ── the record ──────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _watch(self, on_lease_end: Callable[[], None]) -> None:
+        node, refresh_ns = self._node, NEVER_NS
+        while not self._ended:
+            if node.lease_ns(self._volume.name) <= node.now_ns():
+                on_lease_end()
+                return
+            if node.now_ns() >= refresh_ns:  # a voter may have missed the record, and the next opening may depend on it
+                refresh_ns = node.now_ns() + REFRESH_S * S
+                self._record.refresh(self._volume, self.writer)
+            judged = self._judge()
+            is_recorded = self._write_record(judged[0])
+            with self._change:
+                if self._judge() != judged and is_recorded:
+                    continue
+                if self._closed_ns is not None and not self._ended:
+                    self._note_closing(judged[1] or self._judge() != judged)
+                    if is_recorded and len(self.complete()) == len(self._copies):
+                        self.end()
+                        return
+                self._change.wait(self._pause_s())
+
+    def _judge(self) -> tuple[tuple[str, ...], bool]:
+        """The nodes whose copy is current now, and whether the last changes are still being sent to any."""
+        with self._change:
+            closed_ns, current, awaited = self._closed_ns, {self._node.name}, False
+            written_until_ns = self._node.now_ns() if closed_ns is None else closed_ns
+            for peer, copy in self._copies.items():
+                if closed_ns is not None and copy.confirmed_ns < closed_ns:
+                    if not self._is_awaited(peer, closed_ns):
+                        continue
+                    awaited = True
+                if written_until_ns < self._expiry_ns(copy):
+                    current.add(peer)
+            return tuple(name for name in self._volume.nodes if name in current), awaited or closed_ns is None
+
+    def _is_awaited(self, peer: str, closed_ns: int) -> bool:
+        """Whether the last changes may still reach that node soon: not if it was away, or gets its first copy."""
+        copy = self._copies[peer]
+        has_failed = bool(copy.problem) and copy.finished_round_ns >= closed_ns
+        was_reached = peer in self.writer.current or bool(copy.snapshot and not copy.problem)
+        return was_reached and not has_failed and not self._has_stalled(copy, closed_ns)
+
+    def _has_stalled(self, copy: Copy, since_ns: int) -> bool:
+        return self._node.now_ns() > max(copy.active_ns, since_ns) + STALL_S * S
+
+    def _expiry_ns(self, copy: Copy) -> int:
+        """When it has to be struck out, so that the voters know it before it lacks more than `keep`."""
+        keep_ns = self._volume.copy_s * S
+        return copy.confirmed_ns + keep_ns - min(keep_ns // 20, S)
+
+    def _pause_s(self) -> float:
+        now_ns = self._node.now_ns()
+        left_ns = (self._expiry_ns(copy) - now_ns for copy in self._copies.values())
+        return min([WATCH_S, *(some_ns / S for some_ns in left_ns if some_ns > 0)])
+
+    def _write_record(self, current: tuple[str, ...]) -> bool:
+        try:
+            if self._record.write(self._volume, self.writer, current):
+                self._node.log(f"{self._volume.name}: current on {', '.join(current)}")
+        except VolumeError as error:
+            self._node.log(f"{self._volume.name}: {error}")
+            return False
+        return True
+
+    def _note_closing(self, is_closing: bool) -> None:
+        until = str(self._node.now_ns() + NOTE_S * S) if is_closing else ""
+        self._node.write_note(closing_note(self._volume.name), until)
+
+    # ── rounds ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _send_rounds(self, peer: str) -> None:
+        copy = self._copies[peer]
+        while self._wait_for_round(copy):
+            try:
+                self._round(peer, copy)
+                problem = ""
+            except (VolumeError, OSError) as error:
+                problem = str(error)
+            if problem != copy.problem or copy.finished_round_ns == NEVER_NS:
+                self._node.log(f"{self._volume.name}: {problem or f'{peer} has a copy'}")
+            self._finish_round(copy, problem)
+            self._delete_snapshots()
+
+    def _wait_for_round(self, copy: Copy) -> bool:
+        """False if this sender has ended."""
+        with self._change:
+            while not self._ended and copy.started_ns >= self._wanted_ns and self._node.now_ns() < copy.due_ns:
+                self._change.wait((copy.due_ns - self._node.now_ns()) / S)
+            copy.started_ns = copy.active_ns = self._node.now_ns()
+            return not self._ended
+
+    def _finish_round(self, copy: Copy, problem: str) -> None:
+        now_ns, keep_ns = self._node.now_ns(), self._volume.copy_s * S
+        with self._change:
+            copy.took_ns, copy.sent_bytes = now_ns - copy.started_ns, copy.progress.sent_bytes if copy.progress else 0
+            if problem:
+                longest_s = LONGEST_RETRY_S if copy.sent_bytes > LITTLE_BYTES else SILENT_RETRY_S
+                copy.due_ns = now_ns + min(RETRY_S << min(copy.failures, 10), longest_s) * S
+            else:  # twice within `keep`, and earlier if rounds are slow
+                copy.due_ns = min(copy.confirmed_ns + keep_ns // 2, self._expiry_ns(copy) - 2 * copy.took_ns)
+            copy.problem, copy.failures = problem, copy.failures + 1 if problem else 0
+            copy.finished_round_ns, copy.progress, copy.in_transfer = copy.started_ns, None, ()
+            self._change.notify_all()
+
+    def _round(self, peer: str, copy: Copy) -> None:
+        """Raises VolumeError or OSError."""
+        node, volume, turn = self._node, self._volume, self.writer.turn
+        if copy.problem:  # no snapshots are taken for a node that is away
+            node.call(peer, ListSnapshots(volume.name))
+        with self._snapshots:
+            name, taken_ns = self._snapshot()
+            copy.in_transfer = (name,)
+        there = node.call(peer, OfferSnapshot(volume.name, turn, name)).have
+        if name not in there:
+            with self._snapshots:
+                parent = parent_of(name, node.files.snapshots(volume), there)
+                copy.in_transfer = (name, parent or "")
+            with closing(node.files.send(volume, name, parent)) as stream:
+                pieces = self._counted(stream, copy, lambda: node.files.size(volume, name, parent))
+                node.call(peer, TakeSnapshot(volume.name, turn, name, parent or ""), pieces)
+        copy.snapshot, copy.confirmed_ns = name, taken_ns
+
+    def _snapshot(self) -> tuple[str, int]:
+        """The newest snapshot, and until when it has everything. Nodes whose rounds start at about the same time share
+        one. Raises VolumeError."""
+        now_ns = self._node.now_ns()
+        if self._ended:
+            raise VolumeError("it is not open here any more")
+        is_recent = len(self._copies) > 1 and now_ns - self._latest_ns < self._volume.copy_s * S // 8
+        if not is_recent or self._latest_ns < self._wanted_ns:
+            self._latest, self._latest_ns = self._node.files.snapshot(self._volume, self.writer.turn), now_ns
+        return self._latest, self._latest_ns
+
+    def _counted(self, stream: Iterator[bytes], copy: Copy, total_bytes: Callable[[], int]) -> Iterator[bytes]:
+        """Finding the total takes time, so that is done only for large transfers."""
+        copy.progress = progress = Progress(0, self._node.now_ns())
+        for piece in stream:
+            yield piece
+            before, progress.sent_bytes = progress.sent_bytes, progress.sent_bytes + len(piece)
+            copy.active_ns = self._node.now_ns()
+            if before < LITTLE_BYTES <= progress.sent_bytes:
+                threading.Thread(target=_estimate, args=(progress, total_bytes), daemon=True).start()
+
+    def _delete_snapshots(self) -> None:
+        """Those that no difference will rest on."""
+        files, volume = self._node.files, self._volume
+        with self._snapshots:
+            needed = [name for copy in self._copies.values() for name in (copy.snapshot, *copy.in_transfer)]
+            needed += () if all(copy.snapshot for copy in self._copies.values()) else self._bases
+            try:
+                if not self._ended:
+                    files.delete(volume, obsolete(files.snapshots(volume), needed))
+            except (VolumeError, OSError) as error:
+                self._node.log(f"{volume.name}: {error}")
+
+
+def _estimate(progress: Progress, total_bytes: Callable[[], int]) -> None:
+    with suppress(VolumeError, OSError):  # the progress is shown without a percentage then
+        progress.total_bytes = total_bytes()

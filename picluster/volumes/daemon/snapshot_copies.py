@@ -1,0 +1,241 @@
+"""Copies volumes between nodes by snapshots: at most the changes of the last seconds are lost when a node dies.
+
+    open      refuse unless this node's copy is current; begin a new turn; mount the data; start a `Sender`
+    close     unmount; the sender sends the last changes
+    receive   take the snapshots of the node that has opened the volume
+
+Each volume has its own locks, and a transfer holds none that opening needs.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from picluster.core.model.containers import Volume
+from picluster.core.model.volume_space import Space
+from picluster.errors import DataElsewhereError, VolumeError, VolumeWaitsError
+from picluster.volumes.daemon.majority_record import MajorityRecord
+from picluster.volumes.daemon.node import LocalNode, S
+from picluster.volumes.daemon.sender import Sender
+from picluster.volumes.rules.messages import ListSnapshots, OfferSnapshot, Snapshots, TakeSnapshot
+from picluster.volumes.rules.record import Record, Writer
+from picluster.volumes.rules.snapshots import obsolete, sorted_names, turn_of
+
+__all__ = ["SnapshotCopies"]
+
+
+class SnapshotCopies:
+    """All volumes of a node that are copied by snapshots."""
+
+    def __init__(self, node: LocalNode, record: MajorityRecord) -> None:
+        self._node, self._record = node, record
+        self._locks: dict[str, threading.RLock] = defaultdict(threading.RLock)
+        """By volume. Held while it is mounted, opened or closed, and while its data is replaced."""
+        self._receiving: dict[str, threading.Lock] = defaultdict(threading.Lock)
+        self._senders: dict[str, Sender] = {}
+        """By volume, the sender of its last turn here, which may have ended."""
+        self._received_ns: dict[str, int] = {}
+        """By volume, when another node last confirmed that the copy here is current."""
+
+    # ── for services ────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def open(self, volume: Volume) -> str:
+        """Raises VolumeError."""
+        node, name = self._node, volume.name
+        with self._locks[name]:
+            if self.is_open(volume):
+                return "open already"
+            node.files.prepare(volume)
+            before = self._read_current(volume)
+            last = self._senders.get(name)
+            if last is not None and (before.turn, before.writer) != (last.writer.turn, node.name):
+                last.end()
+                last = None
+            complete = last.complete() if last else (before.writer,)
+            if last is not None and last.reopen():
+                return f"turn {before.turn}, {self._mount(volume, last)}"
+            writer = Writer(node.name, max(before.turn, node.files.turn(volume)) + 1, before.current)
+            self._record.write(volume, writer, before.current)
+            sender = Sender(node, self._record, volume, writer)
+            about = self._mount(volume, sender)
+            self._senders[name] = sender
+            sender.start(set(complete) & set(before.current), lambda: self._lease_ended(volume, sender))
+        return f"turn {writer.turn}, {about}"
+
+    def _read_current(self, volume: Volume) -> Record:
+        """The record. Raises VolumeError unless the copy here is current."""
+        before = self._record.read(volume)
+        if self._node.name not in before.current:
+            self._received_ns.pop(volume.name, None)
+            raise DataElsewhereError(f"the newest data of {volume.name} is on {' and '.join(before.current)}")
+        if before.turn and not self._node.files.turn(volume):
+            self._check_others(volume, before.current)
+        return before
+
+    def _mount(self, volume: Volume, sender: Sender) -> str:
+        try:
+            return self._node.files.open(volume, sender.writer.turn)
+        except (VolumeError, OSError):
+            sender.end()
+            raise
+
+    def _check_others(self, volume: Volume, current: tuple[str, ...]) -> None:
+        """This node should have the data, and has none: its disk was replaced, or its first start failed. Raises VolumeError
+        if another node has a copy, or does not answer."""
+        for other in volume.nodes:
+            if other == self._node.name:
+                continue
+            try:
+                have = self._node.call(other, ListSnapshots(volume.name)).have
+            except VolumeError as error:
+                raise VolumeWaitsError(f"waits for {other}: this node has lost its data") from error
+            if have and other in current:
+                raise DataElsewhereError(f"its newest data is on {other}")
+            if have:
+                accept = f"sudo picluster volumes accept {volume.name}"
+                raise DataElsewhereError(f"this node has lost its data. On {other}: {accept}")
+
+    def close(self, volume: Volume) -> None:
+        """The service has stopped. Raises VolumeError."""
+        node = self._node
+        with self._locks[volume.name]:
+            has_lease = node.lease_ns(volume.name) > node.now_ns()
+            try:
+                if has_lease and volume.name not in self._senders and node.files.is_mounted(volume):
+                    self.open(volume)  # an earlier process had opened it, and the last changes have to be sent
+            finally:
+                if self.is_open(volume):
+                    node.log(f"closed {volume.name}")
+                if (sender := self._senders.get(volume.name)) is not None:
+                    (sender.close if has_lease else sender.end)()
+                node.files.close(volume)
+
+    def _lease_ended(self, volume: Volume, sender: Sender) -> None:
+        with self._locks[volume.name]:
+            was_open = sender.is_open
+            sender.end()
+            try:
+                if was_open:
+                    self._node.log(f"closed {volume.name}: its lease has ended")
+                    self._node.files.close(volume)
+            except VolumeError as error:
+                self._node.log(f"{volume.name}: {error}")
+
+    def send_to(self, volume: Volume, heir: str, report: Callable[[str], None]) -> None:
+        """Before a planned move. Returns when that node lacks little of a volume that is open, or nothing of one that is
+        closed. Raises VolumeError."""
+        sender = self._senders.get(volume.name)
+        if sender is not None and not sender.has_ended:
+            sender.catch_up(heir, report)
+            if not sender.has_ended:
+                return
+        if sender is not None and heir in sender.complete():
+            return
+        files = self._node.files
+        newest = "".join(self._node.call(heir, ListSnapshots(volume.name)).have[-1:])
+        is_newer = turn_of(newest) > files.turn(volume)
+        if (not is_newer and files.has_more_than(volume, newest)) or heir not in self._record.read(volume).current:
+            problem = sender.state()["problems"].get(heir) if sender else ""
+            raise VolumeError(problem or f"{heir} lacks the last changes")
+
+    # ── for other nodes ─────────────────────────────────────────────────────────────────────────────────────────────
+
+    def list_snapshots(self, volume: Volume) -> Snapshots:
+        """Raises VolumeError."""
+        with self._locks[volume.name]:
+            self._node.files.prepare(volume)
+            return Snapshots(tuple(self._node.files.snapshots(volume)))
+
+    def receive(self, volume: Volume, request: OfferSnapshot, pieces: Iterator[bytes]) -> Snapshots:
+        """Another node has opened the volume, and offers or sends its data. Raises VolumeError."""
+        files, lock = self._node.files, self._locks[volume.name]
+        if not sorted_names([request.name]):
+            raise VolumeError(f"{request.name!r} is no name of a snapshot")
+        with self._receiving[volume.name]:
+            with lock:
+                files.prepare(volume)
+                self._yield_to(volume, request.turn)
+                if isinstance(request, TakeSnapshot):  # the sender has deleted them, and may have used their space
+                    files.delete(volume, obsolete(files.snapshots(volume), [request.parent]))
+            if isinstance(request, TakeSnapshot):
+                files.receive(volume, request.name, pieces)
+                with lock:
+                    self._yield_to(volume, request.turn)  # this node may have taken over meanwhile
+                    self._retire_own_data(volume, request.parent)
+            have = files.snapshots(volume)
+            if request.name in have:
+                self._received_ns[volume.name] = self._node.now_ns()
+        return Snapshots(tuple(have))
+
+    def _yield_to(self, volume: Volume, turn: int) -> None:
+        """Raises VolumeError if this node has a later turn."""
+        sender = self._senders.get(volume.name)
+        if turn < self._node.files.turn(volume) or (sender and turn <= sender.writer.turn):
+            raise VolumeError(f"{self._node.name} has newer data of {volume.name}")
+        if sender is not None:
+            self._senders.pop(volume.name).end()
+
+    def _retire_own_data(self, volume: Volume, parent: str) -> None:
+        """Another node has continued from this snapshot. What a service wrote here beyond it is kept for a week."""
+        files = self._node.files
+        if files.has_more_than(volume, parent):
+            self._node.report_kept(volume.name, files.set_aside(volume))
+        else:
+            files.drop_live(volume)
+
+    # ── what it has ─────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def is_open(self, volume: Volume) -> bool:
+        sender = self._senders.get(volume.name)
+        return sender is not None and sender.is_open
+
+    def note(self, volume: Volume) -> str | None:
+        """Why a service cannot use the copy here; empty: it can; None: the record tells. Raises VolumeError if its disk is
+        gone."""
+        with self._locks[volume.name]:
+            self._node.files.prepare(volume)
+        self._node.files.tidy(volume)
+        received_ns = self._received_ns.get(volume.name)
+        return "" if received_ns is not None and self._node.now_ns() - received_ns < volume.copy_s * S else None
+
+    def state(self, volume: Volume) -> dict[str, Any]:
+        """For `picluster volumes`."""
+        sender, received_ns = self._senders.get(volume.name), self._received_ns.get(volume.name)
+        if sender is not None and sender.is_open:
+            return {"open": True, **sender.state()}
+        return {"open": False, "copied_s": None if received_ns is None else (self._node.now_ns() - received_ns) / S}
+
+    def space(self, volume: Volume) -> Space:
+        """Of a volume that is open. Raises VolumeError."""
+        return self._node.files.space(volume)
+
+    def size_mb(self, volume: Volume) -> int:
+        return self._node.files.size_mb(volume)
+
+    def grow(self, volume: Volume) -> None:
+        """Raises VolumeError."""
+        with self._locks[volume.name]:
+            self._node.files.prepare(volume)
+            self._node.files.grow(volume)
+
+    def move(self, volume: Volume) -> None:
+        """Bring the data of this node from the card to its disk. Raises VolumeError while a service uses it."""
+        with self._receiving[volume.name], self._locks[volume.name]:
+            if self.is_open(volume):
+                raise VolumeError("a service uses it. Move that to another node, or stop it: picluster services stop NAME")
+            if (sender := self._senders.pop(volume.name, None)) is not None:
+                sender.end()
+            self._node.files.move(volume)
+
+    def check_copy(self, volume: Volume) -> None:
+        """Only complete copies are kept."""
+
+    def accept(self, volume: Volume) -> None:
+        """A user wants the copy here, though another one had newer data: nothing has to be prepared."""
+
+    def release(self, volume: Volume) -> None:
+        """The replicator ends. Raises VolumeError."""
+        self._node.files.release(volume)

@@ -1,0 +1,1 @@
+"""What `picluster up` installs for volumes: the replicator, and disks."""

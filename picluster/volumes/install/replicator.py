@@ -1,0 +1,39 @@
+"""The replicator, which copies volumes between nodes, in the part `agent` of the wanted state. Voters have it as well, since
+they record whose copy is current."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from picluster.core.model.containers import Volume
+from picluster.core.model.inventory import Inventory
+from picluster.provision.node_context import NodeContext
+from picluster.provision.resources import Absent, Dependency, Resource, TextFile
+from picluster.provision.restarts import Service
+from picluster.services.install.executor import Retired
+from picluster.volumes.install.volume_sizes import VolumeSize
+
+__all__ = ["copied_volumes", "resources"]
+
+PART = "agent"
+UNIT = "picluster-volumes.service"
+PATH = f"/etc/systemd/system/{UNIT}"
+KEY = "/etc/picluster/volumes.pem"
+
+
+def copied_volumes(inventory: Inventory) -> tuple[Volume, ...]:
+    """The volumes that are copied between nodes."""
+    return tuple(dict.fromkeys(one for service in inventory.services for one in service.volumes if one.is_copied))
+
+
+def resources(context: NodeContext, needed: tuple[Dependency, ...]) -> Iterator[Resource]:
+    """`needed` are dependencies shared with the agent."""
+    volumes, name = copied_volumes(context.inventory), context.node.name
+    takes_part = any(name in volume.nodes for volume in volumes) or name in context.inventory.configuration.voters
+    if not volumes or not takes_part:
+        yield from (Retired(PART, UNIT, PATH), Absent(PART, KEY, secret=True))
+        return
+    key = TextFile(PART, KEY, context.material.volume_key, 0o600, secret=True)
+    unit = TextFile(PART, PATH, context.material.units[UNIT].encode())
+    yield from (key, unit, Service(PART, UNIT, (*needed, key, unit)))
+    yield from (VolumeSize(PART, volume) for volume in volumes if name in volume.nodes)

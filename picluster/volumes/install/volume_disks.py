@@ -1,0 +1,81 @@
+"""The disks on which a node has volumes: `disks` in `[volumes.NAME]`.
+
+A disk gets its file system from `up`, and several volumes can share it. One that has any content is only formatted after the
+user has typed its serial number; one that is in use never is.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from picluster.core.model.services import Service
+from picluster.provision import steps
+from picluster.provision.facts import DiskFact, Facts, Question
+from picluster.provision.node_context import NodeContext
+from picluster.provision.plan import Change
+
+__all__ = ["NodeDisk", "VolumeDisk", "lack", "serials", "unconfirmed"]
+
+NodeDisk = tuple[str, str]
+"""The name of a node, and the serial number of one of its disks."""
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeDisk:
+    """A disk with the file system for volumes."""
+
+    part: str
+    serial: str
+
+    @property
+    def question(self) -> Question:
+        return Question(disks=(self.serial,))
+
+    def changes(self, facts: Facts) -> Iterator[Change]:
+        for disk in _found(facts, self.serial):
+            if not disk.ready:
+                reason = f"is formatted: {disk.about}, with {disk.content or 'nothing on it'}"
+                meaning = f"everything on it is erased: {disk.content}" if disk.content else ""
+                step = steps.FormatDisk(disk.serial, disk.content)
+                yield Change(self.part, f"disk {disk.serial}", reason, (step,), meaning=meaning)
+
+
+def serials(services: Sequence[Service], node: str) -> tuple[str, ...]:
+    """Of the disks that these services need on the node."""
+    found = (volume.disk_on(node) for service in services for volume in service.volumes)
+    return tuple(dict.fromkeys(serial for serial in found if serial))
+
+
+def lack(service: Service, context: NodeContext) -> str:
+    """Why the node has no disk for this service; empty where it has."""
+    node = context.node.name
+    for serial in serials([service], node):
+        found = _found(context.facts, serial)
+        if not found:
+            there = ", ".join(f"{disk.serial} ({disk.about})" for disk in context.facts.disks) or "none"
+            return f"it has no disk with the serial number {serial}. Its disks: {there}"
+        if len(found) > 1:
+            return f"{len(found)} of its disks have the serial number {serial}"
+        [disk] = found
+        if not disk.ready and disk.refusal:
+            return f"its disk {serial} ({disk.about}) is not formatted: {disk.refusal}"
+        if _waits(node, disk, context.material.erasable):
+            return (
+                f"its disk {serial} ({disk.about}) has {disk.content}. To erase that: picluster up --erase {node}={serial}"
+            )
+    return ""
+
+
+def unconfirmed(services: Sequence[Service], node: str, facts: Facts, erasable: frozenset[NodeDisk]) -> tuple[DiskFact, ...]:
+    """The disks that could be formatted if the user agreed to lose what is on them."""
+    found = (_found(facts, serial) for serial in serials(services, node))
+    return tuple(some[0] for some in found if len(some) == 1 and _waits(node, some[0], erasable) and not some[0].refusal)
+
+
+def _waits(node: str, disk: DiskFact, erasable: frozenset[NodeDisk]) -> bool:
+    return bool(disk.content) and not disk.ready and (node, disk.serial) not in erasable
+
+
+def _found(facts: Facts, serial: str) -> list[DiskFact]:
+    return [disk for disk in facts.disks if disk.serial == serial]

@@ -1,0 +1,59 @@
+"""The sizes of copied volumes on a node: `up` enlarges them while they are in use, and explains what it cannot change."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from picluster.core.model.containers import VOLUME_CLIENT, Volume
+from picluster.core.model.readable_sizes import size
+from picluster.core.model.volume_notes import size_note
+from picluster.provision import steps
+from picluster.provision.facts import Facts, Question
+from picluster.provision.plan import Change
+
+__all__ = ["VolumeSize", "size_notes"]
+
+NOTES = "/run/picluster-volumes"
+MEGABYTE = 1_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeSize:
+    """It follows the replicator, which has read the inventory by then."""
+
+    part: str
+    volume: Volume
+
+    @property
+    def question(self) -> Question:
+        return Question(files=(_note(self.volume),))
+
+    def changes(self, facts: Facts) -> Iterator[Change]:
+        volume = self.volume
+        if not volume.mirrored and 0 < (present_mb := _present_mb(volume, facts)) < volume.size_mb:
+            reason = f"grows from {size(present_mb * MEGABYTE)} to {size(volume.size_mb * MEGABYTE)}"
+            yield Change(
+                self.part, f"volume {volume.name}", reason, (steps.Run(*VOLUME_CLIENT.split(), "grow", volume.name),)
+            )
+
+
+def size_notes(volumes: Iterable[Volume], facts: Facts) -> Iterator[str]:
+    """For the volumes whose size differs from the inventory, and stays so."""
+    for volume in volumes:
+        present_mb = _present_mb(volume, facts)
+        if present_mb > volume.size_mb or (volume.mirrored and 0 < present_mb < volume.size_mb):
+            why = "a volume cannot shrink" if present_mb > volume.size_mb else 'keep = "every write" cannot grow'
+            told = f"{volume.name} keeps its {size(present_mb * MEGABYTE)}, since {why}"
+            yield f"{told}. Write size_mb = {present_mb}, or restore a backup into a new volume"
+
+
+def _note(volume: Volume) -> str:
+    return f"{NOTES}/{size_note(volume.name)}.note"
+
+
+def _present_mb(volume: Volume, facts: Facts) -> int:
+    """0 if it has no file here."""
+    found = facts.files.get(_note(volume))
+    content = (found.content if found else None) or b""
+    return int(content) if content.isdigit() else 0

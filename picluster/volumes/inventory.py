@@ -1,0 +1,124 @@
+"""The sections `[volumes.NAME]`: directories with the data of services, and the nodes that have them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+
+from picluster.core.model.containers import Volume, mirror_number
+from picluster.inventory.value_reader import Table, quoted, suggestion
+
+__all__ = ["is_path", "read_volumes"]
+
+PLACE = "/srv"
+HERE, EVERY_WRITE = "here", "every write"
+SPAN = re.compile(r"(\d{1,5}) ?(s|min|h)")
+SERIAL = re.compile(r"[\w.:+-]{1,64}", re.ASCII)
+SECONDS = {"s": 1, "min": 60, "h": 3_600}
+SHORTEST_S, LONGEST_S = 4, 86_400
+ALONE_S = 60
+"""For a volume on a disk that has no copies: it is opened and closed with its service like one that has."""
+SIZE = re.compile(r"(\d{1,8}(?:\.\d{1,3})?) ?(MB|GB|TB)", re.ASCII | re.IGNORECASE)
+MEGABYTES = {"MB": 1, "GB": 1_000, "TB": 1_000_000}
+SMALLEST_MB, DEFAULT_MB, LARGEST_MB = 150, 4_000, 16_000_000
+"""The smallest is that of btrfs."""
+
+
+def read_volumes(sections: Mapping[str, Table], members: Sequence[str]) -> dict[str, Volume]:
+    """All valid volumes by name. `members` are the nodes that can run services."""
+    volumes: dict[str, Volume] = {}
+    for name, section in sections.items():
+        nodes, (copy_s, mirrored) = _read_nodes(section, members), _read_keep(section)
+        disks = _read_disks(section, nodes, copied=copy_s > 0 or mirrored)
+        if disks and not mirrored:
+            copy_s = copy_s or ALONE_S
+        size_mb = _read_size(section) if copy_s or mirrored else 0
+        volume = Volume(name, _read_path(name, section), nodes, copy_s, size_mb, mirrored, disks)
+        if mirrored:
+            _check_mirrored(section, volume, volumes)
+        for other in volumes.values():
+            if other.path == volume.path and set(other.nodes) & set(volume.nodes):
+                section.add("path", f"{quoted(volume.path)} is already the path of {other.name}", "Write another directory")
+        volumes[name] = volume
+    return volumes
+
+
+def is_path(text: str) -> bool:
+    """Whether it is an absolute path that can stand in an option of Podman."""
+    parts = text.split("/")
+    return text.startswith("/") and text.isprintable() and ".." not in parts and not set(text) & set(':,"\\')
+
+
+def _read_path(name: str, section: Table) -> str:
+    path = section.text("path", quoted(f"{PLACE}/{name}"))
+    if path is None:
+        return f"{PLACE}/{name}"
+    if not is_path(path) or path.rstrip("/") == "":
+        section.add("path", f"{quoted(path)} is no absolute path of a directory", f'Write one such as "{PLACE}/{name}"')
+    return path.rstrip("/")
+
+
+def _read_keep(section: Table) -> tuple[int, bool]:
+    """The seconds between copies, and whether every write is mirrored, as `Volume` has them."""
+    text = section.text("keep", '"10 s"') or HERE
+    found = SPAN.fullmatch(text)
+    seconds = int(found[1]) * SECONDS[found[2]] if found else 0
+    if text not in (HERE, EVERY_WRITE) and not SHORTEST_S <= seconds <= LONGEST_S:
+        mend = (
+            f'Write the changes that may be lost, such as "10 s" (from {SHORTEST_S} s to 24 h); "{EVERY_WRITE}"; or "{HERE}"'
+        )
+        section.add("keep", f"{quoted(text)} is no such time", mend)
+    return seconds, text == EVERY_WRITE
+
+
+def _read_size(section: Table) -> int:
+    """In MB, from `size` or `size_mb`."""
+    text = section.text("size", '"20 GB"')
+    if text is None:
+        return section.whole("size_mb", SMALLEST_MB, LARGEST_MB, DEFAULT_MB)
+    if "size_mb" in section:
+        section.add("size_mb", "the size is given twice", "Delete either size or size_mb")
+    found = SIZE.fullmatch(text)
+    size_mb = round(float(found[1]) * MEGABYTES[found[2].upper()]) if found else 0
+    if SMALLEST_MB <= size_mb <= LARGEST_MB:
+        return size_mb
+    section.add(
+        "size", f"{quoted(text)} is no size of a volume", f'Write one such as "20 GB", from {SMALLEST_MB} MB to 16 TB'
+    )
+    return DEFAULT_MB
+
+
+def _read_disks(section: Table, nodes: Sequence[str], *, copied: bool) -> tuple[tuple[str, str], ...]:
+    found = section.settings("disks", f'{{ {nodes[0] if nodes else "pi1"} = "S5SXNS0R700123" }}')
+    for node, serial in found.items():
+        if nodes and node not in nodes:
+            section.add("disks", f"{quoted(node)} is no node of this volume", suggestion(node, nodes))
+        elif not SERIAL.fullmatch(serial):
+            wrong = f"{quoted(serial)} is no serial number of a disk"
+            section.add("disks", wrong, "Write it as lsblk shows it: picluster run -- lsblk -do SIZE,MODEL,SERIAL")
+    if found and not copied and len(nodes) > 1:
+        wrong = "without copies, a volume on a disk can have only one node"
+        section.add("disks", wrong, 'Name one node, or add keep = "10 s"')
+    return tuple(found.items())
+
+
+def _check_mirrored(section: Table, volume: Volume, others: Mapping[str, Volume]) -> None:
+    if volume.nodes and len(volume.nodes) != 2:
+        wrong = f"{quoted(EVERY_WRITE)} needs two nodes, and this volume has {len(volume.nodes)}"
+        section.add("nodes", wrong, 'Name two nodes, or write the changes that may be lost, such as keep = "10 s"')
+    for other in others.values():
+        if other.mirrored and mirror_number(other.name) == mirror_number(volume.name):
+            section.add("keep", f"DRBD would have the same device for {volume.name} and {other.name}", "Rename one of them")
+
+
+def _read_nodes(section: Table, members: Sequence[str]) -> tuple[str, ...]:
+    example = f'["{members[0] if members else "pi1"}"]'
+    nodes = section.names("nodes", example)
+    if nodes is None and "nodes" not in section:
+        section.missing("nodes", example)
+    if nodes == ():
+        section.add("nodes", "the list is empty", f"Name the node that has the data: nodes = {example}")
+    for node in nodes or ():
+        if node not in members:
+            section.add("nodes", f"{quoted(node)} is no node that runs services", suggestion(node, members))
+    return nodes or ()

@@ -1,0 +1,150 @@
+"""The requests between the replicators of two nodes, and their answers: a JSON object each.
+
+The names of the fields and the values of `do` are part of the format, which replicators of 0.2.0 read too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import astuple, dataclass, fields
+from typing import Any, Generic, TypeVar
+
+from picluster.core.model.serialization import plain, rebuilt
+from picluster.errors import VolumeError
+from picluster.volumes.rules.record import Record
+
+__all__ = [
+    "Accepted",
+    "Answer",
+    "AnswerKind",
+    "AskAccepted",
+    "DiscardData",
+    "ListSnapshots",
+    "OfferSnapshot",
+    "ReadRecord",
+    "Recorded",
+    "Request",
+    "Snapshots",
+    "TakeSnapshot",
+    "WriteRecord",
+    "encode",
+    "read_answer",
+    "read_request",
+]
+
+
+@dataclass(frozen=True, slots=True)
+class Recorded:
+    """The record that a voter has."""
+
+    record: Record
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshots:
+    """The complete snapshots of a node, the oldest first."""
+
+    have: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Accepted:
+    """Whether a user chose that node's older copy of a mirrored volume."""
+
+    accepted: bool
+
+
+Answer = Recorded | Snapshots | Accepted
+AnswerKind = TypeVar("AnswerKind", bound=Answer)
+Message = TypeVar("Message")
+
+
+@dataclass(frozen=True)
+class Request(Generic[AnswerKind]):
+    volume: str
+
+
+@dataclass(frozen=True)
+class ReadRecord(Request[Recorded]):
+    """To a voter."""
+
+
+@dataclass(frozen=True)
+class WriteRecord(Request[Recorded]):
+    """To a voter, which keeps its own record if that is newer."""
+
+    record: Record
+
+
+@dataclass(frozen=True)
+class ListSnapshots(Request[Snapshots]):
+    """Changes nothing."""
+
+
+@dataclass(frozen=True)
+class OfferSnapshot(Request[Snapshots]):
+    """From the node that has opened the volume in this turn: `name` is its newest snapshot."""
+
+    turn: int
+    name: str
+
+
+@dataclass(frozen=True)
+class TakeSnapshot(OfferSnapshot):
+    """The snapshot follows as a stream."""
+
+    parent: str = ""
+    """The stream is the difference to this snapshot; empty: it is complete."""
+
+
+@dataclass(frozen=True)
+class AskAccepted(Request[Accepted]):
+    """Changes nothing."""
+
+
+@dataclass(frozen=True)
+class DiscardData(Request[Accepted]):
+    """A user gives up the sender's data, so the accepted copy may overwrite it."""
+
+
+KINDS: dict[type[Request[Any]], tuple[str, type[Answer]]] = {
+    ReadRecord: ("read", Recorded),
+    WriteRecord: ("write", Recorded),
+    ListSnapshots: ("have", Snapshots),
+    OfferSnapshot: ("offer", Snapshots),
+    TakeSnapshot: ("take", Snapshots),
+    AskAccepted: ("accepted", Accepted),
+    DiscardData: ("discard", Accepted),
+}
+"""For each request its `do`, and the kind of its answer."""
+
+
+def encode(message: Request[Any] | Answer) -> dict[str, Any]:
+    values = {field.name: getattr(message, field.name) for field in fields(message)}
+    encoded = {name: plain(astuple(value) if isinstance(value, Record) else value) for name, value in values.items()}
+    return {"do": KINDS[type(message)][0], **encoded} if isinstance(message, Request) else encoded
+
+
+def read_request(encoded: Mapping[str, Any]) -> Request[Any]:
+    """Raises VolumeError."""
+    for kind, (do, _) in KINDS.items():
+        if do == encoded.get("do"):
+            return _read(kind, encoded)
+    raise VolumeError(f"unknown request {encoded.get('do')!r}. Run picluster upgrade")
+
+
+def read_answer(request: Request[AnswerKind], encoded: Mapping[str, Any]) -> AnswerKind:
+    """Raises VolumeError."""
+    kind: Any = KINDS[type(request)][1]
+    answer: AnswerKind = _read(kind, encoded)
+    return answer
+
+
+def _read(kind: type[Message], encoded: Mapping[str, Any]) -> Message:
+    values = dict(encoded)
+    try:
+        if "record" in values:
+            values["record"] = dict(zip((field.name for field in fields(Record)), values["record"], strict=True))
+        return rebuilt(kind, values)
+    except (TypeError, ValueError) as error:
+        raise VolumeError(f"a message of another replicator cannot be read: {error}") from error

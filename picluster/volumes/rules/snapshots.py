@@ -1,0 +1,47 @@
+"""Names of snapshots, and which of them are needed.
+
+A snapshot is called `TURN-NUMBER`, by the turn in which it was made (`picluster.volumes.rules.record`). The same name means
+the same content on every node.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable
+
+__all__ = ["next_name", "obsolete", "parent_of", "sorted_names", "turn_of"]
+
+NAME = re.compile(r"([1-9]\d{0,17})-([1-9]\d{0,17})")
+
+
+def sorted_names(names: Iterable[str]) -> list[str]:
+    """The valid names, the oldest first."""
+    return sorted((name for name in names if NAME.fullmatch(name)), key=_order)
+
+
+def turn_of(name: str) -> int:
+    return _order(name)[0]
+
+
+def next_name(names: Iterable[str], turn: int) -> str:
+    """The name for the next snapshot of this turn."""
+    numbers = [_order(name)[1] for name in names if _order(name)[0] == turn]
+    return f"{turn}-{max(numbers, default=0) + 1}"
+
+
+def parent_of(name: str, here: Collection[str], there: Collection[str]) -> str | None:
+    """The newest older snapshot that both nodes have: only the difference to it has to be sent."""
+    common = sorted_names(one for one in here if one in there and _order(one) < _order(name))
+    return common[-1] if common else None
+
+
+def obsolete(here: Iterable[str], needed: Iterable[str]) -> list[str]:
+    """Snapshots that can be deleted. `needed` are the latest ones of other nodes, on which the next difference rests; the
+    newest one of this node stays as well."""
+    names = sorted_names(here)
+    return [name for name in names[:-1] if name not in set(needed)]
+
+
+def _order(name: str) -> tuple[int, int]:
+    found = NAME.fullmatch(name)
+    return (int(found[1]), int(found[2])) if found else (0, 0)

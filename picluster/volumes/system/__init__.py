@@ -1,0 +1,1 @@
+"""btrfs, DRBD, the voters' records on disk, and the connections between replicators."""

@@ -1,0 +1,130 @@
+"""Requests to the kernel's DRBD 8.4 by generic netlink (linux/drbd_genl.h, linux/genetlink.h).
+
+DRBD's own programs would show the shared secret in their command lines, and take longer than a lease that ends allows.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from ipaddress import ip_address
+from pathlib import Path
+
+from picluster.core.model.containers import mirror_number
+from picluster.core.system.network.netlink import Netlink, attribute, attributes, nested, text
+from picluster.errors import VolumeError
+from picluster.volumes.rules.mirror import Mirror, mirror_of
+
+__all__ = ["DEVICES", "End", "connect", "demote", "disconnect", "end_wait", "look", "new_data", "promote", "resume_writes"]
+
+DEVICES = Path("/proc/drbd")
+NETLINK_GENERIC, GENL_ID_CTRL, CTRL_CMD_GETFAMILY = 16, 0x10, 3
+CTRL_ATTR_FAMILY_ID, CTRL_ATTR_FAMILY_NAME = 1, 2
+HEADER = struct.Struct("=BBH")
+"""struct genlmsghdr: command, version, nothing."""
+DRBD_HEADER = struct.Struct("=Ii")
+"""struct drbd_genlmsghdr: the device's number, and in answers the result."""
+NO_ERROR, SS_SUCCESS = 101, 1
+CFG_REPLY, CFG_CONTEXT, NET_CONF, SET_ROLE_PARMS, NEW_C_UUID_PARMS = 1, 2, 5, 6, 10
+CONNECT, DISCONNECT, PRIMARY, SECONDARY, NEW_C_UUID, RESUME_IO = 10, 11, 14, 15, 16, 24
+INFO_TEXT = 1
+RESOURCE_NAME, MY_ADDRESS, PEER_ADDRESS = 2, 3, 4
+SHARED_SECRET, HMAC, CONNECT_S, TIMEOUT_DS, PING_S, PING_TIMEOUT_DS, DISCARD_MY_DATA = 1, 2, 7, 8, 9, 10, 25
+QUICK = ((CONNECT_S, 1), (TIMEOUT_DS, 20), (PING_S, 1), (PING_TIMEOUT_DS, 5))
+"""A silent node is noticed after one to two seconds."""
+
+End = tuple[str, int]
+"""An address and a port."""
+
+
+def connect(resource: str, here: End, there: End, secret: str, *, gives_way: bool) -> None:
+    """`gives_way`: if both nodes have other data, that of this one is replaced. Raises VolumeError."""
+    settings = [
+        text(SHARED_SECRET, secret),
+        text(HMAC, "sha256"),
+        *(attribute(kind, struct.pack("=I", value)) for kind, value in QUICK),
+        attribute(DISCARD_MY_DATA, bytes([gives_way])),
+    ]
+    _ask(CONNECT, 0, _link(resource, here, there), nested(NET_CONF, *settings))
+
+
+def disconnect(resource: str, here: End, there: End) -> None:
+    """Raises VolumeError."""
+    _ask(DISCONNECT, 0, _link(resource, here, there))
+
+
+def new_data(number: int) -> None:
+    """Both disks are new, so what is on them counts as equal. Raises VolumeError."""
+    _ask(NEW_C_UUID, number, nested(NEW_C_UUID_PARMS, attribute(1, b"\1")))
+
+
+def promote(number: int, *, force: bool = False) -> None:
+    """If the other node is silent, this waits for the answer of the handler `fence-peer`. Raises VolumeError."""
+    _ask(PRIMARY, number, nested(SET_ROLE_PARMS, attribute(1, bytes([force]))))
+
+
+def demote(number: int) -> None:
+    """Raises VolumeError."""
+    _ask(SECONDARY, number, nested(SET_ROLE_PARMS, attribute(1, b"\0")))
+
+
+def resume_writes(number: int) -> None:
+    """Complete writes that wait for an answer about the other node, on this disk alone. Raises VolumeError."""
+    _ask(RESUME_IO, number)
+
+
+def look(number: int) -> Mirror | None:
+    """The state of a device; None where there is none."""
+    with suppress(OSError):
+        return mirror_of(DEVICES.read_text(encoding="ascii"), number)
+    return None
+
+
+def end_wait(volume: str, log: Callable[[str], None]) -> None:
+    """Complete the writes that wait for an answer about the other node, in a thread of their own: a killed program cannot
+    end before. So nobody is told that they are done."""
+    number = mirror_number(volume)
+
+    def resume() -> None:
+        try:
+            resume_writes(number)
+        except VolumeError as error:
+            log(f"the writes to {volume} cannot be released: {error}")
+
+    mirror, name = look(number), f"resume-{volume}"
+    if mirror is not None and mirror.suspended and all(thread.name != name for thread in threading.enumerate()):
+        threading.Thread(target=resume, name=name, daemon=True).start()
+
+
+def _ask(command: int, number: int, *parts: bytes) -> None:
+    try:
+        with Netlink(NETLINK_GENERIC) as kernel:
+            wanted = HEADER.pack(CTRL_CMD_GETFAMILY, 1, 0) + text(CTRL_ATTR_FAMILY_NAME, "drbd")
+            family = attributes(kernel.ask(GENL_ID_CTRL, 0, wanted)[0].body[HEADER.size :])[CTRL_ATTR_FAMILY_ID]
+            body = HEADER.pack(command, 1, 0) + DRBD_HEADER.pack(number, 0) + b"".join(parts)
+            answers = kernel.ask(struct.unpack("=H", family)[0], 0, body)
+    except OSError as error:
+        raise VolumeError(f"the kernel's DRBD refuses: {error.strerror}") from error
+    for answer in answers:
+        _, result = DRBD_HEADER.unpack_from(answer.body, HEADER.size)
+        if result not in (NO_ERROR, SS_SUCCESS):
+            told = attributes(answer.body[HEADER.size + DRBD_HEADER.size :]).get(CFG_REPLY)
+            words = attributes(told).get(INFO_TEXT) if told is not None else None
+            said = bytes(words).rstrip(b"\0").decode(errors="replace") if words is not None else "no reason"
+            raise VolumeError(f"DRBD refuses: {said} ({result})")
+
+
+def _link(resource: str, here: End, there: End) -> bytes:
+    ends = attribute(MY_ADDRESS, _socket_address(here)), attribute(PEER_ADDRESS, _socket_address(there))
+    return nested(CFG_CONTEXT, text(RESOURCE_NAME, resource), *ends)
+
+
+def _socket_address(end: End) -> bytes:
+    """struct sockaddr_in or sockaddr_in6."""
+    address, port = ip_address(end[0]), struct.pack("!H", end[1])
+    if address.version == 4:
+        return struct.pack("=H", socket.AF_INET) + port + address.packed + bytes(8)
+    return struct.pack("=H", socket.AF_INET6) + port + bytes(4) + address.packed + bytes(4)

@@ -1,0 +1,53 @@
+"""Files that hold a file system, with all their space reserved: a write inside one never fails because the card is full."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from picluster.core.model.readable_sizes import size
+from picluster.errors import VolumeError
+
+__all__ = ["SPARE_BYTES", "megabytes_of", "reserve"]
+
+SPARE_BYTES = 20_000_000
+"""No volume takes the last space of a card: the voter's records are written there."""
+STAT_BLOCK = 512
+
+
+def reserve(file: Path, size_bytes: int) -> None:
+    """Create the file, enlarge it, or fill its holes. It never shrinks. Raises VolumeError, and then the file has its
+    earlier size; an empty one is deleted."""
+    try:
+        with file.open("ab") as opened:
+            before = os.fstat(opened.fileno())
+            try:
+                _allocate(opened.fileno(), max(size_bytes, before.st_size), before)
+            except (OSError, VolumeError):
+                if before.st_size:
+                    opened.truncate(before.st_size)  # a failed allocation keeps the blocks that it got
+                else:
+                    file.unlink()
+                raise
+    except OSError as error:
+        raise VolumeError(f"{file} cannot be written: {error.strerror}") from error
+
+
+def megabytes_of(file: Path) -> int:
+    """Its size; 0 if it is missing."""
+    try:
+        return round(file.stat().st_size / 1_000_000)
+    except OSError:
+        return 0
+
+
+def _allocate(descriptor: int, size_bytes: int, before: os.stat_result) -> None:
+    missing = size_bytes - before.st_blocks * STAT_BLOCK
+    if missing <= 0 and size_bytes == before.st_size:
+        return
+    card = os.fstatvfs(descriptor)
+    free = max(0, card.f_bavail * card.f_frsize - SPARE_BYTES)
+    if missing > free:
+        raise VolumeError(f"it needs {size(missing)} more on this node, where {size(free)} are free")
+    os.posix_fallocate(descriptor, 0, size_bytes)
+    os.fsync(descriptor)

@@ -1,0 +1,17 @@
+"""Reads until when services may run on this node, as the executor records it (`picluster.services.daemon.start_permits`)."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+
+from picluster.core.model.services import LEASES
+
+__all__ = ["lease_end_ns"]
+
+
+def lease_end_ns(service: str) -> int:
+    """Until when the executor lets it run here; 0: it does not."""
+    with suppress(OSError, ValueError, IndexError):
+        return int(Path(LEASES, service).read_text(encoding="utf-8").split()[1])
+    return 0

@@ -1,0 +1,31 @@
+"""What people have asked of services, and how nodes come to know the same."""
+
+import itertools
+
+import pytest
+
+from picluster.agent.hosting.manual_orders import Orders
+from picluster.core.model.services import ServiceOrder
+
+
+def test_the_latest_order_counts_wherever_it_was_given():
+    one, other = Orders(), Orders()
+    one.give("home", stopped=True)
+    assert other.learn(one) == [ServiceOrder("home", 1, True)]
+    assert other.learn(one) == [], "it is known"
+    other.give("home", stopped=False)
+    one.learn(other)
+    assert not one.stopped("home")
+    assert other.learn([ServiceOrder("home", 1, True)]) == [], "an old order comes late"
+    assert not other.stopped("home")
+
+
+@pytest.mark.parametrize("order", list(itertools.permutations(range(3))))
+def test_all_come_to_the_same_in_whatever_order_they_hear(order):
+    told = [ServiceOrder("home", 2, False), ServiceOrder("home", 2, True), ServiceOrder("home", 1, False)]
+    orders = Orders(told[place] for place in order)
+    assert list(orders) == [ServiceOrder("home", 2, True)]
+
+
+def test_nobody_has_stopped_what_nobody_spoke_of():
+    assert not Orders().stopped("home")

@@ -1,0 +1,48 @@
+"""Agent and executor talk over real sockets, and neither minds that the other is gone."""
+
+import pytest
+
+from picluster.agent.system.executor_socket import AgentEnd, ExecutorEnd
+from picluster.core.model.executor_messages import Extend, Guard, Hold, Leave, Left, Status, Task, read, written
+from picluster.core.model.services import ServiceReport, ServiceState
+
+TASK = Task("home", "home.service", ("database",), ("/dev/ttyUSB0",))
+MESSAGES = (
+    Guard((TASK,)),
+    Hold("web", 1 << 40, (TASK,)),
+    Extend("web", 1 << 41),
+    Leave("web", 3, 1 << 41, (TASK,)),
+    Left("web", 3),
+    Status((ServiceReport("home", ServiceState.FAILED, 5, "no such unit"),)),
+)
+
+
+@pytest.mark.parametrize("message", MESSAGES, ids=lambda message: type(message).__name__)
+def test_every_message_arrives_as_it_was(message):
+    assert read(written(message)) == message
+
+
+@pytest.mark.parametrize(
+    "datagram", [b"", b"[]", b'["Hold",{}]', b'["Nothing",{}]', b"\xff", b'["Hold",{"address":1}]', b"[" * 9_000]
+)
+def test_whatever_is_no_message_is_refused(datagram):
+    with pytest.raises(ValueError, match="no message"):
+        read(datagram)
+
+
+def test_they_hear_each_other(tmp_path):
+    executor, agent = ExecutorEnd(tmp_path / "socket"), AgentEnd(tmp_path, tmp_path / "socket")
+    executor.say(MESSAGES[4])  # nobody has spoken yet
+    assert agent.ask(MESSAGES[1])
+    assert executor.requests() == [MESSAGES[1]]
+    executor.say(MESSAGES[4])
+    assert agent.answers() == [MESSAGES[4]]
+    assert agent.answers() == []
+    executor.close()
+    assert not agent.ask(MESSAGES[1])
+    again = ExecutorEnd(tmp_path / "socket")
+    assert agent.ask(MESSAGES[1]), "an executor that began anew"
+    agent.close()
+    again.requests()
+    again.say(MESSAGES[4])
+    again.close()

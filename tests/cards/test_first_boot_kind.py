@@ -1,0 +1,45 @@
+"""An image is asked how its first boot is customised."""
+
+from __future__ import annotations
+
+import pytest
+
+from picluster.cards.first_boot_kind import Mechanism, detect
+from picluster.errors import ImageError
+from tests.cards.cards import BOOKWORM, BOOKWORM_LINE, TRIXIE, TRIXIE_LINE, UBUNTU
+
+
+def test_the_boot_partition_says_which() -> None:
+    assert detect(TRIXIE) is Mechanism.CLOUD_INIT
+    assert detect(BOOKWORM) is Mechanism.SYSTEMD
+    assert detect(UBUNTU) is Mechanism.UBUNTU
+
+
+def test_ubuntu_may_have_its_command_line_in_a_directory() -> None:
+    newer = {name: content for name, content in UBUNTU.items() if name != "cmdline.txt"}
+    assert detect({**newer, "current/cmdline.txt": UBUNTU["cmdline.txt"]}) is Mechanism.UBUNTU
+
+
+@pytest.mark.parametrize(
+    ("files", "says"),
+    [
+        ({**TRIXIE, "rpi-preseed.toml": b""}, "rpi-preseed.toml"),
+        ({"cmdline.txt": TRIXIE_LINE.strip() + b" rpi_preseed.config=/boot/firmware/x.toml\n"}, "rpi-preseed.toml"),
+        ({**TRIXIE, "cmdline.txt": BOOKWORM_LINE}, "two mechanisms"),
+        ({"cmdline.txt": TRIXIE_LINE, "issue.txt": b"Raspberry Pi reference 2025-10-01\n"}, "Pi reference 2025-10-01"),
+        ({"cmdline.txt": TRIXIE_LINE, "user-data": b"#cloud-config\n"}, "seen: cmdline.txt, user-data"),
+        ({}, "seen: none"),
+    ],
+    ids=["preseed", "preseed by command line", "both", "first trixie", "half a seed", "empty"],
+)
+def test_what_cannot_be_served_is_refused_with_what_was_seen(files: dict[str, bytes], says: str) -> None:
+    with pytest.raises(ImageError, match=r".") as caught:
+        detect(files)
+    assert says in str(caught.value)
+
+
+def test_what_was_seen_is_fit_for_a_terminal() -> None:
+    with pytest.raises(ImageError) as caught:
+        detect({"cmdline.txt": b"\x1b[31mroot=\xff\x00" + b"x" * 5_000, "issue.txt": b"\x1b]0;\xff\n"})
+    assert str(caught.value).isprintable()
+    assert len(str(caught.value)) < 1_000

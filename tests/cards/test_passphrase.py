@@ -1,0 +1,31 @@
+"""What people write around a passphrase is noticed, and a passphrase that is merely unusual is left alone."""
+
+from __future__ import annotations
+
+import pytest
+
+from picluster.cards.passphrase import Doubt, doubt
+
+
+@pytest.mark.parametrize(
+    ("written", "what"),
+    [
+        ('"correct horse"', "quotes around it"),
+        ("“correct horse”", "quotes around it"),
+        ("correct horse ", "a blank at its beginning or end"),
+        ("correct horse\N{NO-BREAK SPACE}", "a blank at its beginning or end"),
+        ("psk=correct horse", "psk= before it"),
+        ('  psk="correct horse"', "psk= before it and quotes around it"),
+        ("wpa_passphrase=correct horse", "wpa_passphrase= before it"),
+        ("Password: correct horse", "Password= before it"),
+    ],
+)
+def test_what_is_around_a_passphrase_is_noticed(written: str, what: str) -> None:
+    assert doubt(written) == Doubt(what, "correct horse")
+
+
+@pytest.mark.parametrize(
+    "written", ["correct horse", 'the "horse"', '"correct" or "horse"!', "it's correct'", "psk=", "a=b=c=d=e", ""]
+)
+def test_a_passphrase_is_left_alone(written: str) -> None:
+    assert doubt(written) is None

@@ -1,0 +1,102 @@
+"""What is said of services: where they run, why there, and what would happen if that node died."""
+
+from dataclasses import replace
+
+import pytest
+
+from picluster.core.model.events import Severity
+from picluster.core.model.services import Run, ServiceState
+from picluster.core.model.snapshot import NodeState, QuorumView, ServiceNodeView, ServiceView
+from picluster.core.texts.services import severity, told_place, told_reason, told_successor
+from picluster.core.texts.summary import summary
+from picluster.core.texts.summary_sentence import sentence
+from picluster.dashboard.example import SCENES
+
+SCENE = SCENES["services"]
+HOME, NAMES, PHOTOS = SCENE.services
+
+
+def on(node, state, note="", for_s=60):
+    return ServiceNodeView(node, state, for_s, note)
+
+
+def once(*nodes):
+    return replace(HOME, nodes=nodes)
+
+
+@pytest.mark.parametrize(
+    ("service", "verdict", "words"),
+    [
+        (HOME, Severity.INFO, "runs on pi3 for 2 min"),
+        (NAMES, Severity.WARNING, "runs on pi2 for 3 d; unwell on pi4: no answer for router.lan"),
+        (PHOTOS, Severity.WARNING, "stopped by hand"),
+        (replace(PHOTOS, nodes=(on("pi1", ServiceState.STOPPING),)), Severity.WARNING, "stopped by hand, ends on pi1"),
+        (
+            once(on("pi1", ServiceState.RUNNING, "one copy of its data")),
+            Severity.INFO,
+            "runs on pi1 for 60 s; one copy of its data",
+        ),
+        (once(on("pi1", ServiceState.STARTING), on("pi2", ServiceState.STOPPED)), Severity.WARNING, "starts on pi1"),
+        (once(on("pi1", ServiceState.FAILED, "exit 1")), Severity.BAD, "failed on pi1: exit 1"),
+        (once(on("pi1", ServiceState.UNWELL, "no answer")), Severity.BAD, "unwell on pi1: no answer"),
+        (once(on("pi1", ServiceState.MISSING, "no /dev/x")), Severity.BAD, "runs nowhere: pi1 has no /dev/x"),
+        (once(on("pi1", ServiceState.STOPPED)), Severity.BAD, "runs nowhere"),
+        (once(), Severity.BAD, "runs nowhere: no node reports it"),
+        (
+            replace(NAMES, nodes=(on("pi1", ServiceState.RUNNING), on("pi2", ServiceState.RUNNING, for_s=5))),
+            *(Severity.INFO, "runs on pi1 and pi2 for 5 s"),
+        ),
+    ],
+)
+def test_each_state_in_words(service, verdict, words):
+    assert (severity(service), told_place(service)) == (verdict, words)
+
+
+def test_why_it_runs_there():
+    assert told_reason(SCENE, HOME) == "web moved to pi3 2 min ago because pi1 fell silent"
+    assert told_reason(SCENE, NAMES) == "dns is held by pi2"
+    nobody = replace(SCENE, addresses=tuple(replace(one, holder=None) for one in SCENE.addresses))
+    assert told_reason(nobody, HOME) == "nobody holds its address web"
+    assert (told_reason(SCENE, PHOTOS), told_successor(SCENE, PHOTOS), told_successor(nobody, HOME)) == ("", "", "")
+
+
+def heirs(*names):
+    return replace(SCENE, addresses=(replace(SCENE.addresses[0], successors=names),))
+
+
+def test_who_would_take_over():
+    assert told_successor(SCENE, HOME) == "pi1 takes over"
+    standby = replace(heirs("pi2"), nodes=(replace(SCENE.nodes[0], state=NodeState.STANDBY), *SCENE.nodes[1:]))
+    assert told_successor(standby, HOME) == "nobody: pi1 is on standby; pi2 has no /dev/ttyUSB0"
+    assert told_successor(replace(SCENE, quorum=QuorumView(("pi2", "pi3"), ("pi2", "pi3"), 2)), HOME) == (
+        "nobody: no majority of the voters would be left"
+    )
+
+
+def test_a_node_in_maintenance_starts_no_service_that_comes_to_it():
+    nodes = tuple(replace(node, maintenance_s=5) for node in SCENE.nodes)
+    assert told_successor(replace(SCENE, nodes=nodes), HOME) == "nobody: pi1 is in maintenance"
+    stopped = ServiceNodeView("pi1", ServiceState.STOPPED, 5, "stopped, and in maintenance")
+    assert told_place(replace(HOME, nodes=(stopped,))) == "runs nowhere: pi1: stopped, and in maintenance"
+
+
+def test_a_service_without_an_address_goes_on_where_else_it_runs():
+    alone = ServiceView("exporter", "exporter.service", Run.EVERYWHERE, None, (on("pi1", ServiceState.RUNNING),))
+    assert told_successor(SCENE, alone) == "nobody: it runs on no other node"
+    more = replace(alone, nodes=(*alone.nodes, on("pi2", ServiceState.RUNNING), on("pi3", ServiceState.RUNNING)))
+    assert told_successor(SCENE, more) == "pi2 and pi3 go on"
+
+
+def test_maintenance_is_in_the_headline_before_what_it_may_have_caused():
+    one, *others = SCENE.nodes
+    some = replace(SCENE, nodes=(replace(one, maintenance_s=7_200), *others))
+    assert sentence(some) == "pi1 has been in maintenance for 2 h"
+    every = replace(SCENE, nodes=tuple(replace(node, maintenance_s=90) for node in SCENE.nodes))
+    assert sentence(every) == "all nodes have been in maintenance for 90 s"
+
+
+def test_a_cluster_is_degraded_by_a_service_and_says_which():
+    assert sentence(SCENE) == "photos was stopped by hand"
+    copied = once(on("pi1", ServiceState.RUNNING, "one copy of its data"))
+    assert sentence(replace(SCENE, services=(copied,))) == "home: one copy of its data"
+    assert "home: runs on pi3 for 2 min" in summary(SCENE)

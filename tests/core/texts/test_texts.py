@@ -1,0 +1,61 @@
+"""Durations and numbers in words."""
+
+from __future__ import annotations
+
+import pytest
+
+from picluster.core.texts.amounts import duration, milliseconds, number
+from picluster.core.texts.summary import summary
+from picluster.core.texts.summary_sentence import tally
+from picluster.dashboard.example import stack
+
+
+@pytest.mark.parametrize(
+    ("seconds", "words"),
+    [
+        (0, "<1 s"),
+        (0.99, "<1 s"),
+        (1, "1 s"),
+        (119.9, "119 s"),
+        (120, "2 min"),
+        (7_199, "119 min"),
+        (7_200, "2 h"),
+        (172_800, "2 d"),
+        (1e8, "1157 d"),
+    ],
+)
+def test_durations(seconds: float, words: str) -> None:
+    assert duration(seconds) == words
+
+
+@pytest.mark.parametrize(
+    ("length_ms", "words"),
+    [
+        (0.04, "0.0 ms"),
+        (0.42, "0.4 ms"),
+        (9.94, "9.9 ms"),
+        (148.2, "148 ms"),
+        (2_410, "2.4 s"),
+        (31_000, "31 s"),
+        (1e6, "16 min"),
+    ],
+)
+def test_milliseconds(length_ms: float, words: str) -> None:
+    assert milliseconds(length_ms) == words
+
+
+def test_small_numbers_are_words_and_states_are_counted() -> None:
+    assert [number(count) for count in (0, 1, 6, 7)] == ["no", "one", "six", "7"]
+    assert tally(stack(10).nodes) == "1 silent, 1 standby, 1 holder, 7 ready"
+
+
+def test_a_summary_names_every_address_and_every_node() -> None:
+    snapshot = stack(5)
+    first, *lines = summary(snapshot).splitlines()
+    assert first.startswith(f"{snapshot.cluster}: ")
+    told = [line.split() for line in lines]
+    assert [words[0] for words in told[: len(snapshot.addresses) + 5]] == [
+        *(floating.name for floating in snapshot.addresses),
+        *(node.name for node in snapshot.nodes),
+    ]
+    assert f"held by {snapshot.addresses[0].holder}" in lines[0]

@@ -1,0 +1,199 @@
+"""`picluster discover` beside a real avahi-daemon: it finds Pis that run one, and shares the port with one of its own."""
+
+from __future__ import annotations
+
+import json
+import re
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from picluster.core.model.local_network import Ear, Echo
+from picluster.core.system.network.links import Links
+from picluster.core.system.network.namespaces import NetworkNamespace
+from picluster.discovery.fresh_card import FreshCard
+from picluster.discovery.scan.hosts import KINDS
+from picluster.discovery.system.browser import browse
+from picluster.discovery.system.multicast_check import ears
+from picluster.lab.processes import environment
+from tests.discovery.system.avahi import avahi, service_file
+from tests.discovery.system.surroundings_scene import BOARD, BOX, PI, PLACES, announced, service, switch_with_boards
+from tests.machines.support.terminal import typed
+from tests.patience import until
+from tests.support.isolation import isolated
+
+pytestmark = pytest.mark.slow
+
+DISCOVER = [sys.executable, "-m", "picluster.cli.main", "discover", "--seconds", "2"]
+INVENTORY = '# mine\n[cluster]\nname = "home"\n[nodes.pi4]   # in the attic\n'
+CARD = FreshCard("home", "pi4", "Raspberry Pi 5 Model B Rev 1.0", "10000000abcdef04")
+MAC = "2c:cf:67:00:00:07"
+WRITTEN = f'{INVENTORY}serial = "{CARD.serial}"\nmac = "{PI}"\n'
+DROP = """
+table inet wall {{
+    chain wall {{
+        type filter hook {hook} priority 0
+        udp dport 5353 drop
+    }}
+}}
+"""
+
+
+def with_avahi(body: Callable[[], None]) -> Callable[[], None]:
+    return pytest.mark.needs("avahi-daemon", "unshare")(isolated(body))
+
+
+def discover(*words: str, directory: str | None = None, told: str | None = None) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        [*DISCOVER, *words],
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+        env=environment(),
+        cwd=directory,
+        input=told,
+    )
+
+
+def drop(hook: str) -> None:
+    """A firewall on this machine takes away all mDNS that comes in, or goes out."""
+    subprocess.run(["nft", "--file", "-"], input=DROP.format(hook=hook), text=True, check=True)
+
+
+@contextmanager
+def open_door(machine: NetworkNamespace) -> Iterator[None]:
+    """Somebody takes connections on the SSH port there."""
+    with machine.entered():
+        door = socket.create_server(("", 22))
+    with door:
+        yield
+
+
+@with_avahi
+@pytest.mark.scenario
+def test_a_fresh_card_is_found_recognised_and_written_down() -> None:
+    """With an avahi on this machine too, which goes on answering."""
+    with switch_with_boards() as boards, tempfile.TemporaryDirectory() as place:
+        inventory = Path(place, "home.toml")
+        inventory.write_text(INVENTORY)
+        with avahi("desk"), avahi("pi4", boards[PI], services=service_file(CARD)), avahi("raspberrypi", boards[BOARD]):
+            until(lambda: {*KINDS[:1], KINDS[2]} <= {one.kind for one in browse(KINDS, 2.0)}, "both Pis are heard")
+            table = discover("home", directory=place)
+            asked = typed([*DISCOVER, "home"], [(r"\[y/N\] $", "n")], directory=Path(place), environment=environment())
+            untouched = inventory.read_text()
+            told = json.loads(discover("home", "--json", "--write", directory=place).stdout)
+            again = discover("home", directory=place)
+            text = inventory.read_text()
+            prompts = [one for one in browse((), 1.5, ("desk", "raspberrypi")) if one.host == "desk.local"]
+    assert table.returncode == 0, table.stderr
+    assert table.stdout.splitlines()[:8] == [
+        "  name         address          MAC                model     serial",
+        "fresh cards of home",
+        f"  pi4          {PLACES[PI]}       {PI}  Pi 5 B    {CARD.serial}",
+        "    next: picluster up home.toml --limit pi4",
+        "Pis without an agent",
+        f"  raspberrypi  {PLACES[BOARD]}       {BOARD}  -         -",
+        f"    next: picluster node add pi1 home.toml --address {PLACES[BOARD]}",
+        "other machines, which do not seem to be Pis: desk",
+    ]
+    assert "picluster discover home.toml --write" in table.stderr
+    assert told["offers"] == [{"node": "pi4", "by": "its card", "serial": CARD.serial, "mac": PI}]
+    assert told["hindrances"] == told["doubts"] == []
+    question = f"Write serial {CARD.serial}, mac {PI} of pi4, recognised by its card, into home.toml? [y/N]"
+    assert question in " ".join(asked.text.split())
+    assert (asked.code, untouched, text) == (0, INVENTORY, WRITTEN)
+    assert prompts, "the avahi of this machine is answered for"
+    assert "--write" not in again.stderr
+
+
+@with_avahi
+@pytest.mark.scenario
+def test_a_copied_card_is_noticed_by_the_name_that_avahi_gives_it() -> None:
+    with switch_with_boards() as boards, tempfile.TemporaryDirectory() as place:
+        Path(place, "home.toml").write_text(INVENTORY)
+        files = service_file(CARD)
+        with avahi("pi4", boards[PI], services=files), avahi("pi4", boards[BOARD], services=files):
+            until(lambda: {"pi4.local", "pi4-2.local"} <= {one.host for one in browse(KINDS, 2.0)}, "the second is renamed")
+            told = json.loads(discover("--json", directory=place).stdout)
+    doubts = "\n".join(told["doubts"])
+    assert f"announce one serial number, {CARD.serial}" in doubts
+    assert "both claim to be pi4, by its card" in doubts
+    assert re.search(
+        r"pi4-2 \(10\.77\.0\.1[12]\) was renamed by avahi: another machine is called pi4$", doubts, re.MULTILINE
+    )
+    assert told["offers"] == []
+
+
+@with_avahi
+def test_an_avahi_that_wants_the_port_to_itself_is_told_of() -> None:
+    with switch_with_boards(), avahi("desk", alone=True):
+        assert [ear.echo for ear in ears(0.5)] == [Echo.HELD]
+        done = discover()
+    assert done.returncode == 2
+    assert "another program uses UDP port 5353 exclusively" in " ".join(done.stdout.split())
+
+
+@with_avahi
+def test_this_machine_hears_itself_and_others_on_every_interface() -> None:
+    assert ears(0.1) == ()
+    with switch_with_boards() as boards, Links() as links, NetworkNamespace.create() as attic:
+        links.add_bridge("wlan0")
+        links.add_address("wlan0", "10.78.0.9/24")
+        links.up("wlan0")
+        links.add_veth("inside", "eth0", peer_namespace=attic, peer_mac=MAC)
+        links.attach("inside", "wlan0")
+        links.up("inside")
+        with Links(attic) as board:
+            board.add_address("eth0", "10.78.0.11/24")
+            board.up("eth0")
+        until(lambda: {one.interface for one in ears(0.5)} == {"eth0", "wlan0"}, "both have a carrier")
+        assert {ear.interface: ear.echo for ear in ears(1.0)} == {"eth0": Echo.HEARD, "wlan0": Echo.HEARD}
+        with avahi("pi4", boards[PI], services=service_file(CARD)), avahi("attic", attic):
+            until(lambda: {"pi4.local", "attic.local"} <= {one.host for one in browse(KINDS, 2.0)}, "both are heard")
+            told = json.loads(discover("--json").stdout)
+    assert [(one["name"], one["mac"], one["standing"]) for one in told["found"]] == [
+        ("attic", MAC, "fresh"),
+        ("pi4", PI, "foreign"),
+        ("", BOARD, "fresh"),
+    ]
+
+
+@pytest.mark.needs("nft")
+@isolated
+def test_a_firewall_that_keeps_questions_in_is_known_by_the_kernels_word() -> None:
+    with switch_with_boards():
+        drop("output")
+        assert ears(0.3) == (Ear("eth0", Echo.UNSENT, "Operation not permitted"),)
+
+
+@pytest.mark.needs("nft")
+@isolated
+def test_a_firewall_that_drops_answers_is_known_by_ones_own_question() -> None:
+    with switch_with_boards():
+        drop("input")
+        assert [ear.echo for ear in ears(0.3)] == [Echo.LOST]
+        done = discover("--seconds", "0.5")
+    assert "a query sent on eth0 was not looped back to this machine" in " ".join(done.stdout.split())
+
+
+@isolated
+@pytest.mark.scenario
+def test_a_pi_that_is_there_and_not_heard_speaks_against_the_network() -> None:
+    with switch_with_boards() as boards, open_door(boards[PI]):
+        alone = json.loads(discover("--json", "--seconds", "0.5").stdout)
+        box = service("_ssh._tcp", "box", "box", BOX)
+        with announced(boards[BOX], BOX, box):
+            until(lambda: "box.local" in {one.host for one in browse(KINDS, 2.0)}, "the box is heard")
+            others = json.loads(discover("--json").stdout)
+    assert [(one["mac"], one["addresses"]) for one in alone["found"]] == [(PI, [PLACES[PI]]), (BOARD, [PLACES[BOARD]])]
+    [said] = alone["hindrances"]
+    assert said.startswith(f"mDNS seems blocked by the network: {PLACES[PI]} answers ARP with a Pi's MAC and accepts SSH")
+    [said] = others["hindrances"]
+    assert said.endswith("avahi-daemon is stopped, or Wi-Fi loses multicast")

@@ -1,0 +1,58 @@
+"""What is started in a control group is in it, whatever other labs sweep up meanwhile; and what nobody needs is swept up."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+import pytest
+
+from picluster.lab.booted.control_groups import ControlGroup, processes, sweep, why_not
+
+pytestmark = [
+    pytest.mark.machine,
+    pytest.mark.skipif(os.geteuid() != 0, reason="control groups are made by root"),
+]
+
+
+def test_a_program_enters_its_group_although_another_lab_sweeps_it_up_again_and_again() -> None:
+    assert why_not() == ""
+    group, ended = ControlGroup(f"swept-{os.getpid()}"), threading.Event()
+
+    def tidy() -> None:
+        while not ended.is_set():
+            sweep()
+
+    sweeper = threading.Thread(target=tidy)
+    sweeper.start()
+    try:
+        for _ in range(20):
+            program = subprocess.Popen(group.command("sh", "-c", "echo here; sleep 60"), stdout=subprocess.PIPE, text=True)
+            assert program.stdout is not None
+            assert program.stdout.readline() == "here\n"
+            assert program.pid in set(processes(group.path))
+            below = group.path / "empty"
+            below.mkdir()
+            sweep()
+            assert below.exists()
+            group.kill()
+            program.wait()
+            program.stdout.close()
+            group.clear()
+    finally:
+        ended.set()
+        sweeper.join()
+    group.remove()
+
+
+def test_the_groups_of_a_lab_that_was_killed_are_swept_up() -> None:
+    name = f"killed-{os.getpid()}"
+    make = f"import os; from {ControlGroup.__module__} import *; print(ControlGroup({name!r}).path); os.kill(os.getpid(), 9)"
+    path = Path(subprocess.run([sys.executable, "-uc", make], capture_output=True, text=True, check=False).stdout.strip())
+    assert path.name.endswith(name)
+    assert path.is_dir()
+    sweep()
+    assert not path.exists()

@@ -1,0 +1,152 @@
+"""A drill as it is typed, on Pis that really boot: the holder is cut by its own kernel, and everything else follows."""
+
+from __future__ import annotations
+
+import json
+import re
+import subprocess
+import sys
+from collections.abc import Callable
+from typing import Any
+
+from tests.machines.support.founded import founded
+from tests.machines.support.fresh import FreshStage
+from tests.no_reboot import expect_apart
+
+DRILL_S = 90.0
+
+
+PLUG = """
+[nodes.{name}.power]
+kind = "command"
+off = ["cp", "plugs/off", "plugs/{name}.wanted"]
+on = ["cp", "plugs/on", "plugs/{name}.wanted"]
+status = ["cat", "plugs/{name}"]
+"""
+
+
+class Plugs:
+    """What switches the Pis' power: picluster's commands leave on the desk what they want, and it is done to the lab."""
+
+    def __init__(self, stage: FreshStage) -> None:
+        self._stage, self._place = stage, stage.desk / "plugs"
+        self._place.mkdir()
+        self.orders: list[tuple[str, str]] = []
+        for word in ("on", "off"):
+            (self._place / word).write_text(f"{word}\n")
+        for name in stage.names:
+            (self._place / name).write_text("on\n")
+        with (stage.desk / "home.toml").open("a") as inventory:
+            inventory.writelines(PLUG.format(name=name) for name in stage.names)
+
+    def tend(self) -> None:
+        for name in self._stage.names:
+            order = self._place / f"{name}.wanted"
+            wanted = order.read_text().strip() if order.exists() else ""
+            if wanted:
+                order.unlink()
+                self.orders.append((name, wanted))
+                (self._stage.world.plug if wanted == "on" else self._stage.world.cut)(name)
+                (self._place / name).write_text(f"{wanted}\n")
+
+
+def nothing() -> None:
+    """Is to be done meanwhile."""
+
+
+def finished(stage: FreshStage, *words: str, meanwhile: Callable[[], None] = nothing) -> tuple[int, str]:
+    """What becomes of `picluster …` without a terminal. Whoever waits for it has to let the world turn: Pis boot."""
+
+    def has_ended() -> bool:
+        meanwhile()
+        return process.poll() is not None
+
+    command = [sys.executable, "-m", "picluster.cli.main", *words]
+    said = stage.desk / "said"
+    with stage.world.controller.entered(), said.open("w") as output:
+        process = subprocess.Popen(
+            command,
+            cwd=stage.desk,
+            env=stage.environment,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=subprocess.STDOUT,
+        )
+    try:
+        stage.until(has_ended, "the command ends", DRILL_S)
+    finally:
+        process.kill()
+        process.wait()
+    return process.returncode, said.read_text()
+
+
+def answered(stage: FreshStage, *words: str) -> Any:
+    """What a command prints as JSON."""
+    code, said = finished(stage, *words, "--json")
+    assert code == 0, said
+    return json.loads(said)
+
+
+@founded("pi1", "pi2", "pi3", most_s=240.0)
+def test_the_holder_is_cut_another_one_takes_over_and_it_comes_back(stage: FreshStage) -> None:
+    before = answered(stage, "drill", "--dry-run")
+    assert before["troubles"] == []
+    refused = stage.picluster("drill", answers=[(r"Type \S+ to cut it: ", "somebody else")])
+    assert "nothing was done" in refused.text
+    for name in stage.names:
+        expect_apart(stage.pi(name))
+    code, said = finished(stage, "drill", "--yes")
+    assert code in {0, 1}, said  # how long it takes is not for a test to judge on a machine that is busy
+    for words in ("the first request without an answer", "the next answer", "is back", "a majority receives its heartbeats"):
+        assert words in said
+    [(holder, cut)] = re.findall(r"(\S+) holds web: taken from (\S+) \(silence\)", said)
+    assert (cut, holder in before["heirs"]) == (before["cut"], True)
+    [remembered] = answered(stage, "drill", "--history")
+    assert (remembered["cut"], remembered["holder"]) == (cut, holder)
+    check_events(stage, cut, holder)
+    check_availability(stage, cut, holder)
+
+
+@founded("pi1", "pi2", "pi3", most_s=240.0)
+def test_the_holder_loses_its_power_by_the_device_that_the_inventory_names_and_gets_it_back(stage: FreshStage) -> None:
+    plugs = Plugs(stage)
+    before = answered(stage, "drill", "--dry-run")
+    assert (before["by"], before["troubles"]) == ("power", [])
+    code, said = finished(stage, "drill", "--yes", meanwhile=plugs.tend)
+    assert code in {0, 1}, said
+    cut = before["cut"]
+    assert plugs.orders == [(cut, "off"), (cut, "on")]
+    for words in ("the outlet reports to be off", "the next answer", "power again", "a majority receives its heartbeats"):
+        assert words in said
+    # On a machine that is very busy the address may have moved once more since.
+    [remembered] = answered(stage, "drill", "--history")
+    assert (remembered["cut"], remembered["by"], remembered["holder"] in before["heirs"]) == (cut, "power", True), said
+    code, said = finished(stage, "power", "pi1,pi2", "off", "--yes", meanwhile=plugs.tend)
+    assert (code, len(plugs.orders)) == (2, 2)
+    assert "no majority of the voters is left" in said
+
+
+def check_events(stage: FreshStage, cut: str, holder: str) -> None:
+    """The same story, by the agents."""
+    code, said = finished(stage, "events", "--json")
+    assert code == 0, said
+    events = [json.loads(line) for line in said.splitlines()]
+    assert [event["at"] for event in events] == sorted(event["at"] for event in events)
+    assert {event["told_by"] for event in events} == set(stage.names)
+    story = ("took", "silence", holder, cut)
+    [took, *_] = [one for one in events if (one["kind"], one["reason"], one["told_by"], one["node"]) == story]
+    after = events[events.index(took) :]
+    assert [event["told_by"] for event in after if event["kind"] == "started"] == [cut], "it has booted since"
+
+
+def check_availability(stage: FreshStage, cut: str, holder: str) -> None:
+    """The one that was cut kept its journal in memory: what it held, the others remember."""
+    [web] = answered(stage, "availability", "--svg", "home.svg")
+    known = [span["holder"] or span["state"] for span in web["spans"] if span["state"] != "unknown"]
+    assert known[:3] == [cut, "dark", holder], web
+    assert web["moves"]["silence"] >= 1
+    assert 0.0 < web["outage_worst_s"] < web["held_s"]
+    assert (stage.desk / "home.svg").read_text().startswith("<svg")
+    code, said = finished(stage, "availability")
+    assert code == 0
+    assert re.search(rf"^  {cut} +\S", said, re.MULTILINE), said

@@ -1,0 +1,29 @@
+"""What a cluster remembers that has lost its power, all of it at once."""
+
+from __future__ import annotations
+
+import json
+
+from tests.machines.support.founded import founded
+from tests.machines.support.fresh import FreshStage, holding
+
+HISTORY = "/var/lib/picluster-history/history.jsonl"
+
+
+@founded("pi1", "pi2", "pi3", most_s=240.0)
+def test_takeovers_outlive_a_power_cut_of_all_nodes(stage: FreshStage) -> None:
+    """Nobody types a password either: the login may read all this."""
+    held = holding(stage)
+    first = next(name for name in stage.names if name != held)
+    stage.picluster("move", "web", "--to", first)
+    for name in stage.names:
+        stage.until(
+            lambda name=name: first in stage.pi(name).run("cat", HISTORY, check=False), f"{name} has written it down"
+        )
+    for name in stage.names:
+        stage.world.cut(name)
+    stage.world.boot_all()
+    told = [json.loads(line) for line in stage.picluster("events", "--json").text.splitlines() if line.startswith("{")]
+    took = [one for one in told if (one["kind"], one["told_by"], one["reason"]) == ("took", first, "moved")]
+    assert len(took) == 1, told
+    assert "there are no records before" in stage.picluster("availability", "--since", "2 weeks").text

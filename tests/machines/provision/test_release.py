@@ -1,0 +1,71 @@
+"""A cluster of the released version is upgraded to this one, a Pi at a time, and answers all the while."""
+
+import shutil
+import signal
+import subprocess
+import tarfile
+import tempfile
+from functools import partial
+from pathlib import Path
+
+from picluster.agent.system.control import ask
+from picluster.lab.booted import disk
+from picluster.lab.booted.machines import MachineWorld
+from tests.machines.support.stage import machines
+
+RELEASED = "afcb0a0"
+"""0.1.0."""
+HERE = Path(__file__).parents[3]
+LIBRARY = "/opt/picluster/lib/picluster"
+
+
+class ReleasedWorld(MachineWorld):
+    """Its Pis have the software of the release."""
+
+    def _write_shared(self):
+        super()._write_shared()
+        library = self._shared / LIBRARY.lstrip("/")
+        shutil.rmtree(library)
+        with tempfile.TemporaryFile() as archive:
+            command = ["git", "-c", "safe.directory=*", "archive", RELEASED, "picluster"]
+            subprocess.run(command, cwd=HERE, stdout=archive, check=True)
+            archive.seek(0)
+            with tarfile.open(fileobj=archive) as packed:
+                packed.extractall(library.parent, filter="data")
+
+
+def upgrade(stage, name):
+    """What `picluster upgrade` does to one node, as far as its agent is concerned."""
+    library = stage.pi(name).inside(LIBRARY)
+    shutil.rmtree(library)
+    disk.copy_picluster(library)
+    stage.pi(name).run("systemctl", "restart", "picluster")
+    stage.wait_for(name)
+
+
+def versions(stage):
+    """Of all agents, as one of them hears them."""
+    nodes = ask(stage.world.run_dir(stage.holder), {"do": "status"}, timeout_s=5.0)["status"]["cluster"]["nodes"]
+    return {node["name"]: node["version"] for node in nodes}
+
+
+@machines(kind=ReleasedWorld)
+def test_a_released_cluster_is_upgraded_while_it_answers(stage):
+    assert set(versions(stage).values()) == {"0.1.0"}
+    held, (first, second) = stage.holder, stage.others()
+    stage.play("0.1.0: another Pi is upgraded", lambda: upgrade(stage, first), moves=False)
+    mixed = versions(stage)
+    assert mixed[held] == "0.1.0" != mixed[first]
+    stage.play("its address is moved to the new one", lambda: move(stage, first), moves=True)
+    stage.play("and back to the old one", lambda: move(stage, held), moves=True)
+    kill = partial(stage.machines.signal_agent, held, signal.SIGKILL)
+    stage.play("the old holder's agent is killed", kill, moves=True)
+    stage.wait_for(held)
+    for name in sorted((held, second), key=lambda name: name == stage.holder):
+        stage.play("one more is upgraded", partial(upgrade, stage, name), moves=None)
+    assert "0.1.0" not in versions(stage).values()
+    stage.play("all are new: power cut of the holder", lambda: stage.world.cut(stage.holder), moves=True)
+
+
+def move(stage, to):
+    stage.tell(stage.holder, do="move", address="web", to=to)

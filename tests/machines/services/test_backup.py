@@ -1,0 +1,81 @@
+"""Spoilt data comes back from another Pi: backed up, restored, rehearsed, and backed up by whoever runs the service."""
+
+import json
+
+from tests.machines.support.fresh import fresh, new, put_cards_in
+
+STACK = """
+[volumes.pages]
+nodes = ["pi1", "pi2"]
+keep = "4 s"
+size_mb = 150
+
+[services.pages]
+unit = "pages.service"
+address = "web"
+files = { "/etc/systemd/system/pages.service" = "pages.unit" }
+volumes = ["pages"]
+check = { http = "http://localhost:8123/first/page", every_s = 1 }
+
+[backup]
+to = "pi3"
+"""
+UNIT = """[Service]
+ExecStart=/usr/bin/python3 -m http.server 8123 --directory /srv/pages
+RuntimeDirectory=pages
+User=nobody
+"""
+FILL = """cd /srv/pages && mkdir -p first && echo one >first/page && head -c 300000 /dev/urandom >numbers
+ln -sf numbers link && chmod 4711 numbers && chown nobody first"""
+SPOIL = "cd /srv/pages && rm -r numbers link && echo other >first/page && touch new"
+CONTENT = "cd /srv/pages && find . -printf '%p %m %u %s %T@ %l\\n' | sort && find . -type f | sort | xargs sha256sum"
+
+
+@fresh(3, powered=False, most_s=400.0)
+def test_lost_data_comes_back_from_another_node(stage):
+    new(stage)
+    put_cards_in(stage, *stage.names)
+    inventory = stage.desk / "home.toml"
+    inventory.write_text(inventory.read_text() + STACK)
+    (stage.desk / "pages.unit").write_text(UNIT)
+    first = stage.pi("pi1").inside("/srv/pages/first")
+    first.mkdir(parents=True)
+    (first / "page").write_text("from the beginning")
+    stage.picluster("up", "--yes", most_s=300.0)
+    stage.until(lambda: runs_on(stage), "the service runs", 60.0)
+    node = runs_on(stage)
+
+    def shell(line):
+        return stage.pi(node).run("sh", "-c", line)
+
+    shell(FILL)
+    before = shell(CONTENT)
+    assert "✓ pages" in stage.picluster("backup", most_s=120.0).text
+    shell(SPOIL)
+    stage.picluster("restore", "pages", "--yes", most_s=120.0)
+    assert shell(CONTENT) == before
+    assert runs_on(stage) == node
+
+    # A second copy passes its check beside the first one, on the same port, and leaves nothing.
+    told = stage.picluster("rehearse", "pages", most_s=120.0).text
+    assert "passed its check" in told
+    assert "picluster-rehearsal" not in shell("cat /proc/mounts; ls /run /run/systemd/system; systemctl list-units --all")
+
+    # Whoever takes the service over goes on with its versions.
+    stage.world.cut(node)
+    stage.until(lambda: runs_on(stage) not in ("", node), "it runs on the other node", 60.0)
+    assert "✓ pages" in stage.picluster("backup", "pages", code=None, most_s=120.0).text
+    [pages] = as_json(stage.picluster("backup", "--list", "--json", code=None, most_s=120.0), "{")["services"]
+    assert pages["node"] != node
+    assert [version["before_restore"] for version in pages["versions"]] == [False, True, False]
+
+
+def as_json(said, beginning):
+    """What follows other lines."""
+    return json.loads(said.text[said.text.index(beginning) :])
+
+
+def runs_on(stage):
+    said = stage.picluster("services", "--json", code=None)
+    services = as_json(said, "[") if "[" in said.text else []
+    return "".join(services[0]["runs_on"]) if services else ""

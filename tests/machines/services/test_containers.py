@@ -1,0 +1,91 @@
+"""Services in containers, from a registry to Pis without internet: they come, keep their data, and go."""
+
+import urllib.request
+
+from picluster.lab.booted.machines import CONTROLLER
+from tests.machines.support.fresh import WEB, fresh, new, put_cards_in
+from tests.machines.support.image_server import PORT, USER, Images, serving
+
+SERVICES = f"""
+[volumes.notes]
+nodes = ["pi2"]
+
+[services.notes]
+image = "127.0.0.1:{PORT}/home/notes:1"
+address = "web"
+ports = ["8080"]
+stop_s = 3
+volumes = ["notes:/data"]
+check = {{ http = "http://localhost:8080/starts" }}
+
+[backup]
+to = "pi3"
+"""
+
+
+def starts(stage):
+    """How often the service has started, as it tells a client of its address."""
+    with stage.world.machine(CONTROLLER).entered():
+        try:
+            with urllib.request.urlopen(f"http://{WEB}:8080/starts", timeout=1) as answer:
+                return len(answer.read().splitlines())
+        except OSError:
+            return 0
+
+
+def images_on(stage, name):
+    return set(stage.pi(name).run("podman", "images", "--quiet", "--no-trunc").split())
+
+
+@fresh(3, powered=False, most_s=300.0)
+def test_a_container_comes_with_its_data_and_goes(stage):
+    new(stage)
+    put_cards_in(stage, *stage.names)
+    inventory = stage.desk / "home.toml"
+    before = inventory.read_text()
+    inventory.write_text(before + SERVICES)
+    images = Images()
+    images.add("1", "first")
+    with serving(images, stage.world.machine(CONTROLLER)):
+        stage.picluster("up", "--yes", most_s=200.0)
+        stage.until(lambda: starts(stage) == 1, "the container answers")
+        assert "no failover: its data is only on pi2" in stage.picluster("services").text
+        assert stage.pi("pi2").inside("/srv/notes/starts").stat().st_uid == USER
+        assert "a new start" in stage.picluster("services", "logs", "notes").text
+
+        # A second copy runs with restored data, in a network of its own.
+        assert "✓ notes" in stage.picluster("backup", most_s=120.0).text
+        assert "passed its check" in stage.picluster("rehearse", "notes", most_s=120.0).text
+        assert len(stage.pi("pi2").run("podman", "ps", "--all", "--quiet").split()) == 1
+        assert starts(stage) == 1
+
+        # A tag that names another image changes nothing until somebody wants it.
+        [first] = images_on(stage, "pi2")
+        images.add("1", "second")
+        assert "nothing to do" in stage.picluster("up", "--dry-run").text
+        assert images_on(stage, "pi2") == {first}
+        assert "has a new version" in stage.picluster("services", "update").text
+        stage.picluster("up", "--yes", "--only", "services")
+        stage.until(lambda: starts(stage) == 2, "the new version answers, with the old data")
+        [second] = images_on(stage, "pi2")
+        assert second != first
+
+        # Its data moves with it from now on, beginning with what is there.
+        copied = 'nodes = ["pi2", "pi1"]\nkeep = "4 s"\nsize_mb = 150'
+        inventory.write_text(inventory.read_text().replace('nodes = ["pi2"]', copied))
+        stage.picluster("up", "--yes", most_s=200.0)
+        stage.until(lambda: starts(stage) == 3, "it has restarted with a copied volume", 60.0)
+    stage.until(lambda: "pi1 takes over" in stage.picluster("services", code=None).text, "there is a copy", 60.0)
+    for target, count in (("pi1", 4), ("pi2", 5)):
+        stage.picluster("move", "web", "--to", target)
+        stage.until(lambda count=count: starts(stage) == count, f"it runs on {target} with all of its data", 60.0)
+    stage.pi("pi2").run("systemctl", "kill", "--signal=KILL", "container-notes")
+    stage.until(lambda: starts(stage) == 6, "it restarts with its data", 60.0)
+
+    inventory.write_text(before)
+    stage.picluster("up", "--yes")
+    pi = stage.pi("pi2")
+    assert (images_on(stage, "pi2"), pi.run("podman", "ps", "--all", "--quiet")) == (set(), "")
+    assert not pi.inside("/etc/systemd/system/container-notes.service").exists()
+    mount = "cd /var/lib/picluster-volumes; mountpoint --quiet notes || mount -o loop notes.btrfs notes"
+    assert len(pi.run("sh", "-c", f"{mount}; cat notes/live/starts").splitlines()) == 6

@@ -1,0 +1,137 @@
+"""Data moves with its service: a diary that is written all the time, while Pis lose their power and return. One has it on a
+disk, the other one on its card."""
+
+import json
+import subprocess
+import time
+from itertools import pairwise
+
+from tests.loops import loop_device, write_lsblk
+from tests.machines.support.fresh import fresh, new, put_cards_in
+
+KEEP_S, LEASE_S = 4, 4
+BUSY_S = 3
+"""What this machine may add while it boots another Pi."""
+SERVICES = """
+[volumes.diary]
+nodes = ["pi1", "pi2"]
+keep = "4 s"
+size_mb = 150
+disks = { pi1 = "SSD1" }
+
+[services.diary]
+unit = "diary.service"
+address = "web"
+files = { "/etc/systemd/system/diary.service" = "diary/unit", "/usr/local/bin/diary" = "diary/run" }
+volumes = ["diary"]
+
+[services.reader]
+unit = "reader.service"
+address = "web"
+files = { "/etc/systemd/system/reader.service" = "diary/reader" }
+volumes = ["diary"]
+"""
+READER = "[Service]\nExecStart=/usr/bin/tail --follow=name --retry /srv/diary/lines\nStandardOutput=null\n"
+UNIT = "[Service]\nExecStart=/usr/local/bin/diary\n"
+RUN = """#!/usr/bin/python3
+import os, time
+with open("/srv/diary/lines", "a") as file:
+    while True:
+        print(f"{time.time():.3f}", file=file, flush=True)
+        os.fsync(file.fileno())
+        time.sleep(0.1)
+"""
+
+
+def lines(stage, name):
+    """What has been written on this Pi, as its service would find it."""
+    file = stage.pi(name).inside("/srv/diary/lines")
+    return [float(line) for line in file.read_text().splitlines()] if file.exists() else []
+
+
+def writes(stage, name):
+    """Whether the service writes on this Pi now."""
+    return name in stage.world.running and bool(found := lines(stage, name)) and found[-1] > time.time() - 1
+
+
+def longest_pause(times):
+    return max(later - earlier for earlier, later in pairwise(times))
+
+
+@fresh(3, powered=False, most_s=300.0)
+def test_data_follows_its_service(stage):
+    with loop_device(stage.desk / "ssd", 307_200_000) as ssd:
+        subprocess.run(["mkfs.ext4", "-q", "-L", "photos", ssd], check=True)
+        follow(stage, ssd)
+        subprocess.run(["findfs", "LABEL=picluster-SSD1"], check=True)
+
+
+def follow(stage, ssd):
+    new(stage)
+    put_cards_in(stage, *stage.names)
+    write_lsblk(stage.pi("pi1").inside("/usr/local/bin/lsblk"), ssd, "SSD1")
+    inventory = stage.desk / "home.toml"
+    inventory.write_text(inventory.read_text() + SERVICES)
+    (stage.desk / "diary").mkdir()
+    (stage.desk / "diary/unit").write_text(UNIT)
+    (stage.desk / "diary/run").write_text(RUN)
+    (stage.desk / "diary/run").chmod(0o755)
+    (stage.desk / "diary/reader").write_text(READER)
+    earlier = stage.pi("pi1").inside("/srv/diary/earlier")
+    earlier.parent.mkdir()
+    earlier.write_text("from before")
+    assert "ext4 “photos”, 307 MB" in stage.picluster("up", "--yes", code=2, most_s=200.0).text
+    stage.picluster("up", "--yes", "--erase", "SSD1", most_s=200.0)
+    stage.until(lambda: writes(stage, "pi1"), "it writes on the first node", 60.0)
+    stage.picluster("services", "stop", "reader")
+    assert writes(stage, "pi1"), "its data stays open"
+    stage.picluster("services", "start", "reader")
+    stage.until(lambda: "pi2 takes over" in stage.picluster("services", code=None).text, "there is a copy")
+    stage.until(lambda: len(lines(stage, "pi1")) > KEEP_S * 10, "more than may be lost was written")
+
+    # A power cut loses what had not been copied yet, and no more.
+    cut = time.time()
+    stage.world.cut("pi1")
+    stage.until(lambda: writes(stage, "pi2"), "it writes on the second node", 40.0)
+    kept = lines(stage, "pi2")
+    assert cut - max(line for line in kept if line < cut) < KEEP_S + BUSY_S
+    assert longest_pause(kept) < KEEP_S + LEASE_S + BUSY_S
+
+    assert stage.pi("pi2").inside("/srv/diary/earlier").read_text() == "from before"
+
+    # It returns, and gets the newest data before it may run the service again.
+    stage.world.plug("pi1")
+    stage.until(lambda: "pi1 takes over" in stage.picluster("services", code=None).text, "its copy is current", 60.0)
+    assert [*stage.pi("pi1").inside("/var/lib/picluster-volumes/diary/kept").iterdir()], "what it had beyond is kept"
+    stage.until(lambda: "diary continued elsewhere" in stage.picluster("events", code=None).text, "the events name it")
+
+    # A planned move loses nothing.
+    stage.picluster("move", "web", "--to", "pi1")
+    stage.until(lambda: writes(stage, "pi1"), "it writes on the first node again", 40.0)
+    now = lines(stage, "pi1")
+    assert now[: len(kept)] == kept
+    assert longest_pause(now[len(kept) :]) < BUSY_S
+
+    # Who was away while others wrote waits for the newest data, and says so.
+    stage.world.cut("pi2")
+    stage.until(lambda: "no failover: no majority" in stage.picluster("services", code=None).text, "pi2 is missed")
+    shows = ("/opt/picluster/bin/picluster", "volumes", "--json")
+    stage.until(lambda: json.loads(stage.pi("pi1").run(*shows))["diary"]["current"] == ["pi1"], "pi2 is struck out")
+    stage.until(lambda: "one copy of its data" in stage.picluster("status", code=None).text, "status says so")
+    struck = time.time()
+    stage.until(lambda: lines(stage, "pi1")[-1] > struck, "something is written that pi2 does not have")
+    last = lines(stage, "pi1")[-1]
+    stage.world.cut("pi1")
+    stage.world.plug("pi2")
+    stage.until(lambda: "newest data is on pi1" in stage.picluster("services", code=None).text, "it says where", 60.0)
+    assert not writes(stage, "pi2")
+    stage.world.plug("pi1")
+    stage.until(lambda: writes(stage, "pi1"), "the service is back with the newest data", 60.0)
+    assert last in lines(stage, "pi1")
+
+    # Without picluster the data is still there, and nothing else.
+    stage.picluster("reset", "pi1", "--yes", "--force")
+    pi = stage.pi("pi1")
+    assert "picluster-volumes" not in pi.run("cat", "/proc/mounts")
+    assert not pi.inside("/var/lib/picluster-volumes/diary.btrfs").exists(), "it is on the disk"
+    assert not pi.inside("/etc/picluster/volumes.pem").exists()

@@ -1,0 +1,200 @@
+"""Plays with a service that may never run twice, on Pis that really boot; whoever listens on the wire counts its copies.
+
+    @services()
+    def test_a_power_cut(stage: ServicesStage) -> None: ...
+
+The service is a program that sends a datagram every few milliseconds, from its start until it is dead, to a machine that
+is no part of the stack. Each run of it has a number of its own, so two that overlap are two copies at one instant,
+wherever they run. It also appends to a file on its Pi.
+"""
+
+import functools
+import json
+import os
+import signal
+import socket
+import struct
+import time
+from pathlib import Path
+
+import pytest
+
+import picluster
+from picluster.core.model.services import slice_of, start_condition
+from picluster.lab.booted import disk
+from picluster.lab.booted.hardware import USUAL
+from picluster.lab.booted.machines import CONTROLLER, MachineWorld, run_world
+from picluster.lab.demo import report as demo_report
+from picluster.lab.sample_service import Runs
+from tests.conftest import ROWS
+from tests.machines.support.stage import LOG_LINES, WEB, MachineStage, refused
+from tests.own_network import outside
+from tests.scenarios.stage import Setting, pause_ms, until_it_counts
+
+__all__ = ["WEB", "ServicesStage", "services"]
+
+UNITS = Path(picluster.__file__).parent / "agent" / "systemd"
+WHOLE_S = 150.0
+LISTENER = ("10.77.0.4", 7_070)
+SIGN = struct.Struct("<8sQQ")
+"""Node, number of the run, and when it was sent (CLOCK_BOOTTIME, which all Pis of a lab share)."""
+EVERY_MS = 5
+PROGRAM = f"""
+import os, signal, socket, struct, sys, time
+if sys.argv[2:] == ["deaf"]:
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
+run, sender = time.clock_gettime_ns(time.CLOCK_BOOTTIME), socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+with open("/var/lib/writer", "a") as file:
+    while True:
+        now = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+        try:
+            sender.sendto(struct.pack("<8sQQ", sys.argv[1].encode(), run, now), {LISTENER!r})
+        except OSError:
+            pass
+        file.write(f"{{now}}\\n")
+        file.flush()
+        time.sleep({EVERY_MS / 1_000})
+"""
+UNIT = """[Unit]
+Description=writes, and says so
+[Service]
+ExecStart=/usr/bin/python3 /opt/writer.py %H
+Restart=always
+RestartSec=300ms
+TimeoutStopSec=3s
+[Install]
+WantedBy=multi-user.target
+"""
+DROP_IN = f"""[Service]
+ExecCondition={start_condition("writer")}
+Slice={slice_of("writer")}
+"""
+EXECUTOR = "picluster-executor.service"
+INVENTORY = '[services.writer]\nunit = "writer.service"\naddress = "web"\n'
+
+
+class ServicesWorld(MachineWorld):
+    """Each Pi has an executor, and the service, which would start at each boot if it could."""
+
+    def _write_shared(self):
+        super()._write_shared()
+        units = self._shared / "etc/systemd/system"
+        disk.put(self._shared / "opt/writer.py", PROGRAM)
+        disk.put(units / "writer.service", UNIT)
+        disk.put(units / "writer.service.d/picluster.conf", DROP_IN)
+        disk.put(units / EXECUTOR, (UNITS / EXECUTOR).read_text(encoding="utf-8"))
+        for unit in ("writer.service", EXECUTOR):
+            (units / "multi-user.target.wants" / unit).symlink_to(f"/etc/systemd/system/{unit}")
+
+
+class Copies(Runs):
+    """What was heard of the service."""
+
+    def __init__(self, network):
+        super().__init__()
+        with network.entered():
+            self._ear = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+            self._ear.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 22)
+            self._ear.bind(LISTENER)
+        self._ear.setblocking(False)
+
+    def listen(self):
+        while True:
+            try:
+                data = self._ear.recv(64)
+            except BlockingIOError:
+                return self
+            node, run, sent_ns = SIGN.unpack(data)
+            self.note(node.rstrip(b"\0").decode(), run, sent_ns)
+
+
+class ServicesStage(MachineStage):
+    def __init__(self, world):
+        super().__init__(world)
+        self.copies = Copies(world.machine(CONTROLLER))
+
+    def shown_unit(self, name, unit):
+        """ActiveState of a unit."""
+        return self.pi(name).run("systemctl", "show", "--value", "--property=ActiveState", unit, check=False)
+
+    @property
+    def runs_on(self):
+        return self.copies.listen().running(time.clock_gettime_ns(time.CLOCK_BOOTTIME))
+
+    def until_it_runs(self, on=None):
+        """On that Pi, or on any; returns which."""
+        self.until(
+            lambda: self.runs_on if on is None else self.runs_on == on, f"the service runs on {on or 'some Pi'}", 25.0
+        )
+        return self.runs_on
+
+    def moves_service(self, title, deed, on=None):
+        """Do something, and wait until the service runs elsewhere; how long it was away is told in a row."""
+        before, since_ns = self.until_it_runs(), time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+        runs = set(self.copies.spans)
+        deed()
+        self.until(lambda: self.runs_on and set(self.copies.spans) - runs, f"{title}: another run of the service", 40.0)
+        self.go_on(0.3)
+        after, away_ms, twice_ms = (
+            self.runs_on,
+            self.copies.listen().away_ms(since_ns - 20_000_000),
+            self.copies.listen().twice_ms(),
+        )
+        self.rows.append((f"service: {title}", before, after, away_ms, 0, twice_ms))
+        assert twice_ms == 0, f"{title}: two copies for {twice_ms:.1f} ms: {self.copies.spans}"
+        assert on in (None, after)
+        return after
+
+
+def services(setting=None, world=ServicesWorld):
+    """Decorates a test. All Pis have booted and are well, and the service runs, when it begins."""
+
+    def decorate(body):
+        @functools.wraps(body)
+        def test(record_property):
+            if refused(memory=False):
+                pytest.skip(refused(memory=False))
+            with outside():
+                USUAL.prepare(print)
+            rows, failure = until_it_counts(lambda: _played(setting or Setting(3, more=INVENTORY), world, body))
+            record_property(ROWS, json.dumps(rows))
+            if failure:
+                pytest.fail(failure, pytrace=False)
+
+        test.__dict__.pop("__wrapped__", None)  # pytest would look there for the arguments
+        return pytest.mark.machine(test)
+
+    return decorate
+
+
+def _played(setting, world_kind, body):
+    with os.fdopen(os.memfd_create("services"), "r+", encoding="utf-8") as told:
+        code = run_world(
+            lambda place, hardware: world_kind(setting, place, hardware),
+            lambda world: _act(world, body, told.fileno()),
+            print,
+        )
+        told.seek(0)
+        words = told.read()
+    return json.loads(words) if words else ([], f"the test ended with code {code}, and said nothing", 0.0)
+
+
+def _act(world, body, told):
+    def too_long(_number, _frame):
+        raise TimeoutError(f"the test took more than {WHOLE_S:.0f} s")
+
+    signal.signal(signal.SIGALRM, too_long)
+    signal.setitimer(signal.ITIMER_REAL, WHOLE_S)
+    stage, failure = ServicesStage(world), ""
+    try:
+        stage.director.start()
+        stage.until_it_runs()
+        body(stage)
+        stage.go_on(0.5)
+        assert stage.copies.listen().twice_ms() == 0, f"two copies: {stage.copies.spans}"
+        assert stage.ledger.double_ms == 0, f"two nodes answered for {stage.ledger.double_ms:.0f} ms"
+    except BaseException as error:
+        failure = f"{type(error).__name__}: {error}\n{demo_report.last_words(world.logs, LOG_LINES)}"
+    signal.setitimer(signal.ITIMER_REAL, 0)
+    os.write(told, json.dumps([stage.rows, failure, 0.0 if stage.copies.twice_ms() else pause_ms(stage.ledger)]).encode())
+    return 0

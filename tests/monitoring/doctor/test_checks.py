@@ -1,0 +1,506 @@
+"""Each check fires on what it is there for, and keeps quiet where all is well."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Any
+
+import pytest
+
+from picluster import __version__
+from picluster.core.model.local_network import Ear, Echo
+from picluster.core.model.services import Run, ServiceState
+from picluster.core.model.snapshot import NodeState, ServiceNodeView, ServiceView
+from picluster.core.vitals import Verdict
+from picluster.discovery.scan.hosts import gathered
+from picluster.monitoring.doctor.checks import CHECKS, all_checks, examine
+from picluster.monitoring.doctor.evidence import (
+    AGENT,
+    COPY,
+    UFW,
+    Evidence,
+    ExaminedNode,
+    Fixed,
+    PowerSaving,
+    Questioning,
+    Speaker,
+    Unreached,
+    Wishes,
+)
+from picluster.monitoring.doctor.findings import Finding
+from picluster.provision.facts import UnitFact
+from picluster.provision.node_context import CONTROLLERS, WATCHDOG
+from tests.discovery.scan.scene import agent
+from tests.monitoring.doctor.scene import (
+    FLOATING,
+    HEALTHY,
+    HOME,
+    INVENTORY,
+    NOW_S,
+    STRANGER,
+    address,
+    mac,
+    spoiled,
+    with_file,
+)
+
+BAD, WARNING, UNKNOWN = Verdict.BAD, Verdict.WARNING, Verdict.UNKNOWN
+
+
+def findings(evidence: Evidence, check: str) -> tuple[Finding, ...]:
+    return next((one.findings for one in examine(evidence) if one.check.name == check), ())
+
+
+@dataclass(frozen=True)
+class Case:
+    """Something that is wrong, and what is to be said of it."""
+
+    check: str
+    verdict: Verdict
+    words: str
+    evidence: Evidence
+    about: str = ""
+    command: str = ""
+    """What has to stand in it."""
+
+
+def facts(**changes: Any) -> Evidence:
+    return spoiled("pi2", lambda one: replace(one, facts=replace(one.facts, **changes)))
+
+
+def signs(**changes: Any) -> Evidence:
+    return spoiled("pi2", lambda one: replace(one, signs=replace(one.signs, **changes)))
+
+
+def vitals(**changes: Any) -> Evidence:
+    return spoiled("pi2", lambda one: replace(one, vitals=replace(one.vitals, **changes)))
+
+
+def snapshot(**changes: Any) -> Callable[[ExaminedNode], ExaminedNode]:
+    def spoil(one: ExaminedNode) -> ExaminedNode:
+        assert one.snapshot is not None
+        return replace(one, snapshot=replace(one.snapshot, **changes))
+
+    return spoil
+
+
+def deaf(one: ExaminedNode) -> ExaminedNode:
+    """Its agent hears nobody."""
+    assert one.snapshot is not None
+    nodes = [node if node.name == one.node else replace(node, state=NodeState.SILENT) for node in one.snapshot.nodes]
+    return snapshot(nodes=tuple(nodes))(one)
+
+
+def losing(one: ExaminedNode) -> ExaminedNode:
+    """Much of what is sent to it gets lost."""
+    assert one.snapshot is not None
+    return snapshot(nodes=tuple(replace(node, loss_to_percent=12) for node in one.snapshot.nodes))(one)
+
+
+def agent_of(**changes: Any) -> Evidence:
+    def spoil(one: ExaminedNode) -> ExaminedNode:
+        assert one.facts.agent is not None
+        return replace(one, facts=replace(one.facts, agent=replace(one.facts.agent, **changes)))
+
+    return spoiled("pi2", spoil)
+
+
+def heard(*speakers: Speaker) -> Evidence:
+    """All nodes and the floating address were asked for by pi2, and these answered."""
+    asked = HEALTHY.patients[1].signs.answers
+    assert asked is not None
+    return signs(answers=(replace(asked[0], heard=speakers),))
+
+
+PI1, PI3 = Speaker(address("pi1"), mac("pi1")), Speaker(address("pi3"), mac("pi3"))
+WEB = Speaker(FLOATING, mac("pi1"))
+NETWORK, KEEPING = HEALTHY.network, HEALTHY.keeping
+assert NETWORK is not None
+assert KEEPING is not None
+NEW = replace(KEEPING, copied_s=None, changed_s=NOW_S - 10)
+NO_AGENT = replace(HEALTHY.patients[1], snapshot=None, sensed=False, facts=replace(HEALTHY.patients[1].facts, agent=None))
+FREE = replace(HEALTHY.patients[0].snapshot.addresses[0], holder=None)  # type: ignore[union-attr]
+ONE_SWITCH = replace(INVENTORY, nodes=tuple(replace(node, switch="desk") for node in INVENTORY.nodes))
+ONE_STRIP = replace(INVENTORY, nodes=tuple(replace(node, power_strip="desk") for node in INVENTORY.nodes[:2]))
+
+WITHOUT_STICK = ServiceNodeView("pi2", ServiceState.MISSING, note="no /dev/ttyUSB0")
+UNWELL = ServiceNodeView("pi3", ServiceState.UNWELL, 5, "no answer")
+
+
+def serving(service: ServiceView) -> Evidence:
+    """By the word of all agents."""
+    return replace(HEALTHY, patients=[snapshot(services=(service,))(one) for one in HEALTHY.patients])
+
+
+def maintained(for_s: int) -> Evidence:
+    def spoil(one: ExaminedNode) -> ExaminedNode:
+        assert one.snapshot is not None
+        return snapshot(nodes=tuple(replace(node, maintenance_s=for_s) for node in one.snapshot.nodes))(one)
+
+    return replace(HEALTHY, patients=[spoil(one) for one in HEALTHY.patients])
+
+
+def nobody_asks() -> Evidence:
+    return replace(HEALTHY, patients=[replace(one, signs=replace(one.signs, dns_devices="")) for one in HEALTHY.patients])
+
+
+CASES = [
+    Case("DNS devices", Verdict.GOOD, "no device asked", nobody_asks()),
+    Case("DNS by IPv6", WARNING, "your router announces itself", signs(dns_by_ipv6="IP6.DNS[1]:fe80::1")),
+    Case("DNS of the nodes", WARNING, "it asks only", signs(resolver=f"nameserver {FLOATING}"), about="pi2"),
+    Case("shared databases", WARNING, "shared folder: app/library.db", signs(databases=("app/library.db",)), "pi2"),
+    Case("maintenance", Verdict.GOOD, "in maintenance for 2 h", maintained(7_300), command="picluster maintenance off"),
+    Case("maintenance", WARNING, "for 3 d, perhaps forgotten", maintained(3 * 86_400), command="picluster maintenance off"),
+    Case(
+        *("running", BAD, "home runs nowhere: pi2 has no /dev/ttyUSB0", serving(replace(HOME, nodes=(WITHOUT_STICK,)))),
+        command="picluster services logs home -i home.toml",
+    ),
+    Case("running", WARNING, "unwell on pi3", serving(replace(HOME, run=Run.EVERYWHERE, nodes=(HOME.nodes[0], UNWELL)))),
+    Case(
+        "second node",
+        WARNING,
+        "if pi1 failed: pi2 has no /dev/ttyUSB0",
+        serving(replace(HOME, nodes=(HOME.nodes[0], WITHOUT_STICK))),
+    ),
+    Case(
+        *("volume space", WARNING, "volume home is 85 % full"),
+        serving(replace(HOME, nodes=(replace(HOME.nodes[0], note="one copy of its data; volume home is 85 % full"),))),
+    ),
+    Case("card wear", WARNING, "the card of pi2 gets 30.0 GB a day", signs(card_written_bytes=30_000_000_000)),
+    Case("kernel modules", BAD, "the kernel of pi2 has no module drbd", facts(missing_modules=("drbd", "btrfs"))),
+    Case("reached", BAD, "no answer", replace(HEALTHY, unreached={"pi9": Unreached("no answer on port 22")}), "pi9"),
+    Case(
+        *("host key", BAD, "another key", replace(HEALTHY, unreached={"pi9": Unreached("another key", distrusted=True)})),
+        *("pi9", "picluster forget-host pi9 -i home.toml"),
+    ),
+    Case(
+        "agent",
+        BAD,
+        "failed",
+        facts(agent=None, units={AGENT: UnitFact("loaded", "enabled", "failed")}),
+        "pi2",
+        "journalctl",
+    ),
+    Case("agent", BAD, "no agent is installed", facts(agent=None, units={}), "pi2", "picluster up home.toml --limit pi2"),
+    Case("versions", WARNING, "0.0.1 on pi2", agent_of(version="0.0.1"), command="picluster upgrade home.toml"),
+    Case("versions", WARNING, "99.0 on pi2", agent_of(version="99.0")),
+    Case("sensors", UNKNOWN, "no companion reads", spoiled("pi2", lambda one: replace(one, sensed=False)), "pi2"),
+    Case("power supply", BAD, "too low now", vitals(throttled=0x50005), "pi2"),
+    Case("power supply", WARNING, "was too low", vitals(throttled=0x50000), "pi2"),
+    Case("heat", BAD, "86.0 °C", vitals(temperature_c=86.0), "pi2"),
+    Case("heat", WARNING, "slowed down", vitals(throttled=0x4), "pi2"),
+    Case("card", BAD, "read-only", vitals(disk_read_only=True), "pi2"),
+    Case("card", BAD, "3 errors", vitals(disk_errors=3), "pi2"),
+    Case("card", WARNING, "90 %", vitals(disk_wear_percent=90), "pi2"),
+    Case("disk space", BAD, "99 % full", vitals(disk_percent=99), "pi2"),
+    Case("memory", BAD, "memory pressure: 70 %", vitals(memory_pressure_percent=70, swap_percent=95), "pi2"),
+    Case("load", WARNING, "load: 400 %", vitals(load_percent=400), "pi2"),
+    Case(
+        "watchdog",
+        WARNING,
+        "is not armed",
+        spoiled("pi2", lambda one: with_file(one, WATCHDOG, "inactive")),
+        "pi2",
+        "--only system",
+    ),
+    Case("watchdog", WARNING, "there is none", spoiled("pi2", lambda one: with_file(one, WATCHDOG, None)), "pi2"),
+    Case(
+        *("memory control groups", WARNING, "cannot limit", spoiled("pi2", lambda one: with_file(one, CONTROLLERS, "cpu"))),
+        *("pi2", "--reboot"),
+    ),
+    Case(
+        *("boot on power", BAD, "stays off", signs(bootloader="[all]\nWAIT_FOR_POWER_BUTTON=1\nPOWER_OFF_ON_HALT=1\n")),
+        *("pi2", "rpi-eeprom-config --apply"),
+    ),
+    Case("boot on power", UNKNOWN, "does not report", signs(bootloader=None), "pi2"),
+    Case("time server", WARNING, "not synchronised", vitals(clock_synchronised=False), "pi2"),
+    Case("clock", WARNING, "3 hours behind", facts(clock_s=NOW_S - 3 * 3_600, synchronised=False), "pi2", "--only system"),
+    Case("clock", WARNING, "and is synchronised", facts(clock_s=NOW_S + 3 * 3_600), "pi2"),
+    Case("punctuality", BAD, "110 ms late", vitals(lateness_ms=110.0), "pi2"),
+    Case("link", WARNING, "100 Mbit/s", vitals(link_mbps=100, link_limit_mbps=1_000), "pi2"),
+    Case("link", BAD, "half duplex", vitals(link_full_duplex=False), "pi2"),
+    Case(
+        "Wi-Fi power saving", WARNING, "saves power", signs(power_saving=(PowerSaving("wlan0", on=True),)), "pi2", "network"
+    ),
+    Case("Wi-Fi power saving", UNKNOWN, "iw", signs(power_saving=(PowerSaving("wlan0", on=None),)), "pi2", "packages"),
+    Case("one machine for each address", BAD, STRANGER, heard(PI1, PI3, WEB, Speaker(address("pi2"), STRANGER))),
+    Case("one machine for each address", BAD, "pi1 and pi3 answer", heard(PI1, PI3, WEB, Speaker(FLOATING, mac("pi3")))),
+    Case(
+        *("one machine for each address", WARNING, "two interfaces of pi1"),
+        *(heard(PI1, PI3, WEB, Speaker(address("pi1"), "e4:5f:01:00:00:01")), "", "--limit pi1 --only network"),
+    ),
+    Case(
+        "one machine for each address",
+        UNKNOWN,
+        "may send ARP",
+        replace(HEALTHY, patients=[signs(answers=None).patients[1]]),
+    ),
+    Case("names", BAD, "pi1 and pi2 lead to the same machine", facts(boot_id="boot of pi1")),
+    Case("names", WARNING, "are both called pi1", facts(host_name="pi1"), command="--limit pi1,pi2"),
+    Case(
+        *("names", WARNING, "two machines use it"),
+        replace(HEALTHY, network=replace(NETWORK, hosts=(*NETWORK.hosts, replace(NETWORK.hosts[0], serial="77")))),
+    ),
+    Case("neighbours", BAD, "pi2 gets no answer from pi3", heard(PI1, WEB)),
+    Case(
+        "mDNS",
+        WARNING,
+        "blocked on this machine",
+        replace(HEALTHY, network=replace(NETWORK, ears=(Ear("eth0", Echo.LOST),))),
+    ),
+    Case("losses", WARNING, "12 %", spoiled("pi2", losing), "pi2"),
+    Case(
+        *("mDNS", WARNING, "agents of pi3 run, but mDNS does not find them"),
+        replace(
+            HEALTHY,
+            network=replace(
+                NETWORK, hosts=gathered([agent("home", "pi1", address("pi1")), agent("home", "pi2", address("pi2"))], ())
+            ),
+        ),
+    ),
+    Case("mDNS", UNKNOWN, "no socket", replace(HEALTHY, network=replace(NETWORK, failure=("no socket",)))),
+    Case("firewall", BAD, "receives nothing from pi1 and pi3", spoiled("pi2", deaf), "pi2", "nft list ruleset"),
+    Case(
+        *("firewall", BAD, "receives nothing from", spoiled("pi2", lambda one: with_file(deaf(one), UFW, "ENABLED=yes\n"))),
+        *("pi2", "ufw allow 7654/udp"),
+    ),
+    Case("NetworkManager", WARNING, "each restart", signs(network_manager="[device]\nkeep-configuration=no\n"), "pi2"),
+    Case(
+        "NetworkManager", WARNING, "unplugged for 1 s", signs(network_manager="[device]\ncarrier-wait-timeout=1000\n"), "pi2"
+    ),
+    Case("held", BAD, "held by nobody", replace(HEALTHY, patients=[snapshot(addresses=(FREE,))(HEALTHY.patients[0])])),
+    Case(
+        *("nftables", BAD, "the kernel goes on answering"),
+        spoiled("pi2", snapshot(notices=("If this agent hangs or is killed, the kernel goes on answering …",))),
+        "pi2",
+    ),
+    Case(
+        "nftables",
+        BAD,
+        "refuses",
+        replace(HEALTHY, patients=[replace(NO_AGENT, gaps=("nftables: the kernel refuses it",))]),
+        "pi2",
+    ),
+    Case("nftables", UNKNOWN, "no agent runs", replace(HEALTHY, patients=[NO_AGENT]), "pi2"),
+    Case("DHCP", WARNING, "in the range", signs(wishes=(Wishes(FLOATING, (FLOATING,), (FLOATING,)),))),
+    Case("DHCP", UNKNOWN, "may ask", replace(HEALTHY, patients=[signs(wishes=None).patients[1]])),
+    Case("fixed by hand", BAD, "permanently", signs(fixed=(Fixed("/etc/dhcpcd.conf", FLOATING),)), "pi2"),
+    Case("epoch", BAD, "an older copy", agent_of(epoch=5)),
+    Case("epoch", BAD, "pi2 run with epoch 3", agent_of(epoch=3), command="--limit pi2"),
+    Case(
+        "inventory",
+        WARNING,
+        "differs from this one",
+        spoiled("pi2", lambda one: with_file(one, COPY, "older")),
+        "pi2",
+        "picluster up",
+    ),
+    Case("inventory", WARNING, "runs with older files", agent_of(configuration="other"), "pi2", "picluster reload"),
+    Case("common fate", WARNING, "the switch desk", replace(HEALTHY, inventory=ONE_SWITCH)),
+    Case("common fate", WARNING, "the power strip desk", replace(HEALTHY, inventory=ONE_STRIP)),
+    Case("secrets closed", BAD, "others may read", replace(HEALTHY, keeping=replace(KEEPING, problem="others may read it"))),
+    Case(
+        "secrets copied",
+        WARNING,
+        "no backup",
+        replace(HEALTHY, keeping=replace(KEEPING, copied_s=None)),
+        command="touch home.secrets",
+    ),
+    Case("secrets copied", Verdict.GOOD, "the cluster is new", replace(HEALTHY, keeping=NEW), command="touch home.secrets"),
+    Case("secrets copied", WARNING, "cluster.key has changed", replace(HEALTHY, keeping=replace(KEEPING, copied_s=1.0))),
+]
+
+
+def test_a_healthy_cluster_gives_every_check_something_to_look_at_and_nothing_to_say() -> None:
+    diagnoses = examine(HEALTHY)
+    assert [one.check.name for one in diagnoses] == [check.name for check in all_checks()]
+    unwell = [finding for one in diagnoses for finding in one.findings if finding.verdict is not Verdict.GOOD]
+    assert unwell == []
+
+
+def test_every_check_has_a_case_in_which_it_fires() -> None:
+    assert {case.check for case in CASES if case.verdict is not UNKNOWN or case.check == "sensors"} == {
+        check.name for check in CHECKS
+    }
+
+
+@pytest.mark.parametrize("case", CASES, ids=lambda case: f"{case.check}: {case.words}")
+def test_what_is_wrong_is_found(case: Case) -> None:
+    found = findings(case.evidence, case.check)
+    fitting = [one for one in found if one.verdict is case.verdict and case.words in one.seen]
+    assert fitting, found
+    assert fitting[0].about == case.about
+    assert case.command in fitting[0].command.replace("{nodes}", "pi2")
+    assert len(fitting) == 1
+
+
+@pytest.mark.parametrize("model", ["Raspberry Pi 500 Rev 1.0", "Raspberry Pi Compute Module 5 Rev 1.0"])
+def test_some_boards_stay_off_unless_they_are_told_otherwise(model):
+    """The default of POWER_OFF_ON_HALT depends on the board."""
+
+    def finding(settings):
+        one = spoiled("pi2", lambda one: replace(one, facts=replace(one.facts, model=model))).patients[1]
+        return findings(Evidence([replace(one, signs=replace(one.signs, bootloader=settings))]), "boot on power")[0]
+
+    assert finding("[all]\nWAIT_FOR_POWER_BUTTON=1\n").verdict is BAD
+    assert finding("[all]\nWAIT_FOR_POWER_BUTTON=1\nPOWER_OFF_ON_HALT=0\n").verdict is Verdict.GOOD
+    assert finding("[all]\nBOOT_UART=0\n").verdict is Verdict.GOOD
+
+
+def test_a_pi_5_does_not_stay_off_unless_it_is_told_to():
+    assert findings(signs(bootloader="[all]\nWAIT_FOR_POWER_BUTTON=1\n"), "boot on power")[0].verdict is Verdict.GOOD
+
+
+@pytest.mark.parametrize("lonely", ["pi1", "pi2", "pi3"])
+def test_who_holds_an_address_is_told_by_the_agent_that_hears_most(lonely):
+    quorum = replace(HEALTHY.patients[0].snapshot.quorum, alive=(lonely,))
+    [finding] = findings(spoiled(lonely, snapshot(addresses=(FREE,), quorum=quorum)), "held")
+    assert (finding.verdict, finding.seen) == (Verdict.GOOD, "web is held by pi1")
+
+
+@pytest.mark.parametrize(
+    ("voters", "tie_breaker", "together", "verdict"),
+    [(5, False, 2, Verdict.GOOD), (5, False, 3, WARNING), (4, True, 2, Verdict.GOOD), (4, True, 3, WARNING)],
+)
+def test_a_strip_may_take_voters_with_it_as_long_as_a_majority_stays(voters, tie_breaker, together, verdict):
+    names = [f"pi{number}" for number in range(1, voters + 1)]
+    nodes = [replace(INVENTORY.nodes[0], name=name, switch=None, power_strip=None) for name in names]
+    nodes[:together] = [replace(node, power_strip="desk") for node in nodes[:together]]
+    configuration = replace(INVENTORY.configuration, voters=tuple(names), tie_breaker=tie_breaker)
+    inventory = replace(INVENTORY, nodes=tuple(nodes), configuration=configuration)
+    assert [one.verdict for one in findings(replace(HEALTHY, inventory=inventory), "common fate")] == [verdict]
+
+
+def loss(percent):
+    """Of what is sent to pi2."""
+
+    def spoil(one):
+        return snapshot(nodes=tuple(replace(node, loss_to_percent=percent) for node in one.snapshot.nodes))(one)
+
+    return spoiled("pi2", spoil)
+
+
+def copied(**changes):
+    return replace(HEALTHY, keeping=replace(KEEPING, **changes))
+
+
+@pytest.mark.parametrize(
+    ("check", "evidence", "verdict"),
+    [
+        ("clock", facts(clock_s=NOW_S - 60, synchronised=False), Verdict.GOOD),
+        ("clock", facts(clock_s=NOW_S - 61, synchronised=False), WARNING),
+        ("clock", facts(clock_s=NOW_S + 61, synchronised=False), WARNING),
+        ("losses", loss(4), Verdict.GOOD),
+        ("losses", loss(5), WARNING),
+        ("NetworkManager", signs(network_manager="[device]\ncarrier-wait-timeout=5000\n"), Verdict.GOOD),
+        ("NetworkManager", signs(network_manager="[device]\ncarrier-wait-timeout=4999\n"), WARNING),
+        ("secrets copied", copied(changed_s=NOW_S, copied_s=NOW_S), Verdict.GOOD),
+        ("secrets copied", copied(changed_s=NOW_S, copied_s=NOW_S - 1), WARNING),
+        ("secrets copied", copied(changed_s=NOW_S - 7 * 86_400 + 1, copied_s=None), Verdict.GOOD),
+        ("secrets copied", copied(changed_s=NOW_S - 7 * 86_400, copied_s=None), WARNING),
+    ],
+)
+def test_a_limit_is_where_it_is_said_to_be(check, evidence, verdict):
+    verdicts = [one.verdict for one in findings(evidence, check) if one.about in {"", "pi2"}]
+    assert verdicts == [verdict]
+
+
+def test_a_node_that_shows_another_key_is_told_once():
+    evidence = replace(HEALTHY, unreached={"pi9": Unreached("another key", distrusted=True)})
+    assert findings(evidence, "reached") == ()
+    assert [one.about for one in findings(evidence, "host key")] == ["pi9"]
+
+
+def test_agents_of_one_version_that_is_not_the_one_here():
+    old = [
+        replace(one, facts=replace(one.facts, agent=replace(one.facts.agent, version="0.0.1"))) for one in HEALTHY.patients
+    ]
+    [finding] = findings(replace(HEALTHY, patients=old), "versions")
+    assert finding.seen == f"0.0.1 on pi1, pi2, pi3, and {__version__} here"
+
+
+@pytest.mark.parametrize(("alive", "why"), [(("pi1",), "no majority"), (("pi1", "pi2"), "no candidate takes it")])
+def test_why_nobody_holds_an_address(alive, why):
+    quorum = replace(HEALTHY.patients[0].snapshot.quorum, alive=alive)
+    spoil = snapshot(addresses=(FREE,), quorum=quorum)
+    [finding] = findings(replace(HEALTHY, patients=[spoil(HEALTHY.patients[0])]), "held")
+    assert why in finding.seen
+
+
+def test_a_node_that_could_hold_nothing_says_why():
+    def spoil(one):
+        nodes = [replace(node, state=NodeState.DEGRADED, note="eth0 is down") for node in one.snapshot.nodes[1:2]]
+        return snapshot(nodes=(one.snapshot.nodes[0], *nodes, one.snapshot.nodes[2]))(one)
+
+    evidence = replace(HEALTHY, patients=[spoil(one) for one in HEALTHY.patients])
+    told = [(one.about, one.seen) for one in findings(evidence, "held") if one.verdict is WARNING]
+    assert told == [("pi2", "could hold no address: eth0 is down")]
+
+
+def test_only_a_firewall_that_is_switched_on_is_to_blame() -> None:
+    def guarded(active: str) -> Finding:
+        units = {"firewalld.service": UnitFact("loaded", "enabled", active)}
+        [found] = findings(spoiled("pi2", lambda one: replace(deaf(one), facts=replace(one.facts, units=units))), "firewall")
+        return found
+
+    assert "firewall-cmd --add-port=7654/udp" in guarded("active").command
+    assert "firewalld" not in f"{guarded('inactive')}"
+
+
+def test_a_node_is_one_of_those_that_answer_for_its_own_address() -> None:
+    """It does not hear itself. The floating address is on its interface before it answers for it."""
+    taken = replace(HEALTHY, patients=[heard(Speaker(address("pi2"), STRANGER)).patients[1]])
+    [found] = findings(taken, "one machine for each address")
+    assert (found.verdict, "pi2" in found.seen, STRANGER in found.seen) == (BAD, True, True)
+
+    def taking(one: ExaminedNode) -> ExaminedNode:
+        cable, wifi = one.facts.interfaces
+        cable = replace(cable, addresses=(*cable.addresses, f"{FLOATING}/32"))
+        return replace(one, facts=replace(one.facts, interfaces=(cable, wifi)))
+
+    assert findings(spoiled("pi2", taking), "one machine for each address")[0].verdict is Verdict.GOOD
+
+
+def test_a_kernel_that_hides_its_peers_is_not_taken_for_a_firewall() -> None:
+    """Another key looks like silence."""
+    notice = "7 datagrams came that are sealed with another key: compare the key file here with those of the nodes"
+    [found] = findings(spoiled("pi2", lambda one: snapshot(notices=(notice,))(deaf(one))), "firewall")
+    assert "another key" in found.seen
+    assert "picluster up" in found.command
+
+
+def test_a_pi_with_cable_and_wifi_in_one_network_has_each_address_once() -> None:
+    """It asks by Wi-Fi as well, and hears its own cable."""
+
+    def both(one: ExaminedNode) -> ExaminedNode:
+        cable, wifi = one.facts.interfaces
+        wifi = replace(wifi, addresses=("192.168.1.32/24",))
+        asked = (*(one.signs.answers or ()), Questioning("wlan0", (address("pi2"),), (Speaker(address("pi2"), mac("pi2")),)))
+        return replace(one, facts=replace(one.facts, interfaces=(cable, wifi)), signs=replace(one.signs, answers=asked))
+
+    assert findings(spoiled("pi2", both), "one machine for each address")[0].verdict is Verdict.GOOD
+
+
+def test_an_address_that_is_on_its_way_is_no_quarrel() -> None:
+    """What no node was asked for, nobody judges."""
+    nobody = Questioning("eth0", (), ())
+    assert findings(signs(answers=(nobody,)), "neighbours")[0].verdict is Verdict.GOOD
+
+
+def test_one_pi_alone_without_anything_is_judged_by_what_it_is() -> None:
+    alone = Evidence([replace(NO_AGENT, asked_s=None)])
+    told = {one.check.name for one in examine(alone)}
+    assert {"agent", "sensors", "watchdog", "boot on power"} <= told
+    assert not {"epoch", "held", "common fate", "secrets copied", "mDNS", "clock"} & told
+
+
+def test_a_service_that_was_stopped_by_hand_is_no_fault() -> None:
+    evidence = serving(replace(HOME, stopped=True, nodes=HOME.nodes[1:]))
+    [finding] = findings(evidence, "running")
+    assert (finding.verdict, finding.command) == (Verdict.GOOD, "picluster services start home -i home.toml")
+    assert findings(evidence, "second node") == ()
+
+
+def test_who_would_take_a_service_over_is_told() -> None:
+    assert [one.seen for one in findings(HEALTHY, "second node")] == ["home: pi2 takes over"]

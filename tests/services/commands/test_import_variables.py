@@ -1,0 +1,28 @@
+"""The file `.env` counts, or the import is refused."""
+
+from picluster.cli.main import main
+from tests.provision.example_nodes import INVENTORY
+
+COMPOSE = "services:\n  app:\n    image: app\n    volumes: [data:/data]\nvolumes:\n  data:\n"
+
+
+def import_with(tmp_path, variables):
+    (tmp_path / "home.toml").write_text(INVENTORY)
+    (tmp_path / "compose.yml").write_text(COMPOSE)
+    (tmp_path / ".env").write_bytes(variables)
+    return main(
+        ["services", "import", str(tmp_path), "-i", str(tmp_path / "home.toml"), "--yes", "--set", "address=192.168.1.99"]
+    )
+
+
+def test_another_encoding_is_refused(tmp_path, capsys):
+    assert import_with(tmp_path, "# schön\nPASSWORD=real\n".encode("latin-1")) == 2
+    assert "UTF-8" in capsys.readouterr().err
+
+
+def test_the_project_has_its_name_from_there_and_a_dollar_in_a_password_is_noted(tmp_path, capsys):
+    assert import_with(tmp_path, b"COMPOSE_PROJECT_NAME=papers\nPASSWORD=pa$sesame\n") == 0
+    said = capsys.readouterr().out
+    assert "/papers_data/_data" in said
+    assert "single quotes" in said
+    assert "sesame" not in said

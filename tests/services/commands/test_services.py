@@ -1,0 +1,152 @@
+"""`picluster services` on a node: an agent on the workbench, behind its real control socket, is asked."""
+
+import json
+import select
+import tempfile
+from argparse import Namespace
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from picluster.agent.control import Control
+from picluster.agent.system.control import ControlSocket
+from picluster.cli.main import main
+from picluster.core.model.executor_messages import Restart
+from picluster.core.model.serialization import plain
+from picluster.core.model.services import ServiceOrder
+from picluster.dashboard.example import HEALTHY, SCENES
+from picluster.provision.commands.console import Prefixed
+from picluster.provision.nodes.pool import NodePool
+from picluster.provision.nodes.prompts import Prompts
+from picluster.services.commands.services import lines_of, print_logs, show
+from tests.agent.support.workbench import Bench
+from tests.controller.shells import Answering, nodes_of
+
+HOME = '[services.home]\nunit = "home.service"\naddress = "web"\n'
+
+
+class Node:
+    """pi1, which holds the address and runs the service."""
+
+    def __init__(self, run_dir):
+        self.bench = Bench(more=HOME).holding()
+        self.run_dir = run_dir
+        self._socket = ControlSocket(run_dir)
+        self._control = Control(self.bench.agent, self._socket, dict)
+
+    def type(self, *words, verb="services"):
+        """The exit code of `picluster services …`, while the agent goes on."""
+        with ThreadPoolExecutor(1) as pool:
+            verb = pool.submit(main, [verb, *words, "--run-dir", str(self.run_dir)])
+            while not verb.done():
+                readable, _, _ = select.select(self._socket.filenos(), self._socket.waiting(), [], 0.02)
+                self._control.serve(readable)
+                self.bench.run(50)
+            return verb.result()
+
+    def close(self):
+        self._socket.close()
+
+
+@pytest.fixture
+def node():
+    with tempfile.TemporaryDirectory(prefix="picluster-") as name:
+        node = Node(Path(name) / "run")
+        yield node
+        node.close()
+
+
+def test_a_service_is_listed_stopped_and_started(node, capsys):
+    assert node.type() == 0
+    assert "✓ home  runs on pi1 for " in capsys.readouterr().out
+    assert node.type("stop", "home") == 0
+    assert "home stopped by hand, until picluster services start home" in capsys.readouterr().out
+    assert node.bench.boot.orders == (ServiceOrder("home", 1, True),)
+    assert node.type("--json") == 1
+    [told] = json.loads(capsys.readouterr().out)
+    assert (told["service"], told["runs"], told["stopped_by_hand"]) == ("home", False, True)
+    assert node.type("restart", "home") == 2
+    assert "picluster services start home" in capsys.readouterr().err
+    assert node.type("start", "home") == 0
+    assert "✓ home runs on pi1" in capsys.readouterr().out
+
+
+def test_its_sites_are_listed(capsys):
+    service = replace(SCENES["services"].services[0], sites=("http://photos.home/", "db.home:5432"))
+    snapshot = replace(HEALTHY, services=(service,))
+    assert "open it: http://photos.home/, db.home:5432" in "\n".join(lines_of(snapshot))
+    show(snapshot, as_json=True)
+    assert json.loads(capsys.readouterr().out)[0]["sites"] == ["http://photos.home/", "db.home:5432"]
+
+
+def test_a_service_restarts_where_it_runs(node):
+    assert node.type("restart", "home") == 0
+    assert Restart("home") in node.bench.executor.asked
+
+
+def test_maintenance_is_switched_on_and_off(node, capsys):
+    """The other nodes are puppets, and say nothing of it."""
+    assert node.type("on", "pi1", verb="maintenance") == 0
+    assert capsys.readouterr().out.splitlines() == [
+        "✓ pi1  in maintenance",
+        "Services there are neither started, stopped nor moved until: picluster maintenance off",
+    ]
+    assert node.type() == 0
+    assert "! pi1 has been in maintenance for " in capsys.readouterr().out
+    assert node.type("restart", "home") == 2
+    assert "systemctl with home.service" in capsys.readouterr().err
+    assert node.type("off", "--json", verb="maintenance") == 0
+    assert [one["maintenance_s"] for one in json.loads(capsys.readouterr().out)] == [None] * 3
+
+
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        (("stop",), "which service? Name one: picluster services stop NAME"),
+        (("stop", "hmoe"), "know no service hmoe, only: home"),
+    ],
+)
+def test_what_is_not_clear_is_asked_for(node, capsys, words, said):
+    assert node.type(*words) == 2
+    assert said in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("service", "unit", "places"),
+    [
+        ("home", "home-assistant.service", ["pi3"]),
+        ("photos", "photoprism.service", ["pi1", "pi2", "pi3"]),  # it runs nowhere: wherever it could
+    ],
+)
+def test_its_log_is_read_where_it_runs(capsys, service, unit, places):
+    shells = {}
+
+    def enter(node):
+        def program(line, _root):
+            status = {"ok": True, "status": {"cluster": plain(SCENES["services"])}}
+            return 0, ["hello" if "journalctl" in line else json.dumps(status)]
+
+        return shells.setdefault(node.name, Answering(program=program))
+
+    nodes = nodes_of("pi1", "pi2", "pi3", "pi4")
+    with NodePool(enter, Prompts(Prefixed(nodes))) as pool:
+        assert print_logs(pool, nodes, Namespace(service=service, lines=7, follow=False)) == 0
+    assert [name for name in sorted(shells) if any(f"--unit={unit}" in line for line in shells[name].commands)] == places
+    assert sorted(capsys.readouterr().out.splitlines()) == [f"{name} │ hello" for name in places]
+
+
+def test_every_service_says_how_it_is_why_it_runs_there_and_what_then(capsys):
+    assert list(lines_of(SCENES["services"])) == [
+        "✓ home    runs on pi3 for 2 min",
+        "          web moved to pi3 2 min ago because pi1 fell silent",
+        "          if this Pi fails, pi1 takes over",
+        "! names   runs on pi2 for 3 d; unwell on pi4: no answer for router.lan",
+        "          dns is held by pi2",
+        "          no failover: unwell on pi4: no answer for router.lan",
+        "! photos  stopped by hand",
+        "          start it again: picluster services start photos",
+    ]
+    assert show(HEALTHY, as_json=False) == 0
+    assert "no services" in capsys.readouterr().out

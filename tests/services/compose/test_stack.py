@@ -1,0 +1,142 @@
+"""Several services of one compose file: their names, how they reach each other, and which are left out."""
+
+import tomllib
+from ipaddress import IPv4Address
+
+import pytest
+
+from picluster.errors import InventoryError
+from picluster.services.compose.document import parse_document
+from picluster.services.compose.draft import Target
+from picluster.services.compose.stack import proposed_name
+from tests.services.compose.folder import converted, inventory_of, said
+
+BLOG = """\
+name: blog
+services:
+  web:
+    image: wordpress:6
+    container_name: Blog_Web
+    depends_on: {db: {condition: service_healthy}}
+    links: ["db:mysql"]
+    volumes: [html:/var/www/html]
+    environment: {WORDPRESS_DB_HOST: "db:3306", CACHE: "172.20.0.9:11211"}
+  db:
+    image: mariadb:11
+    volumes: [db_data:/var/lib/mysql, html:/html:ro]
+    networks: {back: {aliases: [database]}}
+  cache:
+    image: memcached:1
+    networks: {back: {ipv4_address: 172.20.0.9}}
+  proxy:
+    image: caddy:2
+    network_mode: host
+networks: {back: {}}
+volumes:
+  html:
+  db_data: {external: true, name: old_data}
+"""
+
+
+def test_services_of_one_file_reach_each_other_by_name():
+    found = tomllib.loads(inventory_of(converted(BLOG)))["services"]
+    names = ("web:10.88.128.1", "Blog_Web:10.88.128.1", "db:10.88.128.2", "database:10.88.128.2", "cache:10.88.128.3")
+    hosts = [f"--add-host={name}" for name in names]
+    assert found["app-web"]["options"] == ["--ip=10.88.128.1", *hosts, "--add-host=mysql:10.88.128.2"]
+    assert found["app-db"]["options"] == ["--ip=10.88.128.2", *hosts]
+    assert found["app-cache"]["options"] == ["--ip=10.88.128.3", *hosts]
+    assert "options" not in found["app-proxy"], "it uses the node's network"
+    assert found["app-web"]["after"] == ["app-db"]
+    assert found["app-web"]["environment"]["CACHE"] == "10.88.128.3:11211", "the fixed address is another now"
+
+
+def test_data_has_one_volume_whoever_uses_it():
+    imported = converted(BLOG)
+    assert [(volume.name, volume.origin) for volume in imported.volumes] == [
+        ("app-html", "/var/lib/docker/volumes/blog_html/_data"),
+        ("app-db-data", "/var/lib/docker/volumes/old_data/_data"),
+    ]
+    found = tomllib.loads(inventory_of(imported))
+    assert found["volumes"] == {"app-html": {"nodes": ["pi1"]}, "app-db-data": {"nodes": ["pi1"]}}
+    assert found["services"]["app-db"]["volumes"] == ["app-db-data:/var/lib/mysql", "app-html:/html:ro"]
+
+
+def test_names_and_addresses_that_are_taken_are_not_used_again():
+    target = Target("app", "pi1", "", "app", ("app-db",), ("app-html", "app-html-2"), IPv4Address("10.88.128.9"))
+    imported = converted(BLOG, target=target)
+    assert [keys.name for keys in imported.services] == ["app-web", "app-db-2", "app-cache", "app-proxy"]
+    assert imported.volumes[0].name == "app-html-3"
+    assert imported.services[0].options[0] == "--ip=10.88.128.9"
+    assert imported.services[0].others["after"] == ["app-db-2"]
+
+
+@pytest.mark.parametrize(
+    ("keys", "says"),
+    [
+        ("build: ./other", "other is left out: picluster builds no images"),
+        ("image: a\n    profiles: [debug]", "other is left out: Compose starts it only with --profile"),
+        ("image: a\n    network_mode: service:app", "other is left out: it uses the network of another container"),
+    ],
+)
+def test_what_cannot_run_as_a_service_is_left_out(keys, says):
+    text = f"services:\n  app:\n    image: a\n    depends_on: [other]\n  other:\n    {keys}\n"
+    imported = converted(text)
+    assert [keys.name for keys in imported.services] == ["app"]
+    [note] = said(imported.left)
+    assert says in note
+    inventory_of(imported)
+    with pytest.raises(InventoryError, match="left out"):
+        converted(f"services:\n  other:\n    {keys}\n")
+
+
+def test_what_ends_by_itself_is_left_out():
+    text = """\
+services:
+  app: {image: a, depends_on: {migrate: {condition: service_completed_successfully}}}
+  migrate: {image: a, command: migrate}
+"""
+    [note] = said(converted(text).left)
+    assert note.startswith("3: services.migrate: migrate is left out: it ends when its work is done")
+
+
+@pytest.mark.parametrize(
+    ("more", "says"),
+    [
+        ("networks: {proxy: {external: true}}", "2: networks.proxy: containers of other compose files have no names here"),
+        ("networks: {lan: {driver: macvlan}}", "2: networks.lan.driver: containers get no addresses of their own"),
+        (
+            "volumes: {a: {driver_opts: {type: nfs, device: ':/a'}}}",
+            "2: volumes.a.driver_opts: the data is on a file server (nfs)",
+        ),
+        ("secrets: {a: {external: true}}", "2: secrets.a.external: only Swarm keeps it"),
+        ("modles: {}", '2: modles: picluster does not know "modles"'),
+    ],
+)
+def test_what_is_declared_and_not_carried_over_is_named(more, says):
+    [note] = said(converted(f"services: {{app: {{image: a}}}}\n{more}\n").left)
+    assert note.startswith(says)
+
+
+def test_a_volume_in_a_named_directory_stays_there():
+    text = """\
+services: {app: {image: a, volumes: ["a:/a"]}}
+volumes: {a: {driver_opts: {type: none, o: bind, device: /mnt/a}}}
+"""
+    assert tomllib.loads(inventory_of(converted(text)))["volumes"] == {"app-a": {"nodes": ["pi1"], "path": "/mnt/a"}}
+
+
+def test_more_files_than_one_are_refused():
+    with pytest.raises(InventoryError, match="docker compose config"):
+        converted("include: [other.yml]\nservices: {app: {image: a}}\n")
+
+
+@pytest.mark.parametrize(
+    ("text", "name"),
+    [
+        ("services: {Uptime_Kuma: {image: a}}", "uptime-kuma"),
+        ("services: {a: {image: a}, b: {image: b}}", "my-blog"),
+        ("name: Blog\nservices: {a: {image: a}, b: {image: b}}", "blog"),
+    ],
+)
+def test_a_name_is_proposed(text, name):
+    assert proposed_name(parse_document(text, "compose.yml"), "My Blog") == name

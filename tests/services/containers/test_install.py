@@ -1,0 +1,122 @@
+"""What a node gets for a service in a container."""
+
+import shlex
+from dataclasses import replace
+
+import pytest
+
+from picluster.inventory import load
+from picluster.provision.compare import plan_for
+from picluster.provision.node_context import Source
+from picluster.provision.steps import Blob, LoadImage, MakeDirectory, RemoveImages, Write
+from picluster.services.containers.container_mounts import STARTER
+from picluster.services.containers.image import NodeImage
+from picluster.services.containers.install import image_marker, unit_text
+from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S, a_file
+
+IMAGE = "docker.io/library/notes:1"
+NOTES = """
+[volumes.notes]
+nodes = ["pi1"]
+[services.notes]
+image = "notes:1"
+address = "web"
+ports = ["80:8080", "53/udp"]
+volumes = ["notes:/data", "/etc/localtime:/etc/localtime:ro"]
+environment = { GREETING = 'half "a" $word, 50 %, and a \\ more' }
+files = { "/etc/notes.conf" = "notes/conf" }
+secrets = { "/run/secrets/password" = "notes" }
+options = ["--cap-add=NET_ADMIN"]
+command = ["notes", "--title", "Our notes"]
+"""
+CLUSTER = load(INVENTORY + NOTES, "home.toml")
+[SERVICE] = CLUSTER.services
+READY = NodeImage(IMAGE, "1" * 64, b"{}", "2" * 64, (Blob(b"layer"),))
+FILES = {"notes/conf": Source(b"colour = blue\n", 0o644)}
+
+
+def planned(node="pi1", images=None, facts=BOOKWORM):
+    images = {IMAGE: READY} if images is None else images
+    material = replace(MATERIAL, images=images, service_files=FILES, service_secrets={"notes": b"sesame\n"})
+    return plan_for(CLUSTER, CLUSTER.node(node), material, facts, now_s=NOW_S)
+
+
+def steps(plan, kind):
+    return [step for step in plan.steps if isinstance(step, kind)]
+
+
+def words(text, key):
+    """The words of a command line as systemd reads them."""
+    [line] = [line.partition("=")[2] for line in text.splitlines() if line.startswith(f"{key}=")]
+    return [word.replace("%%", "%").replace("$$", "$") for word in shlex.split(line)]
+
+
+def test_the_image_and_the_data_come_before_the_unit():
+    plan = planned()
+    kinds = [type(step) for step in plan.steps]
+    [unit] = [step for step in steps(plan, Write) if step.path == "/etc/systemd/system/container-notes.service"]
+    [image] = steps(plan, LoadImage)
+    assert (image.service, image.reference, image.number, image.blobs) == ("notes", IMAGE, "1" * 64, READY.parts)
+    assert MakeDirectory("/srv/notes", as_it_is=True) in plan.steps
+    assert kinds.index(LoadImage) < plan.steps.index(unit)
+    assert not steps(plan, RemoveImages)
+
+
+def test_the_unit_runs_the_container_in_its_own_control_group():
+    text = unit_text(SERVICE, SERVICE.container, READY.number)
+    assert words(text, "ExecStart")[:7] == [STARTER, "notes", READY.number, "", "/srv/notes", "/data", "--"]
+    assert words(text, "ExecStart")[14:] == [
+        "--cgroups=disabled",
+        "--pull=never",
+        "--log-driver=journald",
+        "--image-volume=ignore",
+        "--hostname=notes",
+        "--publish=80:8080/tcp",
+        "--publish=53:53/udp",
+        "--volume=/srv/notes:/data",
+        "--volume=/etc/localtime:/etc/localtime:ro",
+        "--volume=/var/lib/picluster/mounts/notes/etc/notes.conf:/etc/notes.conf:ro",
+        "--volume=/var/lib/picluster/mounts/notes/run/secrets/password:/run/secrets/password:ro",
+        '--env=GREETING=half "a" $word, 50 %, and a \\ more',
+        "--cap-add=NET_ADMIN",
+        READY.number,
+        *("notes", "--title", "Our notes"),
+    ]
+    assert "WantedBy" not in text, "only the executor starts it"
+    assert words(text, "SuccessExitStatus") == ["129", "130", "141", "143"], "a program that SIGTERM ended has not failed"
+
+
+def test_secrets_are_readable_in_the_container_and_not_in_its_unit():
+    plan = planned()
+    [secret] = [step for step in steps(plan, Write) if step.path.endswith("/run/secrets/password")]
+    assert (secret.mode, secret.secret) == (0o444, True)
+    assert "sesame" not in "".join(change.diff for change in plan.changes)
+
+
+def test_a_node_without_the_data_gets_nothing_and_a_hint():
+    plan = planned("pi2", facts=replace(BOOKWORM, serial="2"))
+    assert "cannot run notes: its data is only on pi1" in plan.notes
+    assert not steps(plan, LoadImage)
+
+
+def test_an_image_that_is_out_of_reach_changes_nothing_else():
+    plan = planned(images={IMAGE: "the registry does not answer"})
+    assert "cannot run notes: its image is not available: the registry does not answer" in plan.notes
+    assert not steps(plan, LoadImage)
+    assert plan.steps
+
+
+@pytest.mark.parametrize(("digest", "loads"), [("2" * 64, False), ("3" * 64, True)])
+def test_an_image_is_loaded_if_there_is_another_and_the_old_one_removed_later(digest, loads):
+    there = {**BOOKWORM.files, image_marker("notes"): replace(a_file(""), digest=digest)}
+    plan = planned(facts=replace(BOOKWORM, files=there))
+    assert bool(steps(plan, LoadImage)) is loads
+    assert bool(steps(plan, RemoveImages)) is loads
+    if loads:
+        assert plan.steps.index(steps(plan, LoadImage)[0]) < plan.steps.index(steps(plan, RemoveImages)[0])
+
+
+def test_data_of_the_image_that_no_volume_has_is_named():
+    plan = planned(images={IMAGE: replace(READY, volumes=("/cache", "/data", "/data/db"))})
+    [note] = plan.notes
+    assert note.startswith("notes keeps data in /cache without a volume, so it is not copied or backed up")

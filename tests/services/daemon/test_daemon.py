@@ -1,0 +1,177 @@
+"""The executor's turn, with a systemd, processes and an agent that are played: what is asked of whom."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from picluster.core.model.executor_messages import Drain, Drained, Guard, Hold, Leave, Restart, Status, Task
+from picluster.core.model.services import ServiceState
+from picluster.services.daemon.daemon import Executor, World
+from picluster.services.daemon.start_permits import Permits
+from picluster.services.rules.lifecycle import IDLE_NS
+
+S = 1_000_000_000
+HOME, NAMES = Task("home", "home.service"), Task("names", "dnsmasq.service", once=False)
+
+
+class Systemd:
+    """Does at once what it is asked for, and writes it down."""
+
+    def __init__(self):
+        self.states, self.asked = {}, []
+        self.talks = True
+
+    def start(self, unit):
+        self._do("start", unit, "active")
+
+    def stop(self, unit):
+        self._do("stop", unit, "inactive")
+
+    def restart(self, unit):
+        self._do("restart", unit, "active")
+
+    def _do(self, what, unit, state):
+        self.asked.append((what, unit))
+        self.states[unit] = state
+
+    def look(self, units): ...
+
+    def read(self):
+        return self.talks
+
+    def state(self, unit):
+        return self.states.get(unit, "inactive")
+
+    def forget(self, unit): ...
+
+
+class Board:
+    """A node whose executor takes a turn for each request."""
+
+    def __init__(self, directory):
+        self.systemd, self.now_ns, self.waiting, self.said = Systemd(), 10 * S, [], []
+        pids = {HOME.name: HOME.unit, NAMES.name: NAMES.unit}
+        processes = SimpleNamespace(
+            pids=lambda name: frozenset({7} if self.systemd.state(pids[name]) == "active" else ()), kill=pytest.fail
+        )
+        agent = SimpleNamespace(requests=self._requests, say=self.said.append)
+        permits, self.note = Permits(directory), ""
+        world = World(
+            *(lambda: self.now_ns, agent, self.systemd, processes, permits, lambda _: True, 1_024, pytest.fail, str),
+            volume_note=lambda _volume: self.note,
+        )
+        self.executor = Executor(world)
+
+    def _requests(self):
+        waiting, self.waiting = self.waiting, []
+        return waiting
+
+    def hears(self, *requests):
+        """What is asked of systemd for it, in this turn and the next."""
+        self.systemd.asked.clear()
+        self.waiting += requests
+        for _ in range(2):
+            self.now_ns += S // 10
+            self.executor.turn()
+        return self.systemd.asked
+
+    def told(self):
+        reports = [one.reports for one in self.said if isinstance(one, Status)][-1]
+        return {one.service: one.state for one in reports}
+
+
+@pytest.fixture
+def board(tmp_path):
+    return Board(tmp_path / "leases")
+
+
+def test_a_service_that_runs_everywhere_is_left_to_systemd_until_somebody_stops_it(board):
+    board.systemd.states[NAMES.unit] = "active"
+    assert board.hears(Guard((NAMES,))) == []
+    assert board.executor.pause_s == IDLE_NS / 1e9, "and needs no look"
+    stopped = Task(NAMES.name, NAMES.unit, once=False, stopped=True)
+    assert board.hears(Guard((stopped,))) == [("stop", NAMES.unit)]
+    assert board.told() == {"names": ServiceState.STOPPED}
+    assert board.hears(Restart("names")) == [], "it is to stay stopped"
+    assert board.hears(Guard((NAMES,)), Restart("names")) == [("restart", NAMES.unit)]
+    assert board.told() == {"names": ServiceState.RUNNING}
+
+
+def test_a_service_that_runs_once_restarts_under_its_lease(board):
+    assert board.hears(Hold("home", 99 * S, (HOME,))) == [("start", HOME.unit)]
+    assert board.hears(Restart("home")) == [("stop", HOME.unit), ("start", HOME.unit)]
+    assert board.told() == {"home": ServiceState.RUNNING}
+
+
+@pytest.mark.parametrize(("note", "then"), [("its data is on pi1", ServiceState.STOPPED), ("", ServiceState.FAILED)])
+def test_a_start_without_its_data_does_not_count_as_a_failure_once_that_is_there(board, note, then):
+    home = replace(HOME, volumes=("home",))
+    board.systemd.start = lambda unit: board.systemd.states.update({unit: "failed"})
+    board.note = note
+    board.hears(Hold("home", 99 * S, (home,)))
+    assert board.told() == {"home": ServiceState.MISSING if note else ServiceState.FAILED}
+    board.hears(Leave("home", 1, 99 * S, (home,)))
+    board.note = ""
+    board.hears(Guard((home,)))
+    assert board.told() == {"home": then}
+
+
+def test_a_node_is_no_successor_until_the_replicator_has_checked_its_copy(board):
+    """After a boot, and while `up` brings the replicator."""
+    guard = Guard((replace(HOME, volumes=("home",)),))
+    for board.note, state in ((None, ServiceState.MISSING), ("", ServiceState.STOPPED)):
+        board.hears(guard)
+        assert board.told() == {"home": state}
+
+
+def test_a_service_that_was_killed_earlier_has_not_failed_while_it_starts_again(board):
+    """systemd's last word is `failed`, and the next one comes a turn later."""
+    board.systemd.states[HOME.unit] = "failed"
+    board.systemd.start = lambda _unit: None
+    board.systemd.forget = lambda unit: board.systemd.states.update({unit: ""})
+    board.hears(Hold("home", 99 * S, (HOME,)))
+    board.systemd.states[HOME.unit] = "activating"
+    board.hears()
+    assert {one.reports[0].state for one in board.said} == {ServiceState.STARTING}
+
+
+def test_requests_have_ended_when_their_unit_has_stopped(board):
+    unit = "picluster-drain-front-door.service"
+    board.systemd.stop = lambda unit: board.systemd.states.update({unit: "deactivating"})
+    assert board.hears(Drain("web", 3, unit)) == []
+    assert board.executor.pause_s < 0.1
+    assert Drained("web", 3) not in board.said
+    board.systemd.states[unit] = "inactive"
+    assert board.hears() == [("start", unit)], "for the next time"
+    assert board.said.count(Drained("web", 3)) == 1
+
+
+def test_what_nobody_knows_is_not_restarted(board):
+    assert board.hears(Restart("other")) == []
+
+
+def test_it_does_not_answer_each_word_of_systemd_with_a_question(board):
+    """systemd tells of units that it was asked about and does not know; that must not go on for ever."""
+    board.hears(Guard((HOME,)))
+    board.systemd.talks = False
+    looks = []
+    board.systemd.look = looks.append
+    began_ns, pause_ns = board.now_ns, round(board.executor.pause_s * S)
+    while board.now_ns < began_ns + pause_ns:
+        board.executor.turn()
+        board.now_ns += S // 1_000
+    assert not looks
+    board.executor.turn()
+    assert looks
+
+
+@pytest.mark.parametrize(("reader_until_s", "released"), [(11, ["kill home", "kill reader", "diary"]), (99, ["kill home"])])
+def test_waiting_writes_are_released_only_when_all_their_programs_are_killed(tmp_path, reader_until_s, released):
+    done, home, reader = [], replace(HOME, volumes=("diary",)), Task("reader", "reader.service", volumes=("diary",))
+    holds = [Hold("web", 11 * S, (home,)), Hold("other", reader_until_s * S, (reader,))]
+    agent = SimpleNamespace(requests=lambda: holds, say=str)
+    processes = SimpleNamespace(pids=lambda _: frozenset({7}), kill=lambda name: done.append(f"kill {name}"))
+    world = World(lambda: 10 * S, agent, Systemd(), processes, Permits(tmp_path), bool, 1_024, pytest.fail, str)
+    Executor(replace(world, end_wait=done.append)).turn()
+    assert done == released

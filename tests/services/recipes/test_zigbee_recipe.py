@@ -1,0 +1,26 @@
+"""Zigbee2MQTT ends at once unless it is told the type of a stick that is named by id."""
+
+import pytest
+
+from picluster.agent.configuration import read_inventory
+from picluster.cli.main import main
+from tests.provision.example_nodes import INVENTORY
+
+
+@pytest.mark.parametrize(
+    ("stick", "words", "adapter"),
+    [
+        ("usb-ITead_Sonoff_Zigbee_3.0_USB_Dongle_Plus_01-if00-port0", [], "zstack"),
+        ("usb-Itead_Sonoff_Zigbee_3.0_USB_Dongle_Plus_V2_01-if00-port0", [], "ember"),
+        ("usb-dresden_elektronik_ConBee_III_01-if00-port0", [], "deconz"),
+        ("usb-1a86_USB_Serial-if00-port0", ["--set", "adapter=ember"], "ember"),
+    ],
+)
+def test_the_recipe_names_the_type_of_the_stick(tmp_path, stick, words, adapter):
+    home = tmp_path / "home.toml"
+    home.write_text(INVENTORY)
+    for name, more in (("mosquitto", []), ("zigbee2mqtt", ["--set", f"stick=/dev/serial/by-id/{stick}", *words])):
+        address = f"address={read_inventory(home).configuration.addresses[-1].address + 1}"
+        assert main(["services", "add", name, "-i", str(home), "--yes", "--set", address, *more]) == 0
+    variables = dict(read_inventory(home).services[-1].container.environment)
+    assert variables["ZIGBEE2MQTT_CONFIG_SERIAL_ADAPTER"] == adapter

@@ -1,0 +1,76 @@
+"""Services are asked as their clients ask them: real sockets, a real name server, real commands."""
+
+import socket
+import subprocess
+import sys
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+import pytest
+
+from picluster.core.model.services import Check, CheckKind
+from picluster.services.system.health_checks import problem_of
+from tests.patience import until
+
+
+def check(kind, *target, timeout_s=2):
+    return problem_of(Check(kind, tuple(map(str, target)), timeout_s=timeout_s))
+
+
+@pytest.fixture
+def listener():
+    with socket.socket() as listening:
+        listening.bind(("127.0.0.1", 0))
+        listening.listen()
+        yield listening
+
+
+def test_a_port_that_accepts_is_well(listener):
+    port = listener.getsockname()[1]
+    assert check(CheckKind.TCP, port) == ""
+    listener.close()
+    assert "refused" in check(CheckKind.TCP, port)
+
+
+@pytest.mark.parametrize(("status", "problem"), [(200, ""), (302, ""), (404, "answers 404"), (503, "answers 503")])
+def test_a_page_is_well_below_400(status, problem):
+    class Page(BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(status)
+            self.end_headers()
+
+        def log_message(self, *_words): ...
+
+    with HTTPServer(("127.0.0.1", 0), Page) as server:
+        serving = threading.Thread(target=server.handle_request)
+        serving.start()
+        said = check(CheckKind.HTTP, f"http://localhost:{server.server_port}/a?b")
+        serving.join()
+    assert said.endswith(problem)
+    assert bool(said) == bool(problem)
+
+
+def test_who_accepts_and_says_nothing_is_unwell(listener):
+    """As a service does whose disk hangs."""
+    assert "no answer within 1 s" in check(CheckKind.HTTP, f"http://127.0.0.1:{listener.getsockname()[1]}/", timeout_s=1)
+
+
+@pytest.mark.needs("dnsmasq", "root")
+def test_a_name_server_is_asked_for_a_name():
+    assert "refused" in check(CheckKind.DNS, "router.lan").lower()
+    command = ["dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--user=root"]
+    served = ["--address=/router.lan/192.0.2.1", "--local=/lan/", "--listen-address=127.0.0.1", "--bind-interfaces"]
+    with subprocess.Popen([*command, *served, "--pid-file"]) as server:
+        until(lambda: check(CheckKind.DNS, "router.lan") == "", "an answer")
+        assert "refuses" in check(CheckKind.DNS, "nobody.lan")
+        server.terminate()
+
+
+def test_a_command_is_well_when_it_ends_with_0():
+    assert check(CheckKind.COMMAND, sys.executable, "-c", "") == ""
+    said = check(CheckKind.COMMAND, sys.executable, "-c", "import sys; sys.exit('no such table')")
+    assert said.endswith("exits with 1: no such table")
+    assert "no answer within 1 s" in check(
+        CheckKind.COMMAND, sys.executable, "-c", "import threading; threading.Event().wait()", timeout_s=1
+    )
+    assert "No such file" in check(CheckKind.COMMAND, "/nowhere/program")

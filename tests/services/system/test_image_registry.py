@@ -1,0 +1,99 @@
+"""Container images from a real server, which wants a token first, sends clients elsewhere, and damages a layer."""
+
+import hashlib
+import json
+import threading
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+
+from picluster.errors import ImageError
+from picluster.services.containers.image import Layer, Reference
+from picluster.services.system.image_registry import ImageRegistry
+
+LAYER = bytes(range(256)) * 4_000
+MANIFEST = json.dumps({"config": {}, "layers": []}).encode()
+
+
+def digest(content):
+    return hashlib.sha256(content).hexdigest()
+
+
+@contextmanager
+def serving(**more):
+    """A registry that gives nothing without a token, and its layers from another address."""
+    asked = []
+    pages = {"manifests/1": MANIFEST, f"manifests/sha256:{digest(MANIFEST)}": MANIFEST, **more}
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self):
+            place = f"127.0.0.1:{self.server.server_address[1]}"
+            token = self.headers.get("Authorization", "")
+            asked.append((self.path.partition("?")[0], token))
+            if self.path.startswith("/token"):
+                self.reply(200, json.dumps({"token": "sesame"}).encode())
+            elif self.path.startswith("/elsewhere/"):
+                self.reply(200 if not token else 400, pages.get(self.path.removeprefix("/elsewhere/"), b""))
+            elif token != "Bearer sesame":
+                realm = f'Bearer realm="http://{place}/token",service="lab",scope="repository:a/b:pull"'
+                self.reply(401, b"", **{"WWW-Authenticate": realm})
+            elif "/blobs/" in self.path:
+                port = self.server.server_address[1]
+                self.reply(307, b"", Location=f"http://localhost:{port}/elsewhere/{self.path.rpartition(':')[2]}")
+            else:
+                content = pages.get(self.path.removeprefix("/v2/a/b/"))
+                self.reply(404 if content is None else 200, content or b"")
+
+        def reply(self, status, content, **headers):
+            self.send_response(status)
+            for name, value in {"Content-Length": str(len(content)), **headers}.items():
+                self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(content)
+
+        def log_message(self, *_words):
+            pass
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        thread = threading.Thread(target=server.serve_forever, args=(0.02,))
+        thread.start()
+        try:
+            yield Reference(f"127.0.0.1:{server.server_address[1]}", "a/b", "1"), asked
+        finally:
+            server.shutdown()
+            thread.join()
+
+
+def test_a_token_is_fetched_once_and_never_sent_elsewhere(tmp_path):
+    registry = ImageRegistry(tmp_path)
+    with serving(**{digest(LAYER): LAYER}) as (reference, asked):
+        assert registry.document(reference, "1") == MANIFEST
+        layer = Layer(digest(LAYER), len(LAYER))
+        assert not registry.has(layer.digest)
+        registry.fetch(reference, layer, lambda _size: None)
+        assert registry.has(layer.digest)
+        assert b"".join(registry.blob(layer).pieces()) == LAYER
+        assert [path for path, _ in asked].count("/token") == 1
+        assert ("/elsewhere/" + layer.digest, "") in asked
+
+
+def test_what_has_a_digest_is_asked_once(tmp_path):
+    with serving() as (reference, asked):
+        which = f"sha256:{digest(MANIFEST)}"
+        for _ in range(2):
+            assert ImageRegistry(tmp_path).document(reference, which) == MANIFEST
+        assert sum(which in path and bool(token) for path, token in asked) == 1
+
+
+def test_a_damaged_layer_is_not_kept(tmp_path):
+    registry = ImageRegistry(tmp_path)
+    layer = Layer(digest(b"right"), 5)
+    with serving(**{layer.digest: b"wrong"}) as (reference, _), pytest.raises(ImageError, match="another content"):
+        registry.fetch(reference, layer, lambda _size: None)
+    assert not registry.has(layer.digest)
+
+
+def test_an_unknown_tag_is_said_with_its_address(tmp_path):
+    with serving() as (reference, _), pytest.raises(ImageError, match=r"/v2/a/b/manifests/2.*404"):
+        ImageRegistry(tmp_path).document(reference, "2")

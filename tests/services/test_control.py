@@ -1,0 +1,118 @@
+"""Services that are stopped, started and restarted by hand: who is asked for what, and when it is done."""
+
+import json
+import re
+from dataclasses import replace
+
+import pytest
+
+from picluster.core.model.serialization import plain
+from picluster.core.model.services import Run, ServiceState
+from picluster.core.model.snapshot import QuorumView, ServiceNodeView
+from picluster.dashboard.example import SCENES
+from picluster.errors import AccessError, ControlError
+from picluster.provision.nodes.pool import NodePool
+from picluster.services.control import Remote, change, places, view_of
+from tests.controller.shells import Answering, Heard, nodes_of
+
+SCENE = SCENES["services"]
+RUNNING, STOPPED, FAILED = ServiceState.RUNNING, ServiceState.STOPPED, ServiceState.FAILED
+
+
+def home(*states, **changes):
+    """The service on pi1, pi2 …"""
+    nodes = tuple(ServiceNodeView(f"pi{number}", state) for number, state in enumerate(states, 1))
+    return replace(SCENE.services[0], nodes=nodes, **changes)
+
+
+class Pretended:
+    """A cluster in which one thing after the other is seen; the last stays."""
+
+    def __init__(self, *seen):
+        self.seen, self.asked = list(seen), []
+
+    def snapshot(self):
+        service = self.seen.pop(0) if len(self.seen) > 1 else self.seen[0]
+        return replace(SCENE, services=(service,))
+
+    def ask(self, node, request):
+        self.asked.append((node, request["do"], request["service"]))
+
+
+def changed(deed, *seen):
+    cluster = Pretended(*seen)
+    return cluster, change(cluster, deed, "home", pause=lambda _s: None)
+
+
+def test_a_stop_is_done_when_the_service_has_ended_everywhere():
+    ending = home(ServiceState.STOPPING, stopped=True)
+    cluster, view = changed(
+        "stop", home(RUNNING), home(RUNNING), home(RUNNING, stopped=True), ending, home(STOPPED, stopped=True)
+    )
+    assert cluster.asked == [(None, "stop-service", "home")]
+    assert view == home(STOPPED, stopped=True)
+
+
+@pytest.mark.parametrize("end", [RUNNING, FAILED])
+def test_a_start_is_done_when_it_runs_or_has_failed(end):
+    cluster, view = changed("start", home(STOPPED, stopped=True), home(STOPPED), home(ServiceState.STARTING), home(end))
+    assert cluster.asked == [(None, "start-service", "home")]
+    assert view == home(end)
+
+
+def test_a_service_that_runs_everywhere_has_started_when_it_runs_on_all_nodes_that_can():
+    first, last = (home(RUNNING, state, ServiceState.MISSING, run=Run.EVERYWHERE) for state in (STOPPED, RUNNING))
+    assert changed("start", replace(first, stopped=True), first, first, last)[1] == last
+
+
+def test_several_nodes_restart_one_after_the_other_until_one_fails():
+    both = home(RUNNING, RUNNING, RUNNING, run=Run.EVERYWHERE)
+    cluster, view = changed(
+        "restart", both, home(ServiceState.STARTING, RUNNING, RUNNING), both, home(RUNNING, FAILED, RUNNING)
+    )
+    assert [node for node, _, _ in cluster.asked] == ["pi1", "pi2"]
+    assert view.runs_on == ("pi1", "pi3")
+
+
+def test_what_has_failed_is_restarted_where_it_failed():
+    cluster, view = changed("restart", home(STOPPED, FAILED), home(STOPPED, RUNNING))
+    assert cluster.asked == [("pi2", "restart-service", "home")]
+    assert places(view) == ("pi2",)
+
+
+@pytest.mark.parametrize(
+    ("service", "said"), [(home(STOPPED, stopped=True), "picluster services start home"), (home(STOPPED), "runs nowhere")]
+)
+def test_what_does_not_run_is_not_restarted(service, said):
+    with pytest.raises(ControlError, match=said):
+        changed("restart", service)
+
+
+def test_a_service_that_agents_do_not_know_is_named_with_those_that_there_are():
+    with pytest.raises(ControlError, match="no service hmoe, only: home, names, photos"):
+        view_of(SCENE, "hmoe")
+
+
+def test_the_agent_that_hears_most_is_asked():
+    lonely = replace(SCENE, quorum=QuorumView(("pi1", "pi2"), ("pi1",), 2))
+    old = replace(SCENE, services=())
+    shells = {}
+
+    def enter(node):
+        if node.name == "pi3":
+            raise AccessError("no route to host")
+
+        def program(line, _root):
+            request = json.loads(re.search(r'{"do".*?}', line)[0])
+            status = {"cluster": plain({"pi1": lonely, "pi4": old}.get(node.name, SCENE))}
+            return 0, [json.dumps({"ok": True, **({"status": status} if request["do"] == "status" else {})})]
+
+        return shells.setdefault(node.name, Answering(program=program))
+
+    with NodePool(enter, Heard().prompts()) as pool:
+        remote = Remote(pool, nodes_of("pi4", "pi1", "pi2", "pi3"))
+        assert remote.snapshot() == SCENE
+        remote.ask(None, {"do": "stop-service", "service": "home"})
+        assert "stop-service" in shells["pi2"].commands[-1]
+        with pytest.raises(ControlError, match="no agent answers: pi3: no route"):
+            Remote(pool, nodes_of("pi3"))

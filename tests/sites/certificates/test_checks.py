@@ -1,0 +1,59 @@
+"""What `picluster doctor` says about certificates."""
+
+from dataclasses import replace
+
+import pytest
+
+from picluster.core.vitals import Verdict
+from picluster.monitoring.doctor.evidence import Evidence
+from picluster.sites.certificates.checks import look
+from picluster.sites.certificates.renewal import Origin, Store
+from tests.sites.certificates.test_renewal import DAY_S, FRESH, NOW_S, OWN, ROOT
+
+
+def told(found, site="photos.home", root=ROOT):
+    certificates = {} if found is None else {site: found}
+    store = Store(NOW_S, "home.secrets", {"home": root} if root else {}, certificates, (site,))
+    return [
+        (one.verdict, f"{one.seen}. {one.mend}", one.command)
+        for one in look(Evidence([], place="home.toml", certificates=store))
+    ]
+
+
+@pytest.mark.parametrize(
+    ("found", "verdict", "says"),
+    [
+        (FRESH, Verdict.GOOD, "photos.home: until 2035-05-18, issued by picluster home"),
+        (None, Verdict.BAD, "photos.home has no certificate"),
+        (replace(FRESH, ends_s=NOW_S + 59 * DAY_S), Verdict.WARNING, "the certificate of photos.home ends on 2033-07-16"),
+        (replace(OWN, ends_s=NOW_S + 61 * DAY_S), Verdict.GOOD, "issued by R11"),
+        (
+            replace(OWN, ends_s=NOW_S + 59 * DAY_S),
+            Verdict.WARNING,
+            "Put a new one with its key into home.secrets/sites/photos.home.pem",
+        ),
+        (replace(OWN, ends_s=NOW_S - DAY_S), Verdict.BAD, "its certificate ended on 2033-05-17"),
+        (replace(OWN, names=("www.home",)), Verdict.BAD, "its certificate is for www.home"),
+    ],
+)
+def test_what_browsers_refuse_or_soon_will(found, verdict, says):
+    [(judged, seen, command)] = told(found)
+    assert (judged, says in seen) == (verdict, True), seen
+    assert command == ("" if verdict is Verdict.GOOD else "picluster up home.toml")
+
+
+def test_a_site_that_no_root_certificate_covers():
+    [(verdict, seen, command)] = told(None, "photos.example.com")
+    assert (verdict, command) == (Verdict.BAD, "")
+    assert "put a certificate of your own" in seen
+
+
+def test_an_authority_that_is_missing_or_ends():
+    [(verdict, seen, _)] = told(replace(FRESH, origin=Origin.FORMER), root=None)
+    assert (verdict, "Restore home.secrets/authority/home.pem" in seen) == (Verdict.WARNING, True)
+    _, (verdict, seen, _) = told(FRESH, root=replace(ROOT, ends_s=NOW_S + 364 * DAY_S))
+    assert (verdict, "the root certificate for .home ends on" in seen) == (Verdict.WARNING, True)
+
+
+def test_nothing_without_sites():
+    assert not list(look(Evidence([])))

@@ -1,0 +1,101 @@
+"""What nodes get for volumes that are copied."""
+
+from dataclasses import replace
+
+import pytest
+
+from picluster.controller.plan.desired_state import questions
+from picluster.errors import PiclusterError
+from picluster.inventory import load
+from picluster.provision.compare import plan_for
+from picluster.provision.steps import ChangeUnit, InstallPackages, Write
+from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S, a_file
+
+COPIED = """
+[volumes.diary]
+nodes = ["pi1", "pi2"]
+keep = "10 s"
+[services.diary]
+unit = "diary.service"
+address = "web"
+volumes = ["diary"]
+"""
+CLUSTER = load(INVENTORY + COPIED, "home.toml")
+
+
+def planned(node, cluster=CLUSTER, facts=BOOKWORM):
+    plan = plan_for(cluster, cluster.node(node), replace(MATERIAL, volume_key=b"private"), facts, now_s=NOW_S)
+    assert not plan.problem
+    return plan
+
+
+def steps(node, kind, cluster=CLUSTER):
+    return [step for step in planned(node, cluster).steps if isinstance(step, kind)]
+
+
+def test_the_service_opens_its_data_before_it_starts_and_closes_it_after():
+    [drop_in] = [step for step in steps("pi1", Write) if step.path.endswith("diary.service.d/picluster.conf")]
+    text = drop_in.content.decode()
+    assert "ExecStartPre=+/opt/picluster/bin/python3 -m picluster.volumes.daemon.client open diary diary\n" in text
+    assert "ExecStopPost=+/opt/picluster/bin/python3 -m picluster.volumes.daemon.client close diary diary\n" in text
+    assert any("btrfs-progs" in step.names for step in steps("pi1", InstallPackages))
+
+
+def test_the_key_is_a_secret_and_every_voter_keeps_the_record():
+    for node in ("pi1", "pi2", "nas"):
+        [key] = [step for step in steps(node, Write) if step.path == "/etc/picluster/volumes.pem"]
+        assert (key.mode, key.secret, key.content) == (0o600, True, b"private")
+        assert any(step.name == "picluster-volumes.service" for step in steps(node, ChangeUnit))
+
+
+def test_without_copied_volumes_there_is_no_replicator():
+    plain = load(INVENTORY, "home.toml")
+    assert not any("volumes" in step.path for step in steps("pi1", Write, plain))
+
+
+def test_data_that_was_copied_is_not_left_behind_for_older_data():
+    """Without `keep` the service would find what its directory had before."""
+    here = load(INVENTORY + COPIED.replace('keep = "10 s"', "").replace(', "pi2"', ""), "home.toml")
+    files = {**BOOKWORM.files, "/var/lib/picluster-volumes/diary": a_file("")}
+    assert "/var/lib/picluster-volumes/diary" in questions(here, here.node("pi1"), MATERIAL).folders
+    assert not planned("pi1", here).notes
+    [note] = planned("pi1", here, replace(BOOKWORM, files=files)).notes
+    assert note.startswith("cannot run diary: the data of diary is in /var/lib/picluster-volumes")
+
+
+def test_a_node_whose_kernel_cannot_mirror_gets_no_service_that_needs_it():
+    mirrored = load(INVENTORY + COPIED.replace('"10 s"', '"every write"'), "home.toml")
+    assert questions(mirrored, mirrored.node("pi1"), MATERIAL).modules == ("loop", "drbd")
+    [space] = planned("pi1", mirrored).notes
+    assert space.startswith("volumes reserve")
+    [_, note] = planned("pi1", mirrored, replace(BOOKWORM, missing_modules=("drbd",))).notes
+    assert note.startswith("cannot run diary: its kernel has no module drbd")
+
+
+def with_size(megabytes):
+    files = {**BOOKWORM.files, "/run/picluster-volumes/diary.size.note": a_file(str(megabytes))}
+    sizes = {f"/var/lib/picluster-volumes/diary.{kind}": megabytes * 1_000_000 for kind in ("btrfs", "drbd")}
+    return replace(BOOKWORM, files=files, sizes=sizes)
+
+
+def test_a_volume_grows_to_the_size_in_the_inventory():
+    larger = load(INVENTORY + COPIED.replace('keep = "10 s"', 'keep = "10 s"\nsize = "20 GB"'), "home.toml")
+    assert "/run/picluster-volumes/diary.size.note" in questions(larger, larger.node("pi1"), MATERIAL).files
+    [change] = [change for change in planned("pi1", larger, with_size(4_000)).changes if change.what == "volume diary"]
+    assert change.reason == "grows from 4.0 GB to 20.0 GB"
+    assert not any(change.what == "volume diary" for change in planned("pi1", larger, with_size(20_000)).changes)
+
+
+@pytest.mark.parametrize("size", ['size = "20"', 'size = "1 MB"', 'size = "2 GB"\nsize_mb = 300'])
+def test_a_wrong_size_is_refused(size):
+    with pytest.raises(PiclusterError, match=r"no size of a volume|given twice"):
+        load(INVENTORY + COPIED.replace('keep = "10 s"', f'keep = "10 s"\n{size}'), "home.toml")
+
+
+@pytest.mark.parametrize(
+    ("keep", "present_mb", "why"), [("10 s", 5_000, "cannot shrink"), ("every write", 300, "cannot grow")]
+)
+def test_a_size_that_cannot_be_applied_is_explained(keep, present_mb, why):
+    notes = planned("pi1", load(INVENTORY + COPIED.replace("10 s", keep), "home.toml"), with_size(present_mb)).notes
+    [note] = [note for note in notes if why in note]
+    assert f"size_mb = {present_mb}" in note

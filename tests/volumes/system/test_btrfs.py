@@ -1,0 +1,179 @@
+"""What a copied volume has after a power cut, on real file systems. The card is a loop device: a copy of its file has what
+the kernel has written to it so far, and nothing of what was only in memory."""
+
+import itertools
+import os
+import subprocess
+import time
+from contextlib import ExitStack
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from picluster.core.model.containers import Volume
+from picluster.errors import VolumeError
+from picluster.volumes.system import btrfs
+from picluster.volumes.system.btrfs import VolumeFiles
+from picluster.volumes.system.kept_data import KEPT_S, KeptData
+from tests.loops import MISSING, loop_device
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.needs("btrfs", "mke2fs"),
+    pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}"),
+]
+DATA = bytes(range(256)) * 1_000
+NUMBERS = itertools.count()
+
+
+class Pi:
+    """Its card, and its copy of a volume."""
+
+    def __init__(self, directory, last, image=None, kept=None):
+        self._directory, self._last = directory, last
+        home = directory / str(next(NUMBERS))
+        self.place, self._image = home / "place", home / "card"
+        self.place.mkdir(parents=True)
+        if image is None:
+            subprocess.run(["mke2fs", "-q", "-t", "ext4", self._image, "200M"], check=True, capture_output=True)
+        else:
+            subprocess.run(["cp", "--sparse=always", image, self._image], check=True)
+        subprocess.run(["mount", "-o", "loop,commit=600", self._image, self.place], check=True)
+        last.callback(subprocess.run, ["umount", "--lazy", self.place], check=True)
+        self.volume = Volume("diary", str(home / "diary"), ("pi1", "pi2"), 4, 150)
+        self.file = Path(self.volume.path, "file")
+        self.files = VolumeFiles(self.place, "pi1", kept)
+        last.callback(self.files.release, self.volume)
+        last.callback(self.files.close, self.volume)
+
+    def after_a_power_cut(self):
+        return Pi(self._directory, self._last, self._image)
+
+    def open(self, turn):
+        self.files.prepare(self.volume)
+        self.files.open(self.volume, turn)
+        return self
+
+    def write(self, data):
+        """As a program does that wants it kept."""
+        with self.file.open("wb") as file:
+            file.write(data)
+            file.flush()
+            os.fsync(file.fileno())
+
+    def send(self, to, turn, parent=None):
+        name = self.files.snapshot(self.volume, turn)
+        to.files.prepare(to.volume)
+        to.files.receive(to.volume, name, self.files.send(self.volume, name, parent))
+        return name
+
+
+@pytest.fixture
+def last():
+    with ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture
+def pis(tmp_path, last):
+    """The first one has written, and the second one has received that."""
+    first, second = Pi(tmp_path, last).open(1), Pi(tmp_path, last)
+    first.write(DATA)
+    first.send(second, 1)
+    return first, second
+
+
+def test_a_copy_that_was_confirmed_is_on_the_card(pis):
+    assert pis[1].after_a_power_cut().open(2).file.read_bytes() == DATA
+
+
+def test_what_was_written_right_after_a_takeover_is_still_the_newest(pis):
+    pis[1].open(2).write(b"newer")
+    assert pis[1].after_a_power_cut().open(3).file.read_bytes() == b"newer"
+
+
+def test_the_first_data_is_whole_when_its_service_starts(tmp_path, last):
+    pi = Pi(tmp_path, last)
+    pi.file.parent.mkdir()
+    pi.file.write_bytes(DATA)
+    assert pi.open(1).after_a_power_cut().open(2).file.read_bytes() == DATA
+
+
+def test_old_data_on_the_card_does_not_return_after_a_move_to_a_disk(tmp_path, last, monkeypatch):
+    disk = last.enter_context(loop_device(tmp_path / "ssd", 300_000_000))
+    subprocess.run(["mkfs.btrfs", "--quiet", disk], check=True, capture_output=True)
+    monkeypatch.setattr(btrfs, "find_disk", lambda _serial: str(disk))
+    pi = Pi(tmp_path, last).open(1)
+    pi.write(DATA)
+    pi.files.close(pi.volume)
+    pi.files.move(replace(pi.volume, disks=(("pi1", "S5Y1"),)))
+    assert not (pi.after_a_power_cut().place / "diary.btrfs").exists()
+
+
+def test_it_is_known_whether_a_node_has_more_than_a_snapshot(pis):
+    first = pis[0]
+    assert not first.files.has_more_than(first.volume, "1-1")
+    assert first.files.has_more_than(first.volume, "")
+    first.file.write_bytes(b"not even synced")
+    assert first.files.has_more_than(first.volume, "1-1")
+    assert first.files.snapshot(first.volume, 1) == "1-2"
+    assert first.files.has_more_than(first.volume, "1-1")
+    assert not first.files.has_more_than(first.volume, "1-2")
+    assert not pis[1].files.has_more_than(pis[1].volume, ""), "it has never written"
+
+
+class Clocks:
+    def __init__(self):
+        self.wall_s, self.running_s = time.time(), 0.0
+
+    def kept(self):
+        return KeptData(lambda: self.wall_s, lambda: self.running_s)
+
+
+@pytest.mark.parametrize("rebooted", [False, True])
+def test_what_was_set_aside_is_deleted_after_a_week(tmp_path, last, rebooted):
+    clocks = Clocks()
+    pi = Pi(tmp_path, last, kept=clocks.kept()).open(1)
+    kept = Path(pi.files.set_aside(pi.volume))
+    files = VolumeFiles(pi.place, "pi1", kept=clocks.kept()) if rebooted else pi.files
+    for passed_s, is_there in ((KEPT_S - 60, True), (120, False)):
+        clocks.wall_s += passed_s
+        clocks.running_s += passed_s
+        files.tidy(pi.volume)
+        assert kept.exists() is is_there
+
+
+def test_a_clock_that_is_set_after_the_boot_does_not_shorten_that_week(tmp_path, last):
+    """A Pi that was off for a month begins with the time at which it went off."""
+    clocks = Clocks()
+    pi = Pi(tmp_path, last, kept=clocks.kept()).open(1)
+    kept = Path(pi.files.set_aside(pi.volume))
+    clocks.wall_s += 30 * 86_400
+    pi.files.tidy(pi.volume)
+    VolumeFiles(pi.place, "pi1", kept=clocks.kept()).tidy(pi.volume)
+    assert kept.exists()
+
+
+def test_transfers_that_break_off_leave_nothing_that_fills_the_disk(pis):
+    first, second = pis
+    first.write(os.urandom(3_000_000))
+    name, before = first.files.snapshot(first.volume, 1), sorted((second.place / "diary").iterdir())
+
+    def half():
+        yield from itertools.islice(first.files.send(first.volume, name, "1-1"), 5)
+        raise OSError("the connection ended too early")
+
+    with pytest.raises(OSError, match="too early"):
+        second.files.receive(second.volume, name, half())
+    assert sorted((second.place / "diary").iterdir()) == before
+
+
+def test_a_copy_that_does_not_fit_says_so(pis):
+    first, second = pis
+    with (second.place / "diary/other").open("wb") as other:
+        os.posix_fallocate(other.fileno(), 0, 100_000_000)
+    first.write(os.urandom(70_000_000))
+    with pytest.raises(VolumeError, match=r"cannot receive 1-2.*No space left"):
+        first.send(second, 1, "1-1")
+    assert not (second.place / "diary/1-2").exists()

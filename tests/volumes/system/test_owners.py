@@ -1,0 +1,40 @@
+"""Files keep their users where these have other numbers."""
+
+import os
+
+import pytest
+
+from picluster.volumes.system.owners import Accounts, fit_owners, moved, own_accounts
+
+THERE = Accounts({"mosquitto": 4108, "prometheus": 4111}, {"mosquitto": 4113})
+HERE = Accounts({"mosquitto": 4111, "prometheus": 4108}, {"mosquitto": 4113})
+
+
+def test_only_numbers_that_differ_change():
+    assert moved(THERE.users, HERE.users) == {4108: 4111, 4111: 4108}
+    assert moved(THERE.groups, HERE.groups) == {}
+    assert moved({"only-there": 4200}, {}) == {}
+
+
+def test_numbers_that_are_the_same_everywhere_are_not_noted():
+    found = own_accounts()
+    assert "root" not in found.users
+    assert "nobody" not in found.users
+    assert all(number >= 100 for number in found.users.values())
+
+
+@pytest.mark.needs("root")
+def test_moved_files_belong_to_the_same_users(tmp_path):
+    data = tmp_path / "data"
+    (data / "inner").mkdir(parents=True)
+    (data / "inner/mail").write_text("x")
+    (data / "link").symlink_to("inner/mail")
+    (data / "root's").write_text("y")
+    for name in ("inner", "inner/mail"):
+        os.chown(data / name, 4108, 4113)
+    os.chown(data / "link", 4111, 4113, follow_symlinks=False)
+    assert fit_owners(data, THERE) == 0
+    assert fit_owners(data, HERE) == 3
+    owners = {name: os.lstat(data / name).st_uid for name in ("inner", "inner/mail", "link", "root's")}
+    assert owners == {"inner": 4111, "inner/mail": 4111, "link": 4108, "root's": 0}
+    assert fit_owners(data, HERE) == 0
