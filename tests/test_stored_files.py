@@ -11,12 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from picluster.agent.configuration import read_configuration, read_inventory
+from picluster.agent.configuration import read_configuration
 from picluster.cards.cache_metadata import Kept
 from picluster.core.model.file_format import FORMAT
 from picluster.core.system.clock import BootClock
 from picluster.errors import InventoryError, PiclusterError
 from picluster.failover.system.boot_state import FileBootRecord
+from picluster.inventory.files import read_inventory
 from picluster.power.drill import past_drills
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.manifest import Manifest

@@ -17,12 +17,12 @@ from pathlib import Path
 
 from benchmarks.provisioning.hosts import KNOWN_HOSTS, Host, hosts_from
 from benchmarks.provisioning.recipe import Recipe
-from picluster.controller.plan.up import FACTS_S, STEPS_S
+from picluster.controller.plan.up import STEPS_S
 from picluster.core.model.inventory import Node
 from picluster.errors import AccessError
 from picluster.provision.compare import compare, question
 from picluster.provision.facts import Facts
-from picluster.provision.nodes.node_client import Applied, ask_facts, labelled, obey
+from picluster.provision.nodes.node_client import FACTS_S, Applied, ask_facts, labelled, obey
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.progress import Progress
 from picluster.provision.nodes.prompts import Prompts

@@ -28,11 +28,11 @@ from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import TypeVar
 
-from picluster.core.model.encoding import Document, decode
+from picluster.core.model.encoding import decode
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import InventoryError, Mistake
 from picluster.failover.wire.keys import Keyring
-from picluster.inventory import load
+from picluster.inventory.files import read_file, read_inventory, unreadable
 from picluster.inventory.toml.syntax import parse, plain
 from picluster.inventory.value_reader import Findings, Schema, Table, quoted, suggestion
 
@@ -74,6 +74,8 @@ class Place:
     """UDP port on 127.0.0.1 of the relay for all datagrams; None: they go directly to the peers."""
     inventory_file: Path = Path("cluster.toml")
     """The path of the inventory."""
+    directory: Path = Path("/etc/picluster")
+    """The directory of the configuration file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,7 +138,7 @@ def read_place(path: Path) -> Place:
 
 
 def _read_root(path: Path) -> Table:
-    text = plain(_read(path, "Name the agent's configuration file with --config").text)
+    text = plain(read_file(path, "Name the agent's configuration file with --config").text)
     return Table(Findings(str(path), text, CONFIGURATION_KEYS), parse(text, str(path)))
 
 
@@ -153,16 +155,6 @@ def digest_of(*files: Path) -> str:
     return whole.hexdigest()
 
 
-def read_inventory(path: Path) -> Inventory:
-    """Reads an inventory from its file. Raises InventoryError, also where the file cannot be read."""
-    return load(read_document(path).text, str(path))
-
-
-def read_document(path: Path) -> Document:
-    """The text of an inventory, for programs that edit or copy it. Raises InventoryError."""
-    return _read(path, "Name the inventory of the cluster; docs/reference/inventory.md shows how to write one")
-
-
 def read_keyring(path: Path) -> Keyring:
     """Reads the cluster's key file. Raises InventoryError, also where users other than its owner can read it."""
     try:
@@ -170,7 +162,7 @@ def read_keyring(path: Path) -> Keyring:
             open_to_others = stat.S_IMODE(os.fstat(file.fileno()).st_mode) & (stat.S_IRWXG | stat.S_IRWXO)
             content = file.read(LARGEST_KEY_FILE)
     except OSError as error:
-        raise _unreadable(path, error, "Copy the cluster's key file there, with mode 600") from error
+        raise unreadable(path, error, "Copy the cluster's key file there, with mode 600") from error
     if open_to_others:
         mend = f"Run: chmod 600 {path}; and if others use this machine, make a new key"
         raise InventoryError([Mistake(str(path), None, "", "users other than its owner can read the cluster key", mend)])
@@ -188,7 +180,7 @@ def _place(root: Table, path: Path, inventory: Inventory | None, inventory_file:
     run_dir = _path(root, "run_dir", "/run/picluster", path)
     if node is None or inventory is None:
         return None
-    return Place(node, inventory, run_dir, mode, hosts, ports, switch, inventory_file)
+    return Place(node, inventory, run_dir, mode, hosts, ports, switch, inventory_file, path.parent)
 
 
 def _read_node(root: Table, inventory: Inventory | None) -> Node | None:
@@ -246,14 +238,3 @@ def _collected(mistakes: list[Mistake], read: Callable[[Path], Value], path: Pat
     except InventoryError as error:
         mistakes.extend(error.mistakes)
         return None
-
-
-def _read(path: Path, mend: str) -> Document:
-    try:
-        return decode(path.read_bytes(), str(path))
-    except OSError as error:
-        raise _unreadable(path, error, mend) from error
-
-
-def _unreadable(path: Path, error: OSError, mend: str) -> InventoryError:
-    return InventoryError([Mistake(str(path), None, "", f"cannot be read: {error.strerror or error}", mend)])

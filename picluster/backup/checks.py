@@ -7,8 +7,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 from statistics import median_low
 
-from picluster.backup.places import RECORDS, backed_up
+from picluster.backup.places import backed_up
 from picluster.backup.versions import AHEAD_S, Record, newest_record
+from picluster.core.model.backup import RECORDS
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import rebuilt
 from picluster.core.model.services import Service

@@ -26,10 +26,9 @@ from picluster.core.model.backup import Backup
 from picluster.provision.needs import Needs
 from picluster.provision.node_context import NodeContext
 from picluster.provision.resources import Absent, Directory, Resource, TextFile, ours
-from picluster.provision.restarts import Service
+from picluster.provision.restarts import Retired, Service
 from picluster.provision.settings import User
 from picluster.provision.steps import SMALL_BYTES
-from picluster.services.install.executor import Retired
 
 __all__ = ["PART"]
 

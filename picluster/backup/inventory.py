@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from dataclasses import replace
 from urllib.parse import urlsplit
 
 from picluster.core.model.backup import Backup
+from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
+from picluster.inventory.section import Section
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.volumes.inventory import is_path
 
-__all__ = ["KINDS", "read_backup"]
+__all__ = ["KINDS", "PART", "read_backup"]
 
 KINDS = ("rest", "sftp", "s3", "b2", "azure", "gs", "swift", "rclone")
 """The repositories of restic that are no directories (man 1 restic, --repo)."""
@@ -57,3 +60,11 @@ def _check_target(section: Table, to: str, nodes: Sequence[str]) -> None:
     elif "@" in rest and ":" in urlsplit(rest).netloc.rpartition("@")[0]:
         mend = "Leave it out here, and write RESTIC_REPOSITORY=… with it into backup/environment in the directory of secrets"
         section.add("to", "it contains a password, and every node has a copy of this file", mend)
+
+
+def complete(root: Table, inventory: Inventory) -> Inventory:
+    nodes = [node.name for node in inventory.nodes]
+    return replace(inventory, backup=read_backup(root.table("backup"), nodes, inventory.services))
+
+
+PART = Section(keys={"": ("backup",), "backup": ("to", "at", "days", "weeks", "months", "without")}, complete=complete)

@@ -16,7 +16,6 @@ __all__ = [
     "KEY",
     "KNOWN_HOSTS",
     "PASSWORD",
-    "RECORDS",
     "REPOSITORY",
     "SERVICE",
     "SPARE",
@@ -28,8 +27,6 @@ FILES = "/etc/picluster/backup"
 PASSWORD, KEY, KNOWN_HOSTS, ENVIRONMENT = (f"{FILES}/{name}" for name in ("password", "key", "known_hosts", "environment"))
 CLUSTER_FILES = f"{FILES}/cluster.enc"
 """The inventory and the cluster's secrets, encrypted: this file, and more with `.1`, `.2` after it if they are long."""
-RECORDS = "/var/lib/picluster/backups.json"
-"""What this node noted of the backups and rehearsals of each service."""
 CACHE = "/var/cache/picluster-backup"
 FETCHED = ".picluster-restore"
 """In each volume: where an older version is put together, on the same file system."""

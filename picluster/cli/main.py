@@ -23,6 +23,7 @@ from picluster.errors import PiclusterError
 PAGE = re.compile(r"docs/(?:[a-z]+/)?([a-z-]+)\.md|(hardware)\.md")
 
 CONSOLE_LIBRARIES = {
+    "cryptography": ("cryptography", "which is needed for keys and certificates"),
     "fabric": ("fabric", "which is needed for SSH"),
     "paramiko": ("paramiko", "which is needed for SSH"),
     "rich": ("rich", "which is needed for colours and tables"),
@@ -30,7 +31,7 @@ CONSOLE_LIBRARIES = {
 }
 """Libraries that nodes lack: by module name, the project's name and its purpose."""
 
-CONSOLE_PACKAGES = ("picluster.dashboard", "picluster.lab", "picluster.lab.simulation")
+CONSOLE_PACKAGES = ("picluster.lab",)
 """Our own packages that nodes do not get (`picluster.provision.software.agent_wheels`)."""
 
 

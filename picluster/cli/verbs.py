@@ -2,14 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
-from picluster import features
-from picluster.cli.feature_verbs import Verbs
-
 __all__ = ["ANOTHER_WORD", "GROUPS", "VERBS", "module_of"]
 
-OWN_VERBS = {
+VERBS = {
     "demo": "run virtual Pis on this machine: pull a plug, and watch the address move",
     "lab": "run virtual Pis that boot, and stay up between commands (root)",
     "new": "create a cluster: its inventory and its secrets",
@@ -20,16 +15,23 @@ OWN_VERBS = {
     "status": "show a running cluster's state; exit code 0 healthy, 1 degraded, 2 down",
     "services": "add services, show where they run and which node would take over; stop, start, restart, logs",
     "volumes": "show the volumes on this node and the age of their copies",
+    "certificates": "list the certificates of your sites; write the root certificate for phones",
+    "backup": "back up the data of services, and list the versions",
+    "restore": "restore a service's data from a backup",
+    "rehearse": "test a restore without touching the running service",
     "watch": "show the live dashboard of a running cluster",
     "events": "show the events of all agents, sorted by time",
     "availability": "show the availability of the floating addresses: outages, moves, holders",
     "doctor": "find problems on nodes and in the network, with their fixes",
     "logs": "show the agents' logs, of all nodes or some",
+    "lights": "explain the status LEDs, or show how each board is lit",
+    "identify": "make a board's LEDs blink so that you can find it",
     "move": "move a floating address to another node",
     "standby": "let a node hold no address, but keep voting",
     "active": "end a node's standby",
     "maintenance": "leave services alone while you work on nodes",
     "run": "run a command on all nodes in parallel",
+    "spread": "run a command for many files on the cores of all nodes",
     "ssh": "log in to a node",
     "reboot": "reboot nodes, together or one at a time",
     "shutdown": "shut nodes down, so that you can unplug them",
@@ -51,7 +53,26 @@ OWN_VERBS = {
     "completion": "print the completion script for a shell",
     "simulate": "test the failover rules under seeded faults",
 }
-"""The verbs with their help lines. `picluster.cli.VERB` has `add_arguments(parser)` and `run(arguments) -> int`."""
+"""The verbs with their help lines."""
+PACKAGES = {
+    "agent": ("agent", "companion", "reload"),
+    "backup": ("backup", "restore", "rehearse"),
+    "cards": ("image",),
+    "controller": ("new", "up", "upgrade", "node", "key", "reset", "inventory", "tune", "move", "standby", "active"),
+    "dashboard": ("status", "watch"),
+    "discovery": ("discover",),
+    "inventory": ("check",),
+    "jobs": ("spread",),
+    "lab": ("demo", "lab", "simulate"),
+    "lights": ("lights", "identify"),
+    "monitoring": ("doctor", "events", "availability", "logs"),
+    "power": ("power", "reboot", "shutdown", "drill"),
+    "provision": ("run", "ssh", "forget-host"),
+    "services": ("services", "maintenance", "executor"),
+    "sites": ("certificates",),
+    "volumes": ("volumes", "replicator"),
+}
+"""The verbs in `picluster.PACKAGE.commands`; the others are in `picluster.cli`."""
 GROUPS = {
     "demo": "Try it without a Pi",
     "new": "Set up",
@@ -93,18 +114,7 @@ ANOTHER_WORD = {
 """Names that other programs use for these verbs."""
 
 
-def _all_verbs() -> tuple[Mapping[str, str], Mapping[str, str]]:
-    """The help line and the package of each verb."""
-    found, packages = list(OWN_VERBS.items()), dict.fromkeys(OWN_VERBS, "picluster.cli")
-    for package, part in features.named_parts("verbs", Verbs):
-        place = [verb for verb, _ in found].index(part.after) + 1
-        found[place:place] = part.lines.items()
-        packages |= dict.fromkeys(part.lines, package)
-    return dict(found), packages
-
-
-VERBS, PACKAGES = _all_verbs()
-
-
 def module_of(verb: str) -> str:
-    return f"{PACKAGES[verb]}.{verb.replace('-', '_')}"
+    """The verb's module, which has `add_arguments(parser)` and `run(arguments) -> int`."""
+    package = next((f"{name}.commands" for name, verbs in PACKAGES.items() if verb in verbs), "cli")
+    return f"picluster.{package}.{verb.replace('-', '_')}"

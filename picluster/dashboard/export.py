@@ -1,7 +1,5 @@
 """The dashboard without a terminal: as plain lines for a pipe, and as an SVG for a page.
 
-    python -m picluster.dashboard.export > example.svg
-
 The SVG is rich's export with another template: rich's own loads a web font from another host. It has a dark background, so
 it looks the same on light and dark pages.
 """
@@ -90,11 +88,3 @@ def _without_outer_spaces(line: Line) -> Line:
         before, after = text.split(bare, 1) if bare else (text, "")
         pieces += [Segment(part, style) for part in (before, bare, after) if part]
     return pieces
-
-
-if __name__ == "__main__":
-    import sys
-
-    from picluster.dashboard.example import DEMO_KEYS, SILENT
-
-    sys.stdout.write(svg(SILENT, view=View(keys=DEMO_KEYS)))

@@ -1,7 +1,5 @@
 """The live dashboard: draws the latest snapshot several times a second, and reads the keyboard.
 
-    python -m picluster.dashboard.live        the example scenes; a digit selects one
-
 `diff_renderer` sends the changes, `navigation` has the visible page and the selection, and an `Operator` handles all other
 keys.
 
@@ -10,7 +8,6 @@ Without a full terminal (a pipe, `TERM=dumb`), it prints plain text at every imp
 
 from __future__ import annotations
 
-import contextlib
 import os
 import sys
 import time
@@ -129,11 +126,3 @@ def run(source: Source, operator: Operator | None = None, tape: Recording | None
         watch(source, operator or Onlooker(), tape)
     else:
         follow(source, sys.stdout)
-
-
-if __name__ == "__main__":
-    from picluster.dashboard.example import Scenery
-
-    scenery = Scenery()
-    with contextlib.suppress(KeyboardInterrupt):
-        run(scenery.snapshot, scenery)

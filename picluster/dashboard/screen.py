@@ -1,7 +1,5 @@
 """The whole screen: the places of the panels, and the number of lines for each.
 
-    python -m picluster.dashboard.screen
-
 Each panel has a list of useful heights. All get their first height, then in turn their next one, while lines are left; the
 last panel, the events, gets the rest. From `TWO_COLUMNS` cells on, quorum and links are in a second column.
 """
@@ -198,10 +196,3 @@ def render(snapshot: ClusterSnapshot, view: View | None = None) -> RenderableTyp
 
 
 __all__ = ["Dashboard", "View", "lines", "natural_height", "render"]
-
-if __name__ == "__main__":
-    from picluster.dashboard.example import DEMO_KEYS, SCENES
-
-    console = Console()
-    for scene in SCENES.values():
-        console.print(render(scene, View(keys=DEMO_KEYS)))

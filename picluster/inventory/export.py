@@ -19,12 +19,12 @@ def exported(inventory: Inventory) -> str:
     told = cast("Any", plain(inventory))
     del told["settings"]
     for part in parts("inventory", Section):
-        if part.read is not None or part.complete is not None:
+        if part.kind is not None and (part.read is not None or part.complete is not None):
             told[part.exported] = plain(inventory.setting(part.kind))
     for node, section in zip(inventory.nodes, told["nodes"], strict=True):
         section.pop("settings")
         for part in parts("inventory", Section):
-            if part.read_node is not None:
+            if part.kind is not None and part.read_node is not None:
                 section[part.exported] = plain(node.setting(part.kind))
     for floating in told["configuration"]["addresses"]:
         floating["finds_interface"] = floating["interface"] == AUTO

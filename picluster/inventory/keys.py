@@ -13,24 +13,12 @@ from picluster.inventory.value_reader import Schema
 TIMERS: Sequence[str] = tuple(timer.name for timer in fields(Timing))
 
 OWN_KEYS: Schema = {
-    "": (
-        "cluster",
-        "network",
-        "quorum",
-        "failover",
-        "addresses",
-        "nodes",
-        "access",
-        "system",
-        "services",
-        "volumes",
-        "backup",
-    ),
+    "": ("cluster", "network", "quorum", "failover", "addresses", "nodes", "access", "system"),
     "cluster": ("name", "epoch"),
     "network": ("subnet", "gateway", "interface", "port"),
     "quorum": ("voters", "two_node"),
     "failover": ("preset", *TIMERS),
-    "addresses.*": ("address", "candidates", "priorities", "failback", "interface", "lease_ms", "fence"),
+    "addresses.*": ("address", "candidates", "priorities", "failback", "interface", "lease_ms"),
     "nodes.*": (
         *("role", "address", "port", "serial", "mac", "interface", "power", "user", "ssh_port"),
         *("switch", "power_strip"),
@@ -42,14 +30,6 @@ OWN_KEYS: Schema = {
     "access": ("user", "port"),
     "system": ("time_zone", "locale", "wifi_country", "packages", "wifi"),
     "system.wifi": ("ssid", "secret", "hidden"),
-    "services.*": (
-        *("unit", "run", "address", "packages", "files", "secrets", "after", "devices", "check"),
-        *("memory_mb", "start_s", "stop_s"),
-        *("image", "command", "network", "ports", "environment", "volumes", "options", "dump"),
-    ),
-    "volumes.*": ("nodes", "path", "keep", "size", "size_mb", "disks"),
-    "backup": ("to", "at", "days", "weeks", "months", "without"),
-    "services.*.check": ("tcp", "http", "dns", "command", "every_s", "timeout_s", "failures"),
 }
 """Without the keys of features."""
 

@@ -6,8 +6,7 @@ other. Only a text that is not valid TOML ends it early.
 
 from __future__ import annotations
 
-from picluster.backup.inventory import read_backup
-from picluster.core.model.inventory import Configuration, Inventory, Role
+from picluster.core.model.inventory import Configuration, Inventory
 from picluster.features import parts
 from picluster.inventory.access import read_access
 from picluster.inventory.addresses import check_unique_addresses, read_addresses
@@ -20,9 +19,6 @@ from picluster.inventory.section import Section
 from picluster.inventory.system import read_system
 from picluster.inventory.toml.syntax import parse, plain
 from picluster.inventory.value_reader import Findings, Table, check_name
-from picluster.power.inventory import with_fencing
-from picluster.services.inventory import read_services, with_leases
-from picluster.volumes.inventory import read_volumes
 
 HIGHEST_EPOCH = 2**32 - 1
 
@@ -54,17 +50,10 @@ def _read(root: Table) -> Inventory:
     )
     voters, tie_breaker = read_quorum(root.section("quorum"), nodes, network, epoch)
     timing = read_timing(root.section("failover"))
-    members = [node.name for node in nodes.values() if node.role is Role.MEMBER]
-    volumes = read_volumes(root.named_sections("volumes", "home"), members)
-    service_sections = root.named_sections("services", "dns")
-    services = read_services(service_sections, floating, volumes, members, gateway_decides=tie_breaker)
-    floating = with_leases(floating, address_sections, services, timing)
-    floating = with_fencing(floating, address_sections, nodes)
     configuration = Configuration(epoch, voters, floating, timing, tie_breaker)
     system = read_system(root.section("system"))
-    backup = read_backup(root.table("backup"), [node.name for node in nodes.values()], services)
     named, settings = tuple(nodes.values()), settings_of(root)
-    inventory = Inventory(name, named, configuration, network.subnet, network.gateway, system, settings, services, backup)
+    inventory = Inventory(name, named, configuration, network.subnet, network.gateway, system, settings)
     for part in parts("inventory", Section):
         inventory = part.complete(root, inventory) if part.complete else inventory
     return inventory

@@ -15,9 +15,9 @@ __all__ = ["Section"]
 class Section:
     keys: Schema
     """As in `picluster.inventory.keys`; an existing section gets more keys."""
-    kind: type[object]
-    """The value's type, by which `Inventory.setting` and `Node.setting` find it."""
-    exported: str
+    kind: type[object] | None = None
+    """The value's type, by which `Inventory.setting` and `Node.setting` find it; None if `Inventory` has a field."""
+    exported: str = ""
     """The value's name in the JSON of `picluster inventory --export`."""
     read: Callable[[Table], object | None] | None = None
     """Reads the cluster's value from the whole file; returns None where the feature is not configured."""

@@ -17,13 +17,14 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
-from picluster.agent.configuration import read_inventory, read_keyring
+from picluster.agent.configuration import read_keyring
 from picluster.agent.entry import open_observer
 from picluster.agent.observation.observer import Feed
 from picluster.agent.system.control import ask
 from picluster.core.model.status import read_status
 from picluster.errors import LabError
 from picluster.failover.system.boot_state import STANDBY_FILE_NAME
+from picluster.inventory.files import read_inventory
 from picluster.lab.cluster_files import Stack, agent_command
 from picluster.lab.processes import ClientFeed, kill, start, started
 

@@ -1,8 +1,6 @@
 """A node's lamp on the screen: the state's own glyph, in the colour of the lamp on the board, blinking with it.
 
 While the lamp is dark, the glyph is dimmed and not hidden, so that the state can be read at any moment.
-
-    python -m picluster.lights.lamp_glyphs
 """
 
 from __future__ import annotations
@@ -13,10 +11,12 @@ from rich.segment import Segment
 from rich.style import Style
 
 from picluster.core.console.canvas import Frame, Line, Panel, Piece
-from picluster.core.console.palette import BAD, LAMPS, PLAIN, QUIET, WARNING
+from picluster.core.console.palette import AMBER, BAD, BLUE, GREEN, PLAIN, QUIET, RED, WARNING
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 from picluster.lights.boards import Colour
 from picluster.lights.state_colours import LIGHTS, Light, Pattern, lit
+
+LAMPS: Mapping[Colour, str] = {Colour.GREEN: GREEN, Colour.AMBER: AMBER, Colour.RED: RED, Colour.BLUE: BLUE}
 
 WORDS: dict[NodeState, Style] = {
     NodeState.HOLDER: Style(bold=True),
@@ -79,8 +79,3 @@ def _draw(_snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
 
 
 PANEL = Panel(_draw, lambda _snapshot, _frame: (1 + len(LIGHTS),))
-
-if __name__ == "__main__":
-    from picluster.dashboard.example import show
-
-    show(PANEL)

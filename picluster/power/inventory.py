@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from picluster.core.model.inventory import AUTO, FloatingAddress, Node
+from picluster.core.model.inventory import AUTO, FloatingAddress, Inventory, Node
 from picluster.core.model.power import Plug
+from picluster.inventory.section import Section
 from picluster.inventory.value_reader import Table
 
-__all__ = ["with_fencing"]
+__all__ = ["PART", "with_fencing"]
 
 WIRELESS = "wl"
 """How names of wireless interfaces begin (man 7 systemd.net-naming-scheme)."""
@@ -52,3 +53,12 @@ def _share(one: Node, other: Node) -> bool:
     if one.power is None or other.power is None:
         return False
     return (one.power.device, one.power.outlet) == (other.power.device, other.power.outlet)
+
+
+def complete(root: Table, inventory: Inventory) -> Inventory:
+    nodes = {node.name: node for node in inventory.nodes}
+    addresses = with_fencing(inventory.configuration.addresses, root.named_sections("addresses", "web"), nodes)
+    return replace(inventory, configuration=replace(inventory.configuration, addresses=addresses))
+
+
+PART = Section(keys={"addresses.*": ("fence",)}, complete=complete)

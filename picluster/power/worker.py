@@ -2,17 +2,30 @@
 
 from __future__ import annotations
 
+import json
 import queue
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from typing import Any, Protocol
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Protocol
 
 from picluster.agent.companion.agent_client import AgentClient
+from picluster.agent.companion.workers import Part, Worker
+from picluster.agent.configuration import Place
 from picluster.core.model.events import EventKind
+from picluster.core.model.inventory import Node
+from picluster.core.model.power import Plug
 from picluster.errors import ControlError, PiclusterError, PowerError
 
-__all__ = ["Fencing", "Outlet"]
+if TYPE_CHECKING:
+    from picluster.power.system.plugs import Shelly, Tasmota
+
+__all__ = ["PART", "PLUGS", "Fencing", "Outlet", "outlet"]
+
+PLUGS = "plugs.json"
+"""Beside the agent's configuration: the passwords of the plugs that this node may switch off, by the name of the secret."""
 
 OFF_S = 5
 """How long a node stays without power. The outlet's own timer switches it on again, since this node may be down by then."""
@@ -71,3 +84,27 @@ class Fencing:
             if time.monotonic() > deadline_s:
                 raise PowerError(f"{outlet} was told to switch off, and still reports on after {CONFIRM_S:g} s")
             watch.rest(LOOK_S)
+
+
+def outlet(node: Node, secrets: Path) -> Shelly | Tasmota:
+    """The outlet of a node that this one may switch off. Raises PiclusterError where there is none, or its password cannot
+    be read."""
+    from picluster.power.system.devices import plug_of  # noqa: PLC0415  only when a node is switched off
+
+    if not isinstance(node.power, Plug):
+        raise PowerError(f"{node.name} has no outlet that can be switched from here")
+    try:
+        known = json.loads(secrets.read_bytes()) if node.power.secret else {}
+    except (OSError, ValueError) as error:
+        raise PowerError(f"{secrets} cannot be read ({error}); run: picluster up") from error
+    return plug_of(node.power, known.get(node.power.secret, ""))
+
+
+def threads(place: Place, watch: AgentClient) -> Iterator[Part]:
+    if fenced := {node.name: node for node in place.inventory.fenced_by(place.node.name)}:
+        fencing = Fencing(lambda name: outlet(fenced[name], place.directory / PLUGS))
+        watch.hearers.append(fencing.hear)
+        yield Part("fencing", partial(fencing.work, watch))
+
+
+PART = Worker(threads)

@@ -1,9 +1,7 @@
 """Compares resources with facts: an ordered list of changes, with a reason for each.
 
     question(resources)              the question to the node
-    unasked(…)                       a second question, which few nodes need
     compare(node, resources, facts)  the changes
-    plan_for(…)                      all of it for one node, with obstacles and disk space
 
 Before a change that requires a restart, a stamp is cleared on the node (`picluster.provision.restarts`): wherever the
 connection is cut, either nothing was changed, or the next comparison finds the restart due.
@@ -15,18 +13,14 @@ import hashlib
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
-from picluster.controller.plan.desired_state import questions, wanted
-from picluster.controller.plan.preflight import notes, obstacle, too_full
-from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import ProvisionError
 from picluster.provision import steps
-from picluster.provision.facts import Facts, FileFact, Question, covers, merged
-from picluster.provision.node_context import Material, NodeContext
+from picluster.provision.facts import Facts, FileFact, Question, merged
 from picluster.provision.plan import Change, NodePlan
 from picluster.provision.resources import Resource
 from picluster.provision.restarts import Effect, Handler, Service
 
-__all__ = ["compare", "plan_for", "question", "unasked"]
+__all__ = ["compare", "question"]
 
 PENDING = ""
 """The value of a stamp whose restart or other effect is still due."""
@@ -37,36 +31,12 @@ def question(resources: Iterable[Resource]) -> Question:
     return merged(resource.question for resource in resources)
 
 
-def unasked(inventory: Inventory, node: Node, material: Material, facts: Facts, asked: Question) -> Question | None:
-    """A second question, if the facts show that more must be known; None where the first one was enough."""
-    needed = question(wanted(inventory, node, material, facts, now_s=0.0))
-    # Known blobs only save sending them, so they need no second question.
-    return None if covers(asked, replace(needed, blobs=())) else merged([asked, needed])
-
-
 def compare(node: str, resources: Sequence[Resource], facts: Facts) -> NodePlan:
     """The changes of this node. The facts must answer a question that covers all of these resources."""
     try:
         return NodePlan(node, tuple(_changes(resources, facts)))
     except ProvisionError as error:
         return NodePlan(node, problem=str(error))
-
-
-def plan_for(
-    inventory: Inventory, node: Node, material: Material, facts: Facts, *, now_s: float, asked: Question | None = None
-) -> NodePlan:
-    """The plan for this node. `now_s` is the controller's time when it received the facts; `asked` is the question that it
-    asked, by default `questions`."""
-    context = NodeContext(inventory, node, material, facts, now_s)
-    known = tuple(notes(context))
-    if problem := obstacle(context):
-        return NodePlan(node.name, problem=problem, notes=known)
-    if unasked(inventory, node, material, facts, asked or questions(inventory, node, material)) is not None:
-        return NodePlan(node.name, problem="its facts are incomplete: ask the question of `unasked`", notes=known)
-    plan = compare(node.name, wanted(inventory, node, material, facts, now_s=now_s), facts)
-    if problem := too_full(context, plan.changes):
-        return NodePlan(node.name, problem=problem, notes=known)
-    return replace(plan, notes=known)
 
 
 def _changes(resources: Sequence[Resource], facts: Facts) -> Iterator[Change]:

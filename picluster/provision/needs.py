@@ -8,11 +8,21 @@ from dataclasses import dataclass
 from picluster.provision.node_context import NodeContext
 from picluster.provision.resources import Dependency, Resource
 
-__all__ = ["Needs"]
+__all__ = ["AgentFiles", "Needs"]
 
 
-def _nothing(_: NodeContext) -> tuple[()]:
+def _nothing(*_: object) -> tuple[()]:
     return ()
+
+
+@dataclass(frozen=True, slots=True)
+class AgentFiles:
+    """What other daemons share with the agent, and may have to restart for."""
+
+    software: Dependency
+    account: Dependency
+    configuration: Dependency
+    inventory: Dependency
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,3 +33,5 @@ class Needs:
     """The companion restarts when one of these files changes."""
     resources: Callable[[NodeContext], Iterable[Resource]] = _nothing
     """Everything else, in its order. It is applied before the companion starts."""
+    daemons: Callable[[NodeContext, AgentFiles], Iterable[Resource]] = _nothing
+    """Daemons of its own. They are applied after the companion, while the old software is still there."""

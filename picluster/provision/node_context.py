@@ -9,9 +9,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from picluster.core.model.inventory import Inventory, Node, Role
+from picluster.core.model.services import Service
 from picluster.provision.facts import Facts, Question
 from picluster.provision.steps import Blob
-from picluster.services.containers.image import NodeImage
 
 __all__ = [
     "COMMAND_LINE",
@@ -20,9 +20,11 @@ __all__ = [
     "BackupMaterial",
     "Material",
     "NodeContext",
+    "NodeImage",
     "Source",
     "counts_memory",
     "is_board",
+    "services_of",
     "text_of",
 ]
 
@@ -199,3 +201,25 @@ def text_of(facts: Facts, path: str) -> str:
     """A file's content as text; empty where it does not exist."""
     found = facts.files.get(path)
     return (found.content or b"").decode(errors="replace") if found else ""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeImage:
+    """The variant of an image for one node."""
+
+    reference: str
+    """As in the inventory, with its registry."""
+    number: str
+    """Podman's ID of it: the SHA-256 of its configuration, hexadecimal."""
+    manifest: bytes
+    digest: str
+    """The manifest's SHA-256, hexadecimal."""
+    parts: tuple[Blob, ...]
+    """Its configuration and layers."""
+    volumes: tuple[str, ...] = ()
+    """The paths that it declares as VOLUME."""
+
+
+def services_of(inventory: Inventory, node: Node) -> tuple[Service, ...]:
+    """The services that the inventory plans for a node, regardless of its devices and memory."""
+    return tuple(one for one in inventory.services if node.name in {able.name for able in inventory.candidates(one)})

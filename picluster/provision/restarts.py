@@ -23,7 +23,7 @@ from picluster.provision.plan import Change
 from picluster.provision.resources import Dependency, Resource
 from picluster.provision.steps import Step
 
-__all__ = ["RUNNING", "Effect", "Handler", "Service", "digest_of", "is_due"]
+__all__ = ["RUNNING", "Effect", "Handler", "Retired", "Service", "digest_of", "is_due"]
 
 AT_BOOT = frozenset({"enabled", "static", "alias", "indirect", "generated"})
 """States of systemctl(1) is-enabled for units that need no enabling."""
@@ -135,3 +135,21 @@ def is_due(facts: Facts, stamp: str, digest: str) -> bool:
 def digest_of(needed: tuple[Dependency, ...]) -> str:
     """The value of a stamp after its effect took place."""
     return hashlib.sha256("\n".join(one.mark for one in needed).encode()).hexdigest()
+
+
+@dataclass(frozen=True, slots=True)
+class Retired:
+    """A unit of picluster that is no longer needed."""
+
+    part: str
+    name: str
+    path: str
+
+    @property
+    def question(self) -> Question:
+        return Question(files=(self.path,))
+
+    def changes(self, facts: Facts) -> Iterator[Change]:
+        if self.path in facts.files:
+            done = (steps.ChangeUnit(self.name, enabled=False, state="stopped"), steps.Remove(self.path))
+            yield Change(self.part, self.name.removesuffix(".service"), "is no longer needed", done)

@@ -8,16 +8,18 @@ from dataclasses import replace
 from urllib.parse import urlsplit
 
 from picluster.core.model.containers import Volume, unit_of
-from picluster.core.model.inventory import FloatingAddress
+from picluster.core.model.inventory import FloatingAddress, Inventory, Role
 from picluster.core.model.services import Check, CheckKind, Run, Service
 from picluster.core.model.timing import LONGEST_LEASE_MS, Timing, own_timing
 from picluster.inventory.failover import SHORTEST_LEASE_MS
+from picluster.inventory.section import Section
 from picluster.inventory.system import PACKAGE
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.services.containers.inventory import read_container, read_data, read_ports
 from picluster.services.placement import check_places
+from picluster.volumes.inventory import read_volumes
 
-__all__ = ["read_services", "with_leases"]
+__all__ = ["PART", "read_services", "with_leases"]
 
 UNIT = re.compile(r"[A-Za-z0-9:_.\\-]+(?:@[A-Za-z0-9:_.\\-]*)?\.service")
 """Names of systemd's units (man 5 systemd.unit)."""
@@ -264,3 +266,28 @@ def _check_order(sections: Mapping[str, Table], services: Sequence[Service]) -> 
         if name in reached:
             sections[name].add("after", f"{name} waits for itself", "Remove one of the services from the circle")
             return
+
+
+def complete(root: Table, inventory: Inventory) -> Inventory:
+    """The inventory with its services and their volumes."""
+    configuration = inventory.configuration
+    members = [node.name for node in inventory.nodes if node.role is Role.MEMBER]
+    volumes = read_volumes(root.named_sections("volumes", "home"), members)
+    sections = root.named_sections("services", "dns")
+    services = read_services(sections, configuration.addresses, volumes, members, gateway_decides=configuration.tie_breaker)
+    addresses = with_leases(configuration.addresses, root.named_sections("addresses", "web"), services, configuration.timing)
+    return replace(inventory, configuration=replace(configuration, addresses=addresses), services=services)
+
+
+PART = Section(
+    keys={
+        "": ("services",),
+        "services.*": (
+            *("unit", "run", "address", "packages", "files", "secrets", "after", "devices", "check"),
+            *("memory_mb", "start_s", "stop_s"),
+            *("image", "command", "network", "ports", "environment", "volumes", "options", "dump"),
+        ),
+        "services.*.check": ("tcp", "http", "dns", "command", "every_s", "timeout_s", "failures"),
+    },
+    complete=complete,
+)

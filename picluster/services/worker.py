@@ -7,10 +7,13 @@ treats that as a failure.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 
 from picluster.agent.companion.agent_client import AgentClient
+from picluster.agent.companion.workers import Part, Worker
+from picluster.agent.configuration import Place
 from picluster.core.model.services import Check, Service, ServiceState
 from picluster.errors import ControlError
 
@@ -47,3 +50,13 @@ def runs_here(service: str, node: str, watch: AgentClient) -> bool:
         return False
     states = (one.state for view in picture.services if view.name == service for one in view.nodes if one.node == node)
     return next(states, None) in RUNS
+
+
+def threads(place: Place, watch: AgentClient) -> Iterator[Part]:
+    if checked := [service for service in place.inventory.services if service.check is not None]:
+        from picluster.services.system.health_checks import problem_of  # noqa: PLC0415  saves memory on a Pi Zero
+
+        yield Part("checks", partial(check_services, place.node.name, checked, problem_of, watch))
+
+
+PART = Worker(threads)

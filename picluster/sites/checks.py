@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from picluster.monitoring.doctor.checks import Check, Checks
 from picluster.monitoring.doctor.evidence import Evidence
 from picluster.monitoring.doctor.findings import Finding, good, warning
+from picluster.sites.names import NamesSeen
 
 __all__ = ["PART"]
 
@@ -15,7 +16,7 @@ OWN_DNS = "In your router, set your own DNS service as the only DNS server; devi
 
 def look(evidence: Evidence) -> Iterator[Finding]:
     """As the controller finds them, which mostly asks the same DNS server as other devices."""
-    seen = evidence.site_names
+    seen = evidence.found(NamesSeen)
     if seen is None:
         return
     if right := [name for name, addresses in seen.addresses.items() if set(addresses) == {seen.address}]:

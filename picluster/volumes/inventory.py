@@ -6,9 +6,10 @@ import re
 from collections.abc import Mapping, Sequence
 
 from picluster.core.model.containers import Volume, mirror_number
+from picluster.inventory.section import Section
 from picluster.inventory.value_reader import Table, quoted, suggestion
 
-__all__ = ["is_path", "read_volumes"]
+__all__ = ["PART", "is_path", "read_volumes"]
 
 PLACE = "/srv"
 HERE, EVERY_WRITE = "here", "every write"
@@ -122,3 +123,7 @@ def _read_nodes(section: Table, members: Sequence[str]) -> tuple[str, ...]:
         if node not in members:
             section.add("nodes", f"{quoted(node)} is no node that runs services", suggestion(node, members))
     return nodes or ()
+
+
+PART = Section(keys={"": ("volumes",), "volumes.*": ("nodes", "path", "keep", "size", "size_mb", "disks")})
+"""Only the keys: volumes are read with the services that use them."""

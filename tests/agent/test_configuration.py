@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from picluster.agent.configuration import Mode, read_configuration, read_inventory, read_place
+from picluster.agent.configuration import Mode, read_configuration, read_place
 from picluster.errors import InventoryError, Mistake
 from picluster.failover.wire.keys import Keyring
+from picluster.inventory.files import read_inventory
 from tests.agent.support.file_modes import file_modes_bind
 
 INVENTORY = """

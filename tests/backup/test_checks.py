@@ -6,8 +6,8 @@ from dataclasses import replace
 import pytest
 
 from picluster.backup.checks import look
-from picluster.backup.places import RECORDS
 from picluster.backup.versions import Record
+from picluster.core.model.backup import RECORDS
 from picluster.core.model.serialization import plain
 from picluster.core.vitals import Verdict
 from picluster.inventory import load

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
+from picluster.controller.plan.node_plan import plan_for
 from picluster.inventory import load
-from picluster.provision.compare import plan_for
 from picluster.provision.node_context import BackupMaterial
 from picluster.provision.steps import ChangeUnit, InstallPackages, MakeDirectory, Remove, Run, Write
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S, a_file

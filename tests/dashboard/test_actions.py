@@ -9,7 +9,7 @@ import pytest
 
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.dashboard.actions import ClusterActions, Words
-from picluster.dashboard.example import HEALTHY, STANDBY
+from tests.dashboard.example import HEALTHY, STANDBY
 
 
 class Work:

@@ -7,8 +7,8 @@ import json
 
 from picluster.core.console.diff_renderer import DiffRenderer
 from picluster.dashboard.asciicast import Recording
-from picluster.dashboard.example import HEALTHY, SILENT
 from picluster.dashboard.screen import View, lines
+from tests.dashboard.example import HEALTHY, SILENT
 from tests.dashboard.test_live import Screen, text
 
 

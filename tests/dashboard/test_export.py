@@ -9,9 +9,9 @@ from xml.etree import ElementTree
 import pytest
 
 from picluster.core.console.glyphs import ASCII
-from picluster.dashboard.example import DEMO_KEYS, HEALTHY, SCENES, stack
 from picluster.dashboard.export import plain, shown, svg
 from picluster.dashboard.screen import View
+from tests.dashboard.example import DEMO_KEYS, HEALTHY, SCENES, stack
 
 
 @pytest.mark.parametrize("name", SCENES)

@@ -11,10 +11,10 @@ from picluster.core.console.glyphs import ASCII
 from picluster.core.console.palette import BAD
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, EventView, NodeState
-from picluster.dashboard.example import DEMO_KEYS, HEALTHY, SILENT, past_of
 from picluster.dashboard.panels import events
 from picluster.dashboard.panels.banner import letters
 from picluster.dashboard.screen import View, lines
+from tests.dashboard.example import DEMO_KEYS, HEALTHY, SILENT, past_of
 
 
 def text(drawn: list[Line]) -> list[str]:

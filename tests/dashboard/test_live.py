@@ -13,10 +13,10 @@ from rich.color import ColorSystem
 
 from picluster.core.console.canvas import Line
 from picluster.core.console.diff_renderer import DiffRenderer
-from picluster.dashboard.example import DEMO_KEYS, HEALTHY, SILENT
 from picluster.dashboard.live import gist
 from picluster.dashboard.screen import View, lines
 from picluster.lights.lamp_glyphs import at_moment
+from tests.dashboard.example import DEMO_KEYS, HEALTHY, SILENT
 from tests.support.pty_jobs import DEADLINE_S, ROOT, job
 
 LIVE = [sys.executable, "-m", "picluster.dashboard.live"]

@@ -17,13 +17,13 @@ from picluster.core.console.canvas import Frame, Line, Lines
 from picluster.core.console.glyphs import ASCII, UNICODE, for_encoding
 from picluster.core.model.inventory import Role
 from picluster.core.model.snapshot import ClusterSnapshot, EventView, NodeState, NodeView, QuorumView
-from picluster.dashboard.example import DEMO_KEYS, HEALTHY, NO_QUORUM, SCENES, SILENT, STARTING, node, past_of, stack
 from picluster.dashboard.navigation import Navigation, Page
 from picluster.dashboard.panels.footer import Key
 from picluster.dashboard.screen import View, lines, render
 from picluster.lights.lamp_glyphs import at_moment
 from picluster.lights.state_colours import LIGHTS
 from picluster.provision.nodes import command_output
+from tests.dashboard.example import DEMO_KEYS, HEALTHY, NO_QUORUM, SCENES, SILENT, STARTING, node, past_of, stack
 
 SIZES = ((80, 24), (200, 50), (60, 15))
 VIEW = View(keys=DEMO_KEYS)

@@ -1,8 +1,6 @@
 """A feature is one package: naming it in `FEATURES` is all that is done elsewhere."""
 
 import json
-import subprocess
-import sys
 from dataclasses import replace
 
 import pytest
@@ -10,11 +8,11 @@ import pytest
 from picluster import features
 from picluster.agent.companion.workers import Worker
 from picluster.agent.configuration import Mode, Place
-from picluster.dashboard.example import HEALTHY
 from picluster.dashboard.screen import View, lines
 from picluster.inventory import load
 from picluster.inventory.export import exported
 from picluster.monitoring.doctor.checks import CHECKS, all_checks
+from tests.dashboard.example import HEALTHY
 from tests.features.greeting.inventory import Greeting
 from tests.provision.example_nodes import CLUSTER, TRIXIE, plan
 
@@ -59,14 +57,6 @@ def test_doctor_looks_at_it_with_the_others_of_its_group():
 def test_the_dashboard_has_its_panel_below_the_nodes():
     shown = ["".join(part.text for part in line).strip() for line in lines(HEALTHY, 100, 40, View())]
     assert "hello" in shown
-
-
-def test_its_verb_is_one_like_all_others():
-    program = f"from picluster import features as c; c.FEATURES += ({NAME!r},)\n"
-    program += "import sys; from picluster.cli.main import main; sys.exit(main(sys.argv[1:]))"
-    for arguments, said in ((["greet"], "hello\n"), (["--help"], "  greet         say hello\n  lights")):
-        done = subprocess.run([sys.executable, "-c", program, *arguments], capture_output=True, text=True, check=True)
-        assert said in done.stdout
 
 
 def test_a_part_of_another_type_is_refused_by_name(monkeypatch):

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from picluster.cli.main import main
-from picluster.discovery.system.local_network import time_zones
+from picluster.core.system.time_zones import time_zones
 from picluster.inventory import load
 from picluster.inventory.regions import misplaced
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from picluster.agent.configuration import read_inventory
+from picluster.inventory.files import read_inventory
 from picluster.lab.cluster_files import Stack
 from picluster.lab.demo.script import Director
 from picluster.lab.loopback import LoopbackWorld

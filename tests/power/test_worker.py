@@ -5,10 +5,9 @@ import json
 import pytest
 
 from picluster.agent.companion.agent_client import AgentClient
-from picluster.agent.companion.entry import outlet
 from picluster.core.model.inventory import Node
 from picluster.core.model.power import Commands, Plug, PlugKind
-from picluster.power.worker import Fencing
+from picluster.power.worker import Fencing, outlet
 from tests.power.system.power_devices import FirstShelly, LaterShelly, PlayedTasmota, served
 
 EVENT = {"clock": "12:00:00", "uptime_us": 7, "event": {"kind": "fencing", "node": "pi1"}}

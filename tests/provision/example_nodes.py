@@ -6,21 +6,19 @@ import base64
 import hashlib
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
-import picluster
+from picluster.controller.plan.node_plan import plan_for
 from picluster.core.model.inventory import Inventory, Node
 from picluster.inventory import load
-from picluster.provision.compare import plan_for
 from picluster.provision.facts import AgentFact, Facts, FileFact, InterfaceFact, UnitFact
 from picluster.provision.node_context import Material
 from picluster.provision.plan import NodePlan
+from picluster.provision.software.unit_files import unit_files
 from picluster.provision.steps import Blob, Step, encoded
 
 NOW_S = 1_795_000_000.0
 KEY = b"5c0f" * 16 + b"\n"
-SYSTEMD = Path(picluster.__file__).parent / "agent" / "systemd"
 INVENTORY = """
 [cluster]
 name = "home"
@@ -50,8 +48,8 @@ MATERIAL = Material(
     cluster_key=KEY,
     inventory_text=INVENTORY.encode(),
     authorized_key="ssh-ed25519 AAAAC3Nz picluster home",
-    units={file.name: file.read_text(encoding="utf-8") for file in SYSTEMD.iterdir()},
-    sysusers=(SYSTEMD / "sysusers.conf").read_text(encoding="utf-8"),
+    units=unit_files(),
+    sysusers=unit_files()["sysusers.conf"],
     wheels=(Blob(b"one wheel", "one-1-py3-none-any.whl"), Blob(b"another", "another-2-py3-none-any.whl")),
     software="0123456789abcdef0123456789abcdef",
 )

@@ -9,11 +9,11 @@ import pytest
 from picluster.core.model.serialization import plain
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import QuorumView, ServiceNodeView
-from picluster.dashboard.example import SCENES
 from picluster.errors import AccessError, ControlError
 from picluster.provision.nodes.pool import NodePool
 from picluster.services.control import Remote, change, places, view_of
 from tests.controller.shells import Answering, Heard, nodes_of
+from tests.dashboard.example import SCENES
 
 SCENE = SCENES["services"]
 RUNNING, STOPPED, FAILED = ServiceState.RUNNING, ServiceState.STOPPED, ServiceState.FAILED

@@ -39,14 +39,14 @@ address = "web"
 )
 def test_where_names_lead(addresses, verdict, says):
     seen = names_seen(load(SITES, "home.toml"), lambda names: dict.fromkeys(names, addresses))
-    [finding] = look(Evidence([], site_names=seen))
+    [finding] = look(Evidence([], gathered=(seen,)))
     assert finding.verdict is verdict
     assert says in finding.seen
     assert ("192.168.1.50" in finding.mend) is (verdict is not Verdict.GOOD)
 
 
 def test_the_own_dns_service_knows_the_names_so_devices_have_to_ask_it():
-    [finding] = look(Evidence([], site_names=names_seen(load(SITES + DNS, "home.toml"), lambda _: {})))
+    [finding] = look(Evidence([], gathered=(names_seen(load(SITES + DNS, "home.toml"), lambda _: {}),)))
     assert "your own DNS service" in finding.mend
 
 

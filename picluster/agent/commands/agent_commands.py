@@ -49,7 +49,7 @@ def _has_agent(arguments: argparse.Namespace) -> bool:
 def tell_agent(arguments: argparse.Namespace, node: str | None = None, **request: str) -> dict[str, Plain]:
     """Send a request; returns the answer. `node` is another node of the inventory; None: this machine."""
     if node is not None:
-        from picluster.controller.commands.node import ask_there  # noqa: PLC0415  SSH is loaded only if needed: nodes have no library for it
+        from picluster.agent.commands.remote_agent import ask_there  # noqa: PLC0415
 
         return ask_there(arguments, node, **request)
     if "node" in arguments and not _has_agent(arguments):

@@ -7,11 +7,16 @@ import ipaddress
 from collections.abc import Callable
 from pathlib import Path
 
-from picluster.agent.configuration import read_inventory, read_keyring
+from picluster.agent.configuration import read_keyring
 from picluster.agent.entry import open_observer
+from picluster.agent.messenger import is_after_0_1
 from picluster.agent.observation.observer import Feed, Observer
-from picluster.core.model.snapshot import ClusterSnapshot, Health
+from picluster.core.console.time_arguments import length_s
+from picluster.core.model.serialization import Plain, plain
+from picluster.core.model.snapshot import ClusterSnapshot, Health, NodeState
+from picluster.core.texts.links import AWAY
 from picluster.inventory.commands.inventory_option import ONLY_ONE, add_inventory, find_inventory
+from picluster.inventory.files import read_inventory
 
 STEP_S = 0.1
 ARRIVAL_S = 1.5
@@ -69,3 +74,33 @@ def key_beside(inventory: Path) -> Path:
     """The cluster's key: where `picluster new` puts it, or a key made by hand beside the inventory."""
     by_hand = inventory.with_suffix(".key")
     return by_hand if by_hand.exists() else inventory.with_suffix(".secrets") / "cluster.key"
+
+
+def seconds(word: str) -> float:
+    """A time to wait. ValueError, which argparse reports, for what is none."""
+    value = length_s(word)
+    if not 0 <= value <= 3_600:
+        raise ValueError(word)
+    return value
+
+
+def observed(arguments: argparse.Namespace) -> tuple[ClusterSnapshot, Plain]:
+    """What an observer sees, as soon as it has heard everybody, or when its time is over; and what it did not believe."""
+    observer = join(arguments)
+    try:
+        listen(observer, arguments.wait, complete)
+        return observer.snapshot(), plain(dict(observer.messenger.counters))
+    finally:
+        observer.close()
+
+
+def complete(seen: ClusterSnapshot) -> bool:
+    """Whether everybody has been heard, and has told how its services are."""
+    if any(node.state is NodeState.STARTING for node in seen.nodes):
+        return False
+    there = {node.name for node in seen.nodes if node.state not in AWAY and is_after_0_1(node.version)}
+    candidates = {floating.name: floating.candidates for floating in seen.addresses}
+    return all(
+        there.intersection(candidates.get(service.address or "", ())) <= {one.node for one in service.nodes}
+        for service in seen.services
+    )

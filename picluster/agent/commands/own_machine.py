@@ -11,9 +11,9 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from picluster.agent.configuration import read_place
+from picluster.core.console.dialogue import tell, typed
 from picluster.core.model.inventory import Inventory
 from picluster.errors import AccessError, InventoryError, PiclusterError
-from picluster.provision.commands.console import tell, typed
 
 AGENT = Path("/etc/picluster/agent.toml")
 SERIAL_FILE = Path("/proc/device-tree/serial-number")

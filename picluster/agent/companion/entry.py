@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import json
 import select
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.companion.event_history import History
@@ -18,23 +16,15 @@ from picluster.agent.system.control import ask, follow
 from picluster.agent.system.history_file import HistoryFile
 from picluster.agent.system.sensors import Sensors
 from picluster.agent.system.sensors.calls import is_synchronised
-from picluster.core.model.inventory import Node
-from picluster.core.model.power import Plug
 from picluster.core.model.vitals import Vitals
 from picluster.core.ports import Order
 from picluster.core.system.signals import Signals
-from picluster.errors import PowerError
 from picluster.failover.system.boot_state import this_boot
 from picluster.features import parts
-
-if TYPE_CHECKING:
-    from picluster.power.system.plugs import Shelly, Tasmota
 
 Look = Callable[[], Vitals]
 LOOK_S = 10.0
 """Interval at which the configuration file and the inventory are checked for changes."""
-PLUGS = Path("/etc/picluster/plugs.json")
-"""Beside the agent's configuration: the passwords of the plugs that this node may switch off, by the name of the secret."""
 
 
 def run_companion(path: Path, history: Path | None = None) -> None:
@@ -51,7 +41,7 @@ def work(path: Path, signals: Signals, history: Path | None = None, look_s: floa
     place, lived = settled(path)
     watch = AgentClient(partial(ask, place.run_dir), partial(follow, place.run_dir, timeout_s=QUIET_S))
     kept = opened(history)
-    threads_wanted = [*wanted(place, watch, kept.seeing if kept else lambda sensors: sensors, path.with_name(PLUGS.name))]
+    threads_wanted = [*wanted(place, watch, kept.seeing if kept else lambda sensors: sensors)]
     if kept is not None:
         watch.hearers.append(kept.hear)
         threads_wanted.append(Part("history", partial(kept.work, watch)))
@@ -76,26 +66,12 @@ def settled(path: Path) -> tuple[Place, str]:
             return place, digest
 
 
-def wanted(
-    place: Place, watch: AgentClient, seeing: Callable[[Look], Look] = lambda sensors: sensors, secrets: Path = PLUGS
-) -> Iterator[Part]:
+def wanted(place: Place, watch: AgentClient, seeing: Callable[[Look], Look] = lambda sensors: sensors) -> Iterator[Part]:
     """The parts that this node's inventory asks for. Each is imported only where it is needed, to save memory on a Pi Zero.
-    `seeing` wraps the function that reads the sensors; `secrets` is the file with the passwords of other nodes' plugs."""
+    `seeing` wraps the function that reads the sensors."""
     addresses = place.inventory.configuration.addresses
     interfaces = sorted({place.inventory.interface(place.node.name, floating) for floating in addresses})
     yield Part("sensors", partial(feel, seeing(Sensors(interfaces).read), watch))
-    checked = [service for service in place.inventory.services if service.check is not None]
-    if checked:
-        from picluster.services.system.health_checks import problem_of  # noqa: PLC0415
-        from picluster.services.worker import check_services  # noqa: PLC0415
-
-        yield Part("checks", partial(check_services, place.node.name, checked, problem_of, watch))
-    if fenced := {node.name: node for node in place.inventory.fenced_by(place.node.name)}:
-        from picluster.power.worker import Fencing  # noqa: PLC0415  only where it is needed
-
-        fencing = Fencing(lambda name: outlet(fenced[name], secrets))
-        watch.hearers.append(fencing.hear)
-        yield Part("fencing", partial(fencing.work, watch))
     for worker in parts("worker", Worker):
         yield from worker.threads(place, watch)
 
@@ -105,17 +81,3 @@ def opened(directory: Path | None) -> History | None:
     if directory is None or not directory.is_dir():
         return None
     return History(HistoryFile(directory), this_boot(), is_synchronised)
-
-
-def outlet(node: Node, secrets: Path) -> Shelly | Tasmota:
-    """The outlet of a node that this one may switch off. Raises PiclusterError where there is none, or its password cannot
-    be read."""
-    from picluster.power.system.devices import plug_of  # noqa: PLC0415  only when a node is switched off
-
-    if not isinstance(node.power, Plug):
-        raise PowerError(f"{node.name} has no outlet that can be switched from here")
-    try:
-        known = json.loads(secrets.read_bytes()) if node.power.secret else {}
-    except (OSError, ValueError) as error:
-        raise PowerError(f"{secrets} cannot be read ({error}); run: picluster up") from error
-    return plug_of(node.power, known.get(node.power.secret, ""))

@@ -11,12 +11,12 @@ import tomllib
 from collections.abc import Iterator
 
 from picluster.agent.install import companion
+from picluster.features import parts
+from picluster.provision.needs import AgentFiles, Needs
 from picluster.provision.node_context import NodeContext
 from picluster.provision.resources import Absent, Link, Resource, TextFile, ours
 from picluster.provision.restarts import Service
 from picluster.provision.settings import Members, OldSoftware, Software, User
-from picluster.services.install import executor
-from picluster.volumes.install import replicator
 
 __all__ = ["configuration_digest", "resources"]
 
@@ -50,8 +50,8 @@ def resources(context: NodeContext) -> Iterator[Resource]:
     stale, restart_only = _stale(context), _left_behind(context)
     yield Service(PART, UNIT, restart_for, (inventory, key), False, stale, restart_only, _handed_over(context))
     yield from companion.resources(context, (software, described))
-    yield from executor.resources(context, (software, described))
-    yield from replicator.resources(context, (software, agent_toml, inventory))
+    for needs in parts("install", Needs):
+        yield from needs.daemons(context, AgentFiles(software, described, agent_toml, inventory))
     yield OldSoftware(PART, HOME)
     # The card announced a fresh Pi; now the agent announces it. avahi notices the removed file by itself.
     yield Absent(PART, FRESH)

@@ -39,9 +39,9 @@ def resources(context: NodeContext, needed: tuple[Dependency, ...]) -> Iterator[
     yield unit
     yield Directory(PART, HISTORY, 0o755, f"{USER}:{USER}")
     yield _plugs(context)
-    files = [file for needs in parts("node", Needs) for file in needs.companion_files(context)]
+    files = [file for needs in parts("install", Needs) for file in needs.companion_files(context)]
     yield from files
-    for needs in parts("node", Needs):
+    for needs in parts("install", Needs):
         yield from needs.resources(context)
     if context.board:
         rule = ours(PART, FIRMWARE_RULE, FIRMWARE_TEXT)

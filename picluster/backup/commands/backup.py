@@ -90,7 +90,7 @@ def list_here(arguments: argparse.Namespace) -> int:
 def back_up_all(arguments: argparse.Namespace) -> int:
     from picluster.backup.commands.on_node import known_services  # noqa: PLC0415  it loads what only nodes need
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  SSH is loaded where it is wanted
-    from picluster.provision.commands.console import show_lines  # noqa: PLC0415  as above
+    from picluster.core.console.dialogue import show_lines  # noqa: PLC0415  as above
 
     with cluster(arguments, arguments.services) as there:
         answers, failures = there.run(["backup", *arguments.services])
@@ -111,7 +111,7 @@ def back_up_all(arguments: argparse.Namespace) -> int:
 
 def list_all(arguments: argparse.Namespace) -> int:
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  as above
-    from picluster.provision.commands.console import show_lines  # noqa: PLC0415  as above
+    from picluster.core.console.dialogue import show_lines  # noqa: PLC0415  as above
 
     with cluster(arguments, arguments.services) as there:
         answers, failures = there.run(["backup", *arguments.services, "--list"])

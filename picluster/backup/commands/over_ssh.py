@@ -14,11 +14,12 @@ from typing import Any
 
 from picluster.backup.commands.on_node import known_services
 from picluster.backup.places import backed_up
+from picluster.core.console.dialogue import tell
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import BackupError
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.provision.commands.chosen_nodes import opened
-from picluster.provision.commands.console import Quiet, tell
+from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import Session, session
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.run_command import run_everywhere

@@ -49,7 +49,7 @@ def rehearse_there(arguments: argparse.Namespace) -> int:
     """On the node that has the data now."""
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  SSH is loaded where it is wanted
     from picluster.backup.commands.restore import exact  # noqa: PLC0415  as above
-    from picluster.provision.commands.console import show_lines  # noqa: PLC0415  as above
+    from picluster.core.console.dialogue import show_lines  # noqa: PLC0415  as above
 
     with cluster(arguments, [arguments.service]) as there:
         name, version = version_there(there, arguments)

@@ -43,7 +43,7 @@ def run(arguments: argparse.Namespace) -> int:
 def restore_there(arguments: argparse.Namespace) -> int:
     """On the node that has the data now."""
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  SSH is loaded where it is wanted
-    from picluster.provision.commands.console import confirmed, show_lines, tell  # noqa: PLC0415  as above
+    from picluster.core.console.dialogue import confirmed, show_lines, tell  # noqa: PLC0415  as above
 
     with cluster(arguments, [arguments.service]) as there:
         name, version = version_there(there, arguments)
@@ -78,7 +78,7 @@ def exact(version: Version) -> str:
 
 def restore_here(arguments: argparse.Namespace) -> int:
     from picluster.backup.commands.on_node import answer, here  # noqa: PLC0415  the controller needs none of it
-    from picluster.provision.commands.console import confirmed  # noqa: PLC0415  as above
+    from picluster.core.console.dialogue import confirmed  # noqa: PLC0415  as above
 
     node = here()
     services = node.services([arguments.service])

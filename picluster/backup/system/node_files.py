@@ -6,8 +6,9 @@ import json
 from contextlib import suppress
 from pathlib import Path
 
-from picluster.backup.places import CLUSTER_FILES, ENVIRONMENT, RECORDS
+from picluster.backup.places import CLUSTER_FILES, ENVIRONMENT
 from picluster.backup.versions import Record
+from picluster.core.model.backup import RECORDS
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.errors import BackupError
 

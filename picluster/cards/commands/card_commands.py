@@ -15,7 +15,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from picluster.agent.configuration import read_inventory
 from picluster.cards.card import Card, KeyPair, card_for
 from picluster.cards.commands.image_options import DEFAULT_IMAGE, Chosen, add_list, choose, meant
 from picluster.cards.first_boot_kind import detect
@@ -30,6 +29,7 @@ from picluster.cards.system.block_devices import BlockDevice, device_path, first
 from picluster.cards.system.fat import BootFat, require_mtools
 from picluster.cards.system.image_file import ImageFile
 from picluster.cards.writable_disks import Disk, chosen_disk
+from picluster.core.console.dialogue import show_lines, tell, typed
 from picluster.core.console.sudo import go_on_as_root
 from picluster.core.model.encoding import decode
 from picluster.core.model.inventory import Inventory, Node
@@ -38,8 +38,9 @@ from picluster.core.system.files import renew_file
 from picluster.errors import AccessError, ImageError
 from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory
 from picluster.inventory.commands.region_warnings import require_places
+from picluster.inventory.files import read_inventory
 from picluster.inventory.value_reader import suggestion
-from picluster.provision.commands.console import Lines, Quiet, show_lines, tell, typed, watcher_for
+from picluster.provision.commands.console import Lines, Quiet, watcher_for
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.secrets import Secrets, open_secrets
 

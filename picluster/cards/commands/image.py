@@ -36,9 +36,9 @@ from picluster.cards.flashing.fetch import Fetch, Fetched, content_digest
 from picluster.cards.partition_table import SECTOR, boot_partition
 from picluster.cards.recipe import Recipe
 from picluster.cards.system.decompression import examine
+from picluster.core.console.dialogue import tell
 from picluster.core.model.readable_sizes import size
 from picluster.errors import ImageError
-from picluster.provision.commands.console import tell
 
 KEY_CELLS = 17
 

@@ -24,11 +24,11 @@ from picluster.cards.recipe import LIST, Recipe, parse_recipe
 from picluster.cards.system.decompression import examine
 from picluster.cards.system.downloads import Web
 from picluster.cards.system.image_cache import ImageCache, cache_directory
+from picluster.core.console.dialogue import tell
 from picluster.core.model.encoding import decode
 from picluster.core.model.readable_sizes import duration, rate, size
 from picluster.core.system.sudo_user import hand_over
 from picluster.errors import ImageError
-from picluster.provision.commands.console import tell
 
 __all__ = ["DEFAULT_IMAGE", "Chosen", "add_image", "add_list", "choose", "fetching", "meant", "watched"]
 

@@ -19,12 +19,12 @@ import argparse
 import json
 from pathlib import Path
 
-from picluster.agent.configuration import read_inventory
 from picluster.controller.cluster.ansible import Way, groups_of, listing, variables
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
 from picluster.inventory.export import exported
+from picluster.inventory.files import read_inventory
 from picluster.provision.commands.chosen_nodes import chosen, target
 from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import WayIn

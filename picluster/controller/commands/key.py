@@ -81,7 +81,8 @@ def rotate_everywhere(arguments: argparse.Namespace) -> int:
     from picluster.controller.cluster.config_push import Dispatch  # noqa: PLC0415
     from picluster.controller.cluster.key_rotation import KeyFile, Rotation  # noqa: PLC0415
     from picluster.controller.commands.up import read  # noqa: PLC0415
-    from picluster.provision.commands.console import confirmed, tell, watcher_for  # noqa: PLC0415
+    from picluster.core.console.dialogue import confirmed, tell  # noqa: PLC0415
+    from picluster.provision.commands.console import watcher_for  # noqa: PLC0415
     from picluster.provision.commands.ssh_session import alone, session, who  # noqa: PLC0415
     from picluster.provision.secrets import open_secrets  # noqa: PLC0415
 

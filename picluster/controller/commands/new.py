@@ -20,7 +20,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from picluster.agent.configuration import read_inventory
 from picluster.controller.setup.draft import Draft, NewNode, written
 from picluster.controller.setup.proposal import free_addresses, fresh_pis, proposed, with_address
 from picluster.controller.setup.questions import (
@@ -34,16 +33,18 @@ from picluster.controller.setup.questions import (
     with_members,
     with_witnesses,
 )
+from picluster.core.console.dialogue import tell, typed
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.local_network import Uplink
 from picluster.core.system.files import create_file
+from picluster.core.system.time_zones import time_zone, time_zones
 from picluster.discovery.scan.hosts import DEFAULT_NAMES, KINDS, Host, gathered
-from picluster.discovery.system.local_network import neighbours, occupied, time_zone, time_zones, uplink
+from picluster.discovery.system.local_network import neighbours, occupied, uplink
 from picluster.errors import InventoryError, KernelError, PiclusterError
 from picluster.failover.wire import Keyring
 from picluster.inventory import load
+from picluster.inventory.files import read_inventory
 from picluster.inventory.regions import misplaced
-from picluster.provision.commands.console import tell, typed
 from picluster.provision.secrets import make_secrets, place_of
 
 LISTEN_S = 2.0

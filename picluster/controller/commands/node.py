@@ -21,14 +21,15 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from picluster.agent.clients.agent_client import ask_agent, stand_by
+from picluster.agent.clients.agent_client import stand_by
 from picluster.agent.clients.health import judge, spared
 from picluster.agent.commands.own_machine import add_own_machine, own_agreed
-from picluster.agent.configuration import read_document
+from picluster.agent.commands.remote_agent import ask_in
 from picluster.controller.cluster.config_push import Dispatch
 from picluster.controller.cluster.membership import Membership
 from picluster.controller.commands.up import Work, read
 from picluster.controller.plan.up import STEPS_S
+from picluster.core.console.dialogue import confirmed, tell
 from picluster.core.model.inventory import Node, Role
 from picluster.core.model.timing import LONGEST_LEASE_MS
 from picluster.core.system.files import create_file, replace_file
@@ -36,10 +37,11 @@ from picluster.core.texts.reasons import by_reason
 from picluster.errors import AccessError, PiclusterError, ProvisionError
 from picluster.failover.wire import Keyring
 from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
+from picluster.inventory.files import read_document
 from picluster.inventory.toml.editor import Setting
 from picluster.power.rolling import Rolling
-from picluster.provision.commands.chosen_nodes import chosen, opened
-from picluster.provision.commands.console import confirmed, tell, watcher_for
+from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.forget_host import forget
 from picluster.provision.commands.ssh_session import Session, add_yes, alone, session, who
 from picluster.provision.nodes.node_client import Applied, undo
@@ -47,8 +49,6 @@ from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import make_secrets, open_secrets
 from picluster.provision.ssh.keys import make_key_pair
 
-HAND_OVER_S = 60.0
-"""How long a node may be silent while it hands over its addresses."""
 NOTHING_DONE = "nothing was done"
 
 
@@ -278,30 +278,6 @@ def at_work(path: Path, newcomer: str = "") -> Iterator[Place]:
         dispatch = Dispatch(there.pool, who())
         key = there.secrets.cluster_key()
         yield Place(there, Membership(content.decode(), str(path), key, dispatch, write), dispatch)
-
-
-def ask_there(arguments: argparse.Namespace, name: str, **request: str) -> dict[str, Any]:
-    """Send a request to the agent of one node, over SSH. Raises AccessError, and ControlError with the agent's reason if it
-    refuses."""
-    with agent_of(arguments, name) as ask:
-        return ask(**request)
-
-
-@contextmanager
-def agent_of(arguments: argparse.Namespace, name: str) -> Iterator[Callable[..., dict[str, Any]]]:
-    """Yields a function that does the same, for several requests in one session."""
-    path, inventory = opened(arguments)
-    with session(path, inventory, watcher_for(chosen(inventory, (name,)))) as there:
-        yield partial(ask_in, there, name)
-
-
-def ask_in(there: Session, name: str, **request: str) -> dict[str, Any]:
-    """The same within a session."""
-    nodes, is_poll = chosen(there.inventory, (name,)), request.get("do") == "status"
-    outcome = there.pool.each(nodes, lambda _, shell: ask_agent(shell, **request), HAND_OVER_S, quietly=is_poll)[name]
-    if outcome.value is None:
-        raise PiclusterError(f"{name}: {outcome.failure}")
-    return outcome.value
 
 
 @contextmanager

@@ -11,12 +11,13 @@ import argparse
 from picluster.agent.clients.health import spared
 from picluster.agent.commands.own_machine import add_own_machine, own_agreed
 from picluster.controller.plan.up import STEPS_S
+from picluster.core.console.dialogue import confirmed, tell
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import add_inventory_option
 from picluster.power.rolling import Rolling
 from picluster.provision.commands.chosen_nodes import chosen, opened
-from picluster.provision.commands.console import confirmed, tell, watcher_for
+from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import add_yes, alone, session, who
 from picluster.provision.nodes.node_client import Applied, undo
 from picluster.provision.nodes.pool import NodePool

@@ -27,7 +27,7 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.node is None:
         stand_by(partial(tell_agent, arguments), wait=not arguments.no_wait)
     else:
-        from picluster.controller.commands.node import agent_of  # noqa: PLC0415  SSH is loaded only if needed
+        from picluster.agent.commands.remote_agent import agent_of  # noqa: PLC0415  SSH is loaded only if needed
 
         with agent_of(arguments, arguments.node) as ask:
             stand_by(ask, wait=not arguments.no_wait)

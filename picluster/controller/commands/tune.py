@@ -23,7 +23,7 @@ from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from picluster.agent.configuration import AgentConfiguration, Mode, read_configuration, read_document, read_inventory
+from picluster.agent.configuration import AgentConfiguration, Mode, read_configuration
 from picluster.agent.system.control import ask, follow
 from picluster.core.console.time_arguments import length_s
 from picluster.core.model.encoding import decode
@@ -39,6 +39,7 @@ from picluster.failover.tuning.text import changes, told
 from picluster.inventory import load
 from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory
 from picluster.inventory.editing import with_timers
+from picluster.inventory.files import read_document, read_inventory
 
 CONFIG = Path("/etc/picluster/agent.toml")
 

@@ -24,11 +24,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from importlib import resources
 from pathlib import Path
 
 from picluster.agent.commands.own_machine import add_own_machine, own_agreed
-from picluster.agent.configuration import read_document
 from picluster.backup.secrets import Makers, backup_material
 from picluster.controller.plan import report as telling
 from picluster.controller.plan.desired_state import PARTS
@@ -36,6 +34,7 @@ from picluster.controller.plan.node_planner import Images, NodePlanner
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.up import Survey, Up
 from picluster.controller.plan.wait import Arrivals, NodeWaiter, absent_plan, absent_report, expected, together
+from picluster.core.console.dialogue import confirmed, show_lines, tell
 from picluster.core.console.time_arguments import length_s
 from picluster.core.model.inventory import FloatingAddress, Inventory
 from picluster.core.system.files import create_file
@@ -44,9 +43,10 @@ from picluster.errors import Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
 from picluster.inventory.commands.region_warnings import doubtful_places
+from picluster.inventory.files import read_document
 from picluster.power.commands.outlet_options import plug_secrets
 from picluster.provision.commands.chosen_nodes import add_limit, chosen, names
-from picluster.provision.commands.console import confirmed, show_lines, tell, watcher_for
+from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import Session, WayIn, add_yes, alone, session, who
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import BackupMaterial, Material
@@ -55,6 +55,7 @@ from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.plan import Plan
 from picluster.provision.secrets import Secrets
 from picluster.provision.software.agent_wheels import wheels_for
+from picluster.provision.software.unit_files import unit_files
 from picluster.provision.steps import Blob
 from picluster.provision.text import told
 from picluster.services.commands.container_images import container_images
@@ -251,14 +252,14 @@ class Work:
         if sites := site_names(inventory):
             certificates_of(self._session.path, inventory).refresh(sites, self._say)
         of_services = read_service_files(inventory, self._session.path, secrets)
-        systemd = resources.files("picluster.agent") / "systemd"
+        units = unit_files()
         public = Path(f"{secrets.controller_key_path}.pub")
         return Material(
             cluster_key=secrets.cluster_key(),
             inventory_text=content,
             authorized_key=public.read_text(encoding="utf-8").strip(),
-            units={file.name: file.read_text(encoding="utf-8") for file in systemd.iterdir()},
-            sysusers=(systemd / "sysusers.conf").read_text(encoding="utf-8"),
+            units=units,
+            sysusers=units["sysusers.conf"],
             service_files=of_services.files,
             service_secrets=of_services.secrets,
             volume_key=volume_key(secrets, inventory),

@@ -141,7 +141,7 @@ def _own_packages(context: NodeContext) -> Iterator[str]:
     """Packages that picluster itself needs."""
     yield from system.packages(context)
     yield from network.packages(context)
-    for needs in parts("node", Needs):
+    for needs in parts("install", Needs):
         yield from needs.packages(context)
 
 

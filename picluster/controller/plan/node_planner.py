@@ -9,13 +9,12 @@ from dataclasses import dataclass, replace
 from typing import Protocol
 
 from picluster.controller.plan.desired_state import questions
+from picluster.controller.plan.node_plan import plan_for, unasked
 from picluster.core.model.inventory import Inventory, Node
-from picluster.provision.compare import plan_for, unasked
 from picluster.provision.facts import Facts, Question
-from picluster.provision.node_context import Material
+from picluster.provision.node_context import Material, NodeImage
 from picluster.provision.plan import NodePlan
 from picluster.provision.steps import Blob
-from picluster.services.containers.image import NodeImage
 
 __all__ = ["Blueprint", "Images", "NodePlanner", "Software"]
 

@@ -28,7 +28,7 @@ from picluster.core.texts.reasons import by_reason
 from picluster.errors import AccessError, PiclusterError, ProvisionError
 from picluster.power.rolling import AGENTS_S, Rolling, reboot
 from picluster.provision.facts import Facts
-from picluster.provision.nodes.node_client import Applied, ask_facts, labelled, obey
+from picluster.provision.nodes.node_client import FACTS_S, Applied, ask_facts, labelled, obey
 from picluster.provision.nodes.pool import NodePool, Outcome
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.shell import Shell
@@ -40,9 +40,6 @@ __all__ = ["Survey", "Up", "doubles", "split"]
 
 AGENT = "picluster.service"
 SETTLING_S = 1.0
-FACTS_S = 90.0
-"""How long a node may be silent when asked for its facts: a Pi Zero compiles the program first, and dpkg is slow on old
-cards."""
 STEPS_S = 1_800.0
 """How long a node may be silent while it applies steps: unpacking a large package takes minutes, and another process may
 hold dpkg's lock."""

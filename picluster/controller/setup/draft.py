@@ -6,8 +6,7 @@ messages tell what is wrong and how to fix it. So the rules exist once, and only
 
 from __future__ import annotations
 
-import ipaddress
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from picluster.core.model.inventory import DEFAULT_USER, MOST_VOTERS
@@ -195,20 +194,3 @@ def _line(key: str, value: str, remark: str = "") -> str:
 
 
 # ── what is proposed ────────────────────────────────────────────────────────────────────────────────────────────────────
-
-
-def high_addresses(subnet: str, taken: Sequence[str], most: int) -> tuple[ipaddress.IPv4Address, ...]:
-    """Candidates for a floating address, the best first: high in the subnet, above what DHCP servers usually assign, but not
-    the very last one, which some routers use; and no address in `taken`. Empty where `subnet` is no IPv4 subnet, or a very
-    small one."""
-    try:
-        network = ipaddress.IPv4Network(subnet)
-    except ValueError:
-        return ()
-    last, lowest = int(network.broadcast_address) - 2, int(network.network_address) + max(2, network.num_addresses // 2)
-    found: list[ipaddress.IPv4Address] = []
-    while last >= lowest and len(found) < most:
-        if str(address := ipaddress.IPv4Address(last)) not in taken:
-            found.append(address)
-        last -= 1
-    return tuple(found)

@@ -6,9 +6,9 @@ import ipaddress
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from picluster.controller.setup.draft import Draft, NewAddress, NewNode, high_addresses
+from picluster.controller.setup.draft import Draft, NewAddress, NewNode
 from picluster.controller.setup.questions import FLOATING_NAME
-from picluster.core.model.local_network import Uplink
+from picluster.core.model.local_network import Uplink, high_addresses
 from picluster.discovery.scan.hosts import DEFAULT_NAMES, Host, Standing, is_pi, standing
 
 __all__ = ["FEWEST", "free_addresses", "fresh_pis", "nodes_of", "proposed", "with_address"]

@@ -12,7 +12,6 @@ from rich.style import Style
 
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import Health
-from picluster.lights.boards import Colour
 
 GREEN = "#22963f"
 AMBER = "#b7791f"
@@ -34,7 +33,6 @@ FILLING = Style(color=BLUE)
 CHOSEN = Style(bold=True, reverse=True)
 """The selected node."""
 
-LAMPS: Mapping[Colour, str] = {Colour.GREEN: GREEN, Colour.AMBER: AMBER, Colour.RED: RED, Colour.BLUE: BLUE}
 
 SEVERITIES: Mapping[Severity, Style] = {Severity.INFO: PLAIN, Severity.WARNING: WARNING, Severity.BAD: BAD}
 HEALTH: Mapping[Health, Style] = {

@@ -7,9 +7,9 @@ import shlex
 import sys
 from typing import NoReturn
 
+from picluster.core.console.dialogue import tell
 from picluster.core.system.sudo_user import by_sudo
 from picluster.errors import PiclusterError
-from picluster.provision.commands.console import tell
 
 __all__ = ["go_on_as_root"]
 

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-__all__ = ["Backup"]
+__all__ = ["RECORDS", "Backup"]
+
+RECORDS = "/var/lib/picluster/backups.json"
+"""What this node noted of the backups and rehearsals of each service."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import enum
 import ipaddress
+from collections.abc import Sequence
 from dataclasses import dataclass
 
-__all__ = ["Ear", "Echo", "Neighbour", "NetworkInterface", "Service", "Uplink"]
+__all__ = ["Ear", "Echo", "Neighbour", "NetworkInterface", "Service", "Uplink", "high_addresses"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,3 +75,20 @@ class Ear:
     echo: Echo
     why: str = ""
     """The kernel's error, where the query could not be sent."""
+
+
+def high_addresses(subnet: str, taken: Sequence[str], most: int) -> tuple[ipaddress.IPv4Address, ...]:
+    """Candidates for a floating address, the best first: high in the subnet, above what DHCP servers usually assign, but not
+    the very last one, which some routers use; and no address in `taken`. Empty where `subnet` is no IPv4 subnet, or a very
+    small one."""
+    try:
+        network = ipaddress.IPv4Network(subnet)
+    except ValueError:
+        return ()
+    last, lowest = int(network.broadcast_address) - 2, int(network.network_address) + max(2, network.num_addresses // 2)
+    found: list[ipaddress.IPv4Address] = []
+    while last >= lowest and len(found) < most:
+        if str(address := ipaddress.IPv4Address(last)) not in taken:
+            found.append(address)
+        last -= 1
+    return tuple(found)

@@ -12,12 +12,9 @@ import argparse
 import json
 
 from picluster.agent.commands.agent_commands import add_run_dir, agent_status, asks_here
-from picluster.agent.commands.observer_session import add_cluster, join, listen
-from picluster.agent.messenger import is_after_0_1
-from picluster.core.console.time_arguments import length_s
+from picluster.agent.commands.observer_session import add_cluster, observed, seconds
 from picluster.core.model.serialization import Plain, plain
-from picluster.core.model.snapshot import ClusterSnapshot, Health, NodeState
-from picluster.core.texts.links import AWAY
+from picluster.core.model.snapshot import ClusterSnapshot, Health
 from picluster.core.texts.summary import summary
 from picluster.core.vitals import Reading, judge, troubles
 
@@ -31,14 +28,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--wait", type=seconds, default=3.0, metavar="S", help="how long to listen as an observer at most (default: 3)"
     )
     parser.add_argument("--json", action="store_true", help="print everything as JSON")
-
-
-def seconds(word: str) -> float:
-    """A time to wait. ValueError, which argparse reports, for what is none."""
-    value = length_s(word)
-    if not 0 <= value <= 3_600:
-        raise ValueError(word)
-    return value
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -87,25 +76,3 @@ def told(arguments: argparse.Namespace) -> tuple[ClusterSnapshot, Plain]:
     """What the agent of this machine says, and how many datagrams of which kind it did not believe."""
     status = agent_status(arguments)
     return status.cluster, plain(status.not_believed)
-
-
-def observed(arguments: argparse.Namespace) -> tuple[ClusterSnapshot, Plain]:
-    """What an observer sees, as soon as it has heard everybody, or when its time is over; and what it did not believe."""
-    observer = join(arguments)
-    try:
-        listen(observer, arguments.wait, complete)
-        return observer.snapshot(), plain(dict(observer.messenger.counters))
-    finally:
-        observer.close()
-
-
-def complete(seen: ClusterSnapshot) -> bool:
-    """Whether everybody has been heard, and has told how its services are."""
-    if any(node.state is NodeState.STARTING for node in seen.nodes):
-        return False
-    there = {node.name for node in seen.nodes if node.state not in AWAY and is_after_0_1(node.version)}
-    candidates = {floating.name: floating.candidates for floating in seen.addresses}
-    return all(
-        there.intersection(candidates.get(service.address or "", ())) <= {one.node for one in service.nodes}
-        for service in seen.services
-    )

@@ -21,13 +21,14 @@ from dataclasses import replace
 from pathlib import Path
 
 from picluster.agent.commands.agent_commands import add_run_dir, tell_agent
-from picluster.agent.commands.observer_session import add_cluster, joined
+from picluster.agent.commands.observer_session import add_cluster, joined, observed, seconds
+from picluster.core.console.dialogue import tell, typed
 from picluster.core.model.serialization import plain
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.system.child_command import ChildCommand
 from picluster.dashboard.actions import ClusterActions, Words
 from picluster.dashboard.asciicast import Recording
-from picluster.dashboard.commands.status import EXIT_CODES, observed, seconds, told
+from picluster.dashboard.commands.status import EXIT_CODES, told
 from picluster.dashboard.export import shown as drawn
 from picluster.dashboard.export import svg
 from picluster.dashboard.live import Source
@@ -35,7 +36,6 @@ from picluster.dashboard.live import run as show
 from picluster.dashboard.screen import View
 from picluster.errors import ControlError, PiclusterError
 from picluster.inventory.commands.inventory_option import find_inventory
-from picluster.provision.commands.console import tell, typed
 
 EVERY_S = 1.0
 

@@ -1,7 +1,5 @@
 """The panel of floating addresses: holder, since when, what is left of the lease, and the last move.
 
-    python -m picluster.dashboard.panels.addresses
-
 The bar of the lease empties, and every renewal fills it. The number beside it is the lease's full length, since the
 remaining time changes too fast to read.
 """
@@ -122,8 +120,3 @@ def _heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
 
 
 PANEL = Panel(_draw, _heights)
-
-if __name__ == "__main__":
-    from picluster.dashboard.example import show
-
-    show(PANEL)

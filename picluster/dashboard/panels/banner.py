@@ -1,7 +1,4 @@
-"""The holders in large letters, for tall screens.
-
-python -m picluster.dashboard.panels.banner
-"""
+"""The holders in large letters, for tall screens."""
 
 from __future__ import annotations
 
@@ -80,8 +77,3 @@ def _heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
 
 
 PANEL = Panel(_draw, _heights)
-
-if __name__ == "__main__":
-    from picluster.dashboard.example import show
-
-    show(PANEL)

@@ -1,7 +1,4 @@
-"""The panel of notices: what this machine does not support.
-
-python -m picluster.dashboard.panels.cluster_notices
-"""
+"""The panel of notices: what this machine does not support."""
 
 from __future__ import annotations
 
@@ -32,8 +29,3 @@ def _heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
 
 
 PANEL = Panel(_draw, _heights)
-
-if __name__ == "__main__":
-    from picluster.dashboard.example import show
-
-    show(PANEL)

@@ -1,7 +1,4 @@
-"""The panel of the demo's client: which node answers it, and the lost requests. It measures independently of the agents.
-
-python -m picluster.dashboard.panels.demo_client
-"""
+"""The panel of the demo's client: which node answers it, and the lost requests. It measures independently of the agents."""
 
 from __future__ import annotations
 
@@ -61,8 +58,3 @@ def _heights(snapshot: ClusterSnapshot, _frame: Frame) -> tuple[int, ...]:
 
 
 PANEL = Panel(_draw, _heights)
-
-if __name__ == "__main__":
-    from picluster.dashboard.example import show
-
-    show(PANEL)

@@ -1,7 +1,4 @@
-"""The panel of the latest events, the oldest first.
-
-python -m picluster.dashboard.panels.events
-"""
+"""The panel of the latest events, the oldest first."""
 
 from __future__ import annotations
 
@@ -94,8 +91,3 @@ def _heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
 
 
 PANEL = Panel(_draw, _heights)
-
-if __name__ == "__main__":
-    from picluster.dashboard.example import show
-
-    show(PANEL)

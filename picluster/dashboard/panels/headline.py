@@ -1,7 +1,4 @@
-"""The first line: the cluster's health in a word and a sentence, then its name and the time.
-
-python -m picluster.dashboard.panels.headline
-"""
+"""The first line: the cluster's health in a word and a sentence, then its name and the time."""
 
 from __future__ import annotations
 
@@ -34,8 +31,3 @@ def _sentence_style(style: Style, health: Health) -> Style:
 
 
 PANEL = Panel(_draw, lambda _snapshot, _frame: (1,))
-
-if __name__ == "__main__":
-    from picluster.dashboard.example import show
-
-    show(PANEL)

@@ -1,7 +1,5 @@
 """The matrix of links: a line for each receiver, a column for each sender.
 
-    python -m picluster.dashboard.panels.links
-
     links ──────── 1  2  3  4  nas
      pi1            ╲  ·  ·  ·  ·
      pi2            ·  ╲  ·  ✕  ·       pi2 receives nothing from pi4 …
@@ -137,8 +135,3 @@ def _draw_line(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Lin
 PANEL = Panel(_draw, _heights)
 LINE = Panel(_draw_line, lambda snapshot, _frame: (int(len(snapshot.nodes) > 1),))
 """One line: the first fault, or that there is none."""
-
-if __name__ == "__main__":
-    from picluster.dashboard.example import show
-
-    show(PANEL)

@@ -1,7 +1,4 @@
-"""The page of one node: its state, graphs of its readings, its links and its events.
-
-python -m picluster.dashboard.panels.node_detail
-"""
+"""The page of one node: its state, graphs of its readings, its links and its events."""
 
 from __future__ import annotations
 
@@ -131,8 +128,3 @@ def _heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
 PANEL = Panel(inspection, lambda _snapshot, _frame: (30,))
 READINGS = Panel(_draw_readings, _heights)
 """Graphs of the selected node's readings, for the right column of a wide screen."""
-
-if __name__ == "__main__":
-    from picluster.dashboard.example import show
-
-    show(PANEL)

@@ -1,7 +1,5 @@
 """The panel of nodes: lamp, state, addresses, sensor readings and links.
 
-    python -m picluster.dashboard.panels.nodes
-
 If there are enough lines, each node has its own, with as many columns as the width allows; a remark that does not fit gets
 another line. Otherwise several nodes share a line (`picluster.dashboard.panels.compact_nodes`).
 
@@ -175,8 +173,3 @@ def _heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
 
 
 PANEL = Panel(_draw, _heights)
-
-if __name__ == "__main__":
-    from picluster.dashboard.example import show
-
-    show(PANEL)

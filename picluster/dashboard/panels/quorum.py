@@ -1,7 +1,4 @@
-"""The panel of the quorum: the living voters, how many are needed, and how many more may fail.
-
-python -m picluster.dashboard.panels.quorum
-"""
+"""The panel of the quorum: the living voters, how many are needed, and how many more may fail."""
 
 from __future__ import annotations
 
@@ -64,8 +61,3 @@ def _draw_line(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Lin
 PANEL = Panel(_draw, lambda _snapshot, _frame: (4,))
 LINE = Panel(_draw_line, lambda _snapshot, _frame: (1,))
 """The same in one line."""
-
-if __name__ == "__main__":
-    from picluster.dashboard.example import show
-
-    show(PANEL)

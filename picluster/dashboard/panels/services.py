@@ -1,7 +1,4 @@
-"""The panel of services: state, node, since when, and which node would take over.
-
-python -m picluster.dashboard.panels.services
-"""
+"""The panel of services: state, node, since when, and which node would take over."""
 
 from __future__ import annotations
 
@@ -62,8 +59,3 @@ def _heights(snapshot: ClusterSnapshot, _frame: Frame) -> tuple[int, ...]:
 
 
 PANEL = Panel(_draw, _heights)
-
-if __name__ == "__main__":
-    from picluster.dashboard.example import show
-
-    show(PANEL)

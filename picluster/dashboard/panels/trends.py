@@ -1,7 +1,5 @@
 """The panel of graphs: the last minutes of every node side by side, as high as the screen allows.
 
-    python -m picluster.dashboard.panels.trends
-
               temperature           load                  round trip
     pi1  46 °C ▁▁▂▂▂▃▃▂▂▂▂  17 % ▁▂▁▁▁▁▅█▃▁▁  0.4 ms ▁▁▁▁▁▁▁▁▁▁▁
 
@@ -86,8 +84,3 @@ def _heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
 
 
 PANEL = Panel(_draw, _heights)
-
-if __name__ == "__main__":
-    from picluster.dashboard.example import show
-
-    show(PANEL)

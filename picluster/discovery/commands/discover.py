@@ -23,7 +23,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.agent.configuration import read_document, read_inventory
+from picluster.core.console.dialogue import confirmed, tell
 from picluster.core.console.time_arguments import length_s
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import replace_file
@@ -37,7 +37,7 @@ from picluster.discovery.scan.text import Picture, as_json, change_line
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import ENVIRONMENT, add_inventory, find_inventory
 from picluster.inventory.editing import with_board
-from picluster.provision.commands.console import confirmed, tell
+from picluster.inventory.files import read_document, read_inventory
 
 LONGEST_S = 60.0
 BETWEEN_S = 2.0

@@ -16,7 +16,6 @@ import time
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
-from zoneinfo import available_timezones
 
 import ifaddr
 
@@ -24,7 +23,7 @@ from picluster.core.model.local_network import Neighbour, Uplink
 from picluster.errors import KernelError
 from picluster.failover.system.arp_ndp import Neighbours
 
-__all__ = ["near", "neighbours", "nudge", "occupied", "time_zone", "uplink"]
+__all__ = ["near", "neighbours", "nudge", "occupied", "uplink"]
 
 NETWORK = Path("/proc/thread-self/net")
 RTF_UP, RTF_GATEWAY = 0x1, 0x2
@@ -34,7 +33,6 @@ DISCARD_PORT = 9
 ROUNDS = 3
 MOST_NEAR = 256
 """The largest network whose addresses are checked one by one: a home network."""
-ZONES = "/zoneinfo/"
 
 
 def uplink() -> Uplink | None:
@@ -142,17 +140,3 @@ def _poked(addresses: Collection[ipaddress.IPv4Address], seconds: float) -> Coll
         if len(found) == len(addresses) or time.monotonic() >= deadline:
             return found
         time.sleep(0.02)
-
-
-def time_zones() -> Collection[str]:
-    """All names in this machine's time zone database; empty if it has none."""
-    return available_timezones()
-
-
-def time_zone() -> str | None:
-    """This machine's time zone, by its name in the database; None if unknown."""
-    with suppress(OSError):
-        _, found, name = str(Path("/etc/localtime").resolve()).partition(ZONES)
-        if found:
-            return name
-    return None

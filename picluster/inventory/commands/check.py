@@ -10,12 +10,12 @@ from __future__ import annotations
 
 import argparse
 
-from picluster.agent.configuration import read_inventory
 from picluster.core.model.inventory import AUTO, Inventory
 from picluster.core.model.services import Run, Service
 from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
 from picluster.inventory.commands.region_warnings import require_places
 from picluster.inventory.export import exported
+from picluster.inventory.files import read_inventory
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

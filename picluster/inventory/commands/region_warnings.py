@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from picluster.agent.configuration import read_document
-from picluster.discovery.system.local_network import time_zones
+from picluster.core.system.time_zones import time_zones
 from picluster.errors import InventoryError, Mistake
+from picluster.inventory.files import read_document
 from picluster.inventory.regions import misplaced
 
 

@@ -9,6 +9,7 @@ import sys
 import time
 from pathlib import Path
 
+from picluster.core.console.dialogue import tell
 from picluster.core.texts.amounts import duration
 from picluster.errors import PiclusterError
 from picluster.jobs.commands.spread_progress import Lines, NodeState, State, View
@@ -18,7 +19,6 @@ from picluster.jobs.system.nodes import Nodes
 from picluster.jobs.system.parallel import Parallel
 from picluster.jobs.system.record import Record
 from picluster.jobs.system.runs import Runs
-from picluster.provision.commands.console import tell
 
 __all__ = ["Job"]
 

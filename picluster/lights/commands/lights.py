@@ -15,14 +15,13 @@ import sys
 import time
 from collections.abc import Iterator
 
-from picluster.agent.commands.observer_session import add_cluster, joined
-from picluster.agent.configuration import read_inventory
+from picluster.agent.commands.observer_session import add_cluster, joined, observed, seconds
 from picluster.core.console.canvas import Frame
 from picluster.core.console.diff_renderer import DiffRenderer
 from picluster.core.console.glyphs import for_encoding
 from picluster.core.system.terminal import Terminal
-from picluster.dashboard.commands.status import observed, seconds
 from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.inventory.files import read_inventory
 from picluster.lights.boards import BOARDS, Wiring, wiring_of
 from picluster.lights.button import STAGES
 from picluster.lights.commands.picture import boards, print_boards

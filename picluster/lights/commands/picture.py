@@ -2,8 +2,6 @@
 
 The lamps are computed by the same functions as on the boards (`picluster.lights`). Their meaning is written beside them,
 since a still picture does not blink.
-
-    python -m picluster.lights.commands.picture
 """
 
 from __future__ import annotations
@@ -15,14 +13,14 @@ from rich.cells import cell_len
 from rich.console import Console
 from rich.style import Style
 
-from picluster.core.console.canvas import Frame, Line, Lines, Panel, Piece
+from picluster.core.console.canvas import Frame, Line, Lines, Piece
 from picluster.core.console.glyphs import Glyphs
-from picluster.core.console.palette import BAD, LAMPS, NAME, PLAIN, QUIET, WARNING
+from picluster.core.console.palette import BAD, NAME, PLAIN, QUIET, WARNING
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
 from picluster.core.vitals import Verdict, judge, troubles, unwell
 from picluster.lights.boards import ONBOARD, Colour, Wiring
 from picluster.lights.colour_fallback import AMBER_OF_TWO, Colours, Glow, glow_of, panel
-from picluster.lights.lamp_glyphs import word_style
+from picluster.lights.lamp_glyphs import LAMPS, word_style
 from picluster.lights.state_colours import LIGHTS, Pattern, light_of
 
 __all__ = ["boards", "print_boards"]
@@ -156,9 +154,3 @@ def _led(frame: Frame, colour: Colour | None, lit: bool = True) -> Piece:
 
 def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
     return boards(snapshot, {}, frame)[:height]
-
-
-if __name__ == "__main__":
-    from picluster.dashboard.example import show
-
-    show(Panel(_draw, lambda _snapshot, _frame: (1_000,)))

@@ -19,6 +19,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from picluster.core.console.dialogue import tell
 from picluster.core.console.glyphs import for_encoding
 from picluster.core.console.time_arguments import FORMS, moment
 from picluster.core.model.inventory import Inventory
@@ -33,7 +34,7 @@ from picluster.monitoring.history.service_availability import measure_service
 from picluster.monitoring.history.timeline import drawn, summary
 from picluster.monitoring.history.timeline_picture import picture
 from picluster.provision.commands.chosen_nodes import opened
-from picluster.provision.commands.console import tell, watcher_for
+from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import outcome_lines, session, success
 
 US_PER_S = 1_000_000

@@ -20,7 +20,6 @@ import sys
 from dataclasses import asdict, replace
 from pathlib import Path
 
-from picluster.agent.configuration import read_inventory
 from picluster.agent.system.sensors import Sensors
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.privileges import missing_capabilities
@@ -30,6 +29,7 @@ from picluster.discovery.commands.network_scan import NetworkScan
 from picluster.errors import InventoryError
 from picluster.failover.system.kernel_support import examine_gate
 from picluster.inventory.commands.inventory_option import ENVIRONMENT, add_inventory_option, find_inventory, inventories
+from picluster.inventory.files import read_inventory
 from picluster.monitoring.doctor import text
 from picluster.monitoring.doctor.checks import examine
 from picluster.monitoring.doctor.evidence import COPY, QUESTION, Evidence, ExaminedNode, Network, asked_about, read_patient

@@ -8,15 +8,15 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.agent.configuration import read_document, read_inventory
-from picluster.controller.plan.up import FACTS_S
 from picluster.core.model.inventory import Inventory, Node
-from picluster.core.system.network.name_lookup import addresses_of
 from picluster.errors import PiclusterError, ProvisionError, TrustError
+from picluster.features import parts
+from picluster.inventory.files import read_document, read_inventory
 from picluster.monitoring.doctor.evidence import (
     QUESTION,
     Evidence,
     ExaminedNode,
+    Gatherer,
     Keeping,
     Network,
     Unreached,
@@ -27,13 +27,10 @@ from picluster.monitoring.doctor.secret_checks import NOTED, PASSING
 from picluster.provision.commands.chosen_nodes import chosen
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import session
-from picluster.provision.nodes.node_client import ask_signs
+from picluster.provision.nodes.node_client import FACTS_S, ask_signs
 from picluster.provision.nodes.pool import Outcome
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import open_secrets, place_of
-from picluster.sites.certificates.renewal import Store
-from picluster.sites.commands.site_certificates import certificates_of, site_names
-from picluster.sites.names import names_seen
 
 __all__ = ["of_the_cluster"]
 
@@ -59,14 +56,8 @@ def of_the_cluster(path: Path, names: Sequence[str], around: Callable[[], Networ
         },
         network=network,
         keeping=kept,
-        certificates=None if kept.problem else store_of(path, inventory),
-        site_names=names_seen(inventory, addresses_of),
+        gathered=tuple(part.gather(path, inventory, kept) for part in parts("evidence", Gatherer)),
     )
-
-
-def store_of(path: Path, inventory: Inventory) -> Store | None:
-    sites = site_names(inventory)
-    return certificates_of(path, inventory).store(sites) if sites else None
 
 
 def examined(

@@ -20,10 +20,11 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 
-from picluster.agent.configuration import read_inventory
+from picluster.core.console.dialogue import show_lines, tell
 from picluster.core.console.time_arguments import FORMS, count, moment
 from picluster.core.model.inventory import Node
 from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
+from picluster.inventory.files import read_inventory
 from picluster.monitoring.history.event_filter import EventFilter
 from picluster.monitoring.history.events import (
     HISTORY,
@@ -38,7 +39,7 @@ from picluster.monitoring.history.events import (
 )
 from picluster.monitoring.history.takeovers import Takeovers, without_echoes
 from picluster.provision.commands.chosen_nodes import add_limit, chosen
-from picluster.provision.commands.console import Quiet, show_lines, tell
+from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import session
 from picluster.provision.nodes.privileges import READS_JOURNAL
 from picluster.provision.nodes.progress import Kind, Progress

@@ -11,8 +11,6 @@ from picluster.monitoring.doctor import cluster, network, secret_checks, system
 from picluster.monitoring.doctor.board import readings, sensors
 from picluster.monitoring.doctor.evidence import Evidence
 from picluster.monitoring.doctor.findings import Finding, Look
-from picluster.services.checks import name_servers, shared_folders, volumes
-from picluster.services.checks import running as services
 
 __all__ = ["CHECKS", "Check", "Checks", "Diagnosis", "all_checks", "examine"]
 
@@ -34,6 +32,7 @@ class Checks:
     checks: tuple[Check, ...]
 
 
+GROUPS = ("nodes", "boards", "time", "network", "floating addresses", "services", "cluster")
 CHECKS: Sequence[Check] = (
     # ── nodes ───────────────────────────────────────────────────────────────────────────────────────────────────────────
     Check("reached", "nodes", "a node without a login can neither be checked nor fixed", cluster.reached),
@@ -104,34 +103,6 @@ CHECKS: Sequence[Check] = (
         "a node with the floating address in its configuration answers beside the holder",
         system.fixed_addresses,
     ),
-    # ── services ────────────────────────────────────────────────────────────────────────────────────────────────────────
-    Check("running", "services", "clients of the address need its service", services.running),
-    Check(
-        "second node", "services", "a service survives the failure of its Pi only if another one can run it", services.spare
-    ),
-    Check("volume space", "services", "a service cannot write to a full volume", volumes.space),
-    Check("card wear", "services", "SD cards wear out by what is written to them", volumes.wear),
-    Check("kernel modules", "services", "the data of a service cannot move to a node without them", services.kernels),
-    Check("DNS devices", "services", "devices ask the DNS server that the router names", name_servers.clients),
-    Check(
-        "DNS by IPv6",
-        "services",
-        "devices that know another DNS server ask it, and miss the names and filters of yours",
-        name_servers.announced,
-    ),
-    Check(
-        "DNS of the nodes",
-        "services",
-        "while your own DNS server is down, a node that asks no other installs nothing and sets no clock",
-        name_servers.dependent,
-    ),
-    Check(
-        "shared databases",
-        "services",
-        "SQLite needs locks and shared memory that do not work between machines: it hangs or loses data",
-        shared_folders.databases,
-    ),
-    Check("maintenance", "services", "during maintenance no service is started or moved", services.maintenance),
     # ── the cluster ─────────────────────────────────────────────────────────────────────────────────────────────────────
     Check("epoch", "cluster", "agents of two epochs may count different voters", cluster.epochs),
     Check("inventory", "cluster", "all nodes have to run with the same inventory", cluster.files),
@@ -142,12 +113,9 @@ CHECKS: Sequence[Check] = (
 
 
 def all_checks() -> tuple[Check, ...]:
-    """The table, and the checks of features: each after the last check of its group, or at the end."""
-    found = list(CHECKS)
-    for check in (check for part in parts("checks", Checks) for check in part.checks):
-        places = [number for number, other in enumerate(found, 1) if other.group == check.group]
-        found.insert(max(places, default=len(found)), check)
-    return tuple(found)
+    """The table and the checks of features, in the order of `GROUPS`."""
+    found = (*CHECKS, *(check for part in parts("checks", Checks) for check in part.checks))
+    return tuple(sorted(found, key=lambda check: GROUPS.index(check.group)))
 
 
 @dataclass(frozen=True, slots=True)

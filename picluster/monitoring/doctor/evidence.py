@@ -7,12 +7,14 @@ need it report that.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import TypeVar
 
 from picluster.agent.install.agent import CONFIGURATION
-from picluster.backup.places import RECORDS
+from picluster.core.model.backup import RECORDS
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.local_network import Ear
 from picluster.core.model.serialization import Plain, rebuilt
@@ -24,8 +26,6 @@ from picluster.discovery.scan.matching import found_among
 from picluster.errors import ControlError
 from picluster.provision.facts import Facts, Question
 from picluster.provision.node_context import LOOKED_AT
-from picluster.sites.certificates.renewal import Store
-from picluster.sites.names import NamesSeen
 
 __all__ = [
     "AGENT",
@@ -38,6 +38,7 @@ __all__ = [
     "Evidence",
     "ExaminedNode",
     "Fixed",
+    "Gatherer",
     "Keeping",
     "Network",
     "PowerSaving",
@@ -215,6 +216,17 @@ class Keeping:
     """When this was checked."""
 
 
+Found = TypeVar("Found")
+
+
+@dataclass(frozen=True, slots=True)
+class Gatherer:
+    """Finds on the controller what the checks of a feature need."""
+
+    gather: Callable[[Path, Inventory, Keeping], object | None]
+    """Gets the inventory with its path, and the state of its secrets. Returns None where the feature is not used."""
+
+
 @dataclass(frozen=True, slots=True)
 class Evidence:
     """Everything that the checks may use."""
@@ -228,12 +240,14 @@ class Evidence:
     unreached: Mapping[str, Unreached] = field(default_factory=dict)
     network: Network | None = None
     keeping: Keeping | None = None
-    certificates: Store | None = None
-    """Those of the cluster's sites; None where there are no sites."""
-    site_names: NamesSeen | None = None
-    """As the controller finds them; None where there are no sites."""
+    gathered: tuple[object, ...] = ()
+    """What the controller has found for the checks of features."""
     program: str = "picluster"
     """How root calls picluster on this machine."""
+
+    def found(self, kind: type[Found]) -> Found | None:
+        """The gathered value of this type, if there is one."""
+        return next((value for value in self.gathered if isinstance(value, kind)), None)
 
     def owner(self, mac: str) -> str:
         """The node whose interface that is; empty for machines outside the cluster."""

@@ -24,13 +24,14 @@ from collections.abc import Sequence
 from contextlib import ExitStack, nullcontext, suppress
 from pathlib import Path
 
-from picluster.agent.configuration import read_inventory
+from picluster.core.console.dialogue import tell, typed
 from picluster.core.model.inventory import FloatingAddress, Inventory
 from picluster.core.model.services import Run, Service
 from picluster.core.system.termination import as_interrupts
 from picluster.errors import AccessError, PiclusterError
 from picluster.failover.system.address_probe import PORT, TcpProber
 from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory, named
+from picluster.inventory.files import read_inventory
 from picluster.inventory.value_reader import suggestion
 from picluster.power.commands.outlet_options import outlet, own_boot_id, warn
 from picluster.power.drill import text as telling
@@ -38,7 +39,7 @@ from picluster.power.drill.drill import BEFORE_NS, LOOK_S, WAYS, Drill, DrillPla
 from picluster.power.drill.outage import longest_outage
 from picluster.power.drill.past_drills import history_of, read, remember
 from picluster.power.drill.service_outage import ANSWER_S, ServiceOutage, parts_of, port_of, start_ms
-from picluster.provision.commands.console import Lines, Quiet, tell, typed
+from picluster.provision.commands.console import Lines, Quiet
 from picluster.provision.commands.ssh_session import Session, alone, session
 
 CLIENT_NS = 10_000_000

@@ -6,11 +6,11 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
+from picluster.core.console.dialogue import tell
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.power import Commands, Plug
 from picluster.power.outlets import Outlet, read_secret
 from picluster.power.system.devices import outlet_of
-from picluster.provision.commands.console import tell
 from picluster.provision.secrets import place_of
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")

@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any
 
 from picluster.agent.commands.own_machine import add_own_machine, own_agreed
+from picluster.core.console.dialogue import confirmed, show_lines, tell
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.system.termination import as_interrupts
 from picluster.errors import PiclusterError
@@ -30,7 +31,7 @@ from picluster.power.commands.outlet_options import outlet, own_boot_id, warn, w
 from picluster.power.outlets import Outlet, Pace, cycle, on_each, switch, together
 from picluster.power.reboot_order import why_not_dark
 from picluster.provision.commands.chosen_nodes import chosen, names, opened
-from picluster.provision.commands.console import confirmed, show_lines, tell, watcher_for
+from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import add_yes, alone, session, success
 from picluster.provision.nodes.pool import Outcome
 

@@ -11,9 +11,10 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from picluster.core.model.inventory import Inventory, Node
+from picluster.power.commands.node_actions import Deed, add_nodes, carry_out
 from picluster.power.reboot_order import reboot_all, reboot_rolling
 from picluster.power.rolling import Rolling
-from picluster.provision.commands.ssh_session import Deed, Session, add_nodes, carry_out
+from picluster.provision.commands.ssh_session import Session
 from picluster.provision.nodes.pool import Outcome
 
 

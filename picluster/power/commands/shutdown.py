@@ -13,9 +13,10 @@ from collections.abc import Mapping, Sequence
 
 from picluster.agent.clients.health import judge
 from picluster.core.model.inventory import Inventory, Node
+from picluster.power.commands.node_actions import Deed, add_nodes, carry_out
 from picluster.power.reboot_order import shut_down
 from picluster.power.rolling import Rolling, holders_of
-from picluster.provision.commands.ssh_session import Deed, Session, add_nodes, carry_out
+from picluster.provision.commands.ssh_session import Session
 from picluster.provision.nodes.pool import Outcome
 
 

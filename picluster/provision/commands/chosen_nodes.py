@@ -9,10 +9,10 @@ import argparse
 from collections.abc import Sequence
 from pathlib import Path
 
-from picluster.agent.configuration import read_inventory
 from picluster.core.model.inventory import DEFAULT_SSH_PORT, DEFAULT_USER, Inventory, Node
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import find_inventory, inventories
+from picluster.inventory.files import read_inventory
 from picluster.inventory.value_reader import suggestion
 from picluster.provision.secrets import Secrets
 from picluster.provision.ssh.host_keys import Confirm, Trust

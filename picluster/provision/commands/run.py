@@ -16,12 +16,13 @@ import json
 import shlex
 from collections.abc import Mapping, Sequence
 
+from picluster.core.console.dialogue import tell
 from picluster.core.console.time_arguments import length_s
 from picluster.core.model.inventory import Node
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import add_inventory_option
 from picluster.provision.commands.chosen_nodes import add_limit, chosen, command_of, opened
-from picluster.provision.commands.console import Prefixed, Quiet, tell
+from picluster.provision.commands.console import Prefixed, Quiet
 from picluster.provision.commands.ssh_session import session
 from picluster.provision.nodes.pool import Outcome
 from picluster.provision.nodes.progress import Kind, Progress

@@ -6,18 +6,17 @@ import argparse
 import getpass
 import os
 import platform
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from picluster.agent.commands.own_machine import add_own_machine, own_agreed, own_node
+from picluster.core.console.dialogue import tell
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import AccessError
-from picluster.inventory.commands.inventory_option import add_inventory_option
-from picluster.provision.commands.chosen_nodes import add_limit, chosen, opened, target, trust_of
-from picluster.provision.commands.console import Quiet, confirmed, show_lines, tell, watcher_for
+from picluster.provision.commands.chosen_nodes import target, trust_of
+from picluster.provision.commands.console import Quiet
 from picluster.provision.lock import locked
 from picluster.provision.nodes.pool import Interrupted, NodePool, Outcome
 from picluster.provision.nodes.prompts import Prompts
@@ -115,50 +114,6 @@ class WayIn:
         answer = self._prompts.ask(question, secret=False).strip().lower()
         self._trusts_all = answer in {"a", "all"}
         return self._trusts_all or answer in {"y", "yes"}
-
-
-# ── actions ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
-
-
-@dataclass(frozen=True, slots=True)
-class Deed:
-    """An action on all or some nodes, after a confirmation."""
-
-    verb: str
-    question: Callable[[Inventory, Sequence[Node]], str]
-    do: Callable[[Session, Sequence[Node]], Mapping[str, Outcome[None]]]
-    done: str
-    """The result for a node: `is back`."""
-
-
-def add_nodes(parser: argparse.ArgumentParser) -> None:
-    """Add the options of such an action."""
-    add_inventory_option(parser)
-    add_limit(parser)
-    add_yes(parser)
-    add_own_machine(parser)
-
-
-def carry_out(deed: Deed, arguments: argparse.Namespace) -> int:
-    """Ask, lock the cluster, run the action, and print a line for each node; returns the exit code. This machine comes
-    last, and only if all others succeeded, since the action ends this command too."""
-    path, inventory = opened(arguments)
-    nodes = chosen(inventory, arguments.limit)
-    names = [node.name for node in nodes]
-    agreed = confirmed(deed.question(inventory, nodes), arguments)
-    if not agreed or not own_agreed(inventory, names, arguments, deed.verb):
-        tell("nothing was done")
-        return 0
-    own = own_node(inventory)
-    with alone(path, deed.verb), session(path, inventory, watcher_for(nodes)) as there:
-        others = [node for node in nodes if node.name != own]
-        outcomes = dict(deed.do(there, others)) if others else {}
-        if len(others) < len(nodes) and all(outcome.ok for outcome in outcomes.values()):
-            outcomes |= deed.do(there, [node for node in nodes if node.name == own])
-        elif len(others) < len(nodes):
-            tell(f"{own}, this machine, was left as it is, since not all others succeeded")
-    show_lines(*outcome_lines(outcomes, deed.done))
-    return success(outcomes.values())
 
 
 # ── results ─────────────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -20,7 +20,11 @@ from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.plan import Change
 from picluster.provision.steps import Blob, Step, StoredBlob, encoded
 
-__all__ = ["Applied", "Labelled", "Tell", "ask_facts", "ask_signs", "labelled", "obey", "undo"]
+__all__ = ["FACTS_S", "Applied", "Labelled", "Tell", "ask_facts", "ask_signs", "labelled", "obey", "undo"]
+
+FACTS_S = 90.0
+"""How long a node may be silent when asked for its facts: a Pi Zero compiles the program first, and dpkg is slow on old
+cards."""
 
 Tell = Callable[[Progress], None]
 MEGABYTE = 1_000_000

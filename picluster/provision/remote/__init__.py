@@ -59,8 +59,10 @@ def payload() -> bytes:
     that line numbers stay the same."""
     here = Path(__file__).parent
     sources = {
-        f"{__name__}.{path.stem}": LEFT_OUT.sub(lambda found: "\n" * found[0].count("\n"), path.read_text(encoding="utf-8"))
-        for path in sorted(here.glob("*.py"))
+        ".".join((__name__, *path.relative_to(here).with_suffix("").parts)): LEFT_OUT.sub(
+            lambda found: "\n" * found[0].count("\n"), path.read_text(encoding="utf-8")
+        )
+        for path in sorted(here.rglob("*.py"))
         if path.stem != "__init__"
     }
     return zlib.compress(json.dumps(sources).encode(), 9)

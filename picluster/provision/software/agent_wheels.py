@@ -48,10 +48,10 @@ __all__ = ["cache_directory", "own_wheel", "wheels_for"]
 
 NAME = "picluster-toolkit"
 PROGRAMS = b"[console_scripts]\npicluster = picluster.cli.main:main\n"
-DATA = ("py.typed", "agent/systemd/*", "web/files/*")
+DATA = ("py.typed", "*/systemd/*", "monitoring/web/files/*")
 """Files of the package that are not Python, but needed on a node, as in pyproject.toml."""
-STAYS_HERE = ("dashboard", "lab", "simulated")
-"""Packages that no node needs: they use libraries for the console, or simulate Pis."""
+STAYS_HERE = ("lab",)
+"""Packages that no node needs."""
 BUILT_HERE = "-linux_"
 """In the tag of wheels that were compiled on this machine, against its own libraries."""
 

@@ -1,1 +1,39 @@
 """Checks of services for `picluster doctor`."""
+
+from picluster.monitoring.doctor.checks import Check, Checks
+from picluster.services.checks import name_servers, running, shared_folders, volumes
+
+PART = Checks(
+    (
+        Check("running", "services", "clients of the address need its service", running.running),
+        Check(
+            "second node",
+            "services",
+            "a service survives the failure of its Pi only if another one can run it",
+            running.spare,
+        ),
+        Check("volume space", "services", "a service cannot write to a full volume", volumes.space),
+        Check("card wear", "services", "SD cards wear out by what is written to them", volumes.wear),
+        Check("kernel modules", "services", "the data of a service cannot move to a node without them", running.kernels),
+        Check("DNS devices", "services", "devices ask the DNS server that the router names", name_servers.clients),
+        Check(
+            "DNS by IPv6",
+            "services",
+            "devices that know another DNS server ask it, and miss the names and filters of yours",
+            name_servers.announced,
+        ),
+        Check(
+            "DNS of the nodes",
+            "services",
+            "while your own DNS server is down, a node that asks no other installs nothing and sets no clock",
+            name_servers.dependent,
+        ),
+        Check(
+            "shared databases",
+            "services",
+            "SQLite needs locks and shared memory that do not work between machines: it hangs or loses data",
+            shared_folders.databases,
+        ),
+        Check("maintenance", "services", "during maintenance no service is started or moved", running.maintenance),
+    )
+)

@@ -14,16 +14,16 @@ from functools import cache
 from importlib import resources
 from pathlib import Path
 
-from picluster.agent.configuration import read_document
+from picluster.core.console.dialogue import tell
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import create_file, replace_file
 from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.inventory.files import read_document
 from picluster.inventory.value_reader import suggestion
 from picluster.monitoring.web.files import shipped
 from picluster.monitoring.web.settings import Http
-from picluster.provision.commands.console import tell
 from picluster.provision.secrets import place_of
 from picluster.services.commands.service_answers import answered
 from picluster.services.install.service_files import OWN_SECRETS

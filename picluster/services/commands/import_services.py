@@ -12,15 +12,15 @@ from dataclasses import replace
 from ipaddress import IPv4Address
 from pathlib import Path
 
-from picluster.agent.configuration import read_document
+from picluster.core.console.dialogue import show_lines
 from picluster.core.model.encoding import decode
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import replace_file
 from picluster.errors import InventoryError, Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.inventory.files import read_document
 from picluster.inventory.toml.syntax import parse, plain
-from picluster.provision.commands.console import show_lines
 from picluster.provision.secrets import OPEN_TO_OTHERS, place_of
 from picluster.provision.steps import SMALL_BYTES
 from picluster.services.commands.add_service import write

@@ -15,9 +15,10 @@ import json
 from collections.abc import Iterator, Sequence
 
 from picluster.agent.commands.agent_commands import add_run_dir, asks_here
+from picluster.core.console.dialogue import show_lines
 from picluster.core.model.snapshot import NodeView
 from picluster.inventory.commands.inventory_option import add_inventory_option
-from picluster.provision.commands.console import show_lines, watcher_for
+from picluster.provision.commands.console import watcher_for
 from picluster.services.commands.services import Here
 from picluster.services.control import Cluster, Remote
 from picluster.services.maintenance_switch import maintain

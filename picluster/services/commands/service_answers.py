@@ -10,11 +10,12 @@ from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Address
 from pathlib import Path
 
-from picluster.controller.setup.draft import high_addresses
+from picluster.core.console.dialogue import tell, typed
 from picluster.core.model.inventory import Inventory
-from picluster.discovery.system.local_network import occupied, time_zone, uplink
+from picluster.core.model.local_network import high_addresses
+from picluster.core.system.time_zones import time_zone
+from picluster.discovery.system.local_network import occupied, uplink
 from picluster.errors import PiclusterError
-from picluster.provision.commands.console import tell, typed
 from picluster.provision.secrets import OPEN_TO_OTHERS
 from picluster.services.install.service_files import OWN_SECRETS
 from picluster.services.recipes.question import (

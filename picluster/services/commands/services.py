@@ -23,7 +23,8 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from picluster.agent.commands.agent_commands import add_run_dir, agent_status, asks_here, tell_agent
-from picluster.agent.commands.observer_session import add_observing, joined
+from picluster.agent.commands.observer_session import add_observing, joined, observed, seconds
+from picluster.core.console.dialogue import show_lines
 from picluster.core.console.time_arguments import count
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Node
@@ -31,11 +32,11 @@ from picluster.core.model.serialization import plain
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.maintenance import told_maintenance
 from picluster.core.texts.services import severity, told_failover, told_place, told_reason, told_successor
-from picluster.dashboard.commands.status import observed, seconds, told, unheard
+from picluster.dashboard.commands.status import told, unheard
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import add_inventory_option
 from picluster.inventory.value_reader import suggestion
-from picluster.provision.commands.console import Prefixed, show_lines, watcher_for
+from picluster.provision.commands.console import Prefixed, watcher_for
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.privileges import READS_JOURNAL
 from picluster.provision.nodes.run_command import run_everywhere, worst

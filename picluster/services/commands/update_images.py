@@ -5,11 +5,11 @@ from __future__ import annotations
 import argparse
 import json
 
-from picluster.agent.configuration import read_inventory
+from picluster.core.console.dialogue import tell
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.inventory.files import read_inventory
 from picluster.inventory.value_reader import suggestion
-from picluster.provision.commands.console import tell
 from picluster.services.commands.container_images import container_images, notes_path
 
 __all__ = ["update_images"]

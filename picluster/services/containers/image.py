@@ -16,13 +16,11 @@ from typing import Any
 
 from picluster.errors import ProvisionError
 from picluster.provision.facts import Facts
-from picluster.provision.steps import Blob
 
 __all__ = [
     "INDEX_TYPES",
     "MANIFEST_TYPES",
     "Layer",
-    "NodeImage",
     "Reference",
     "chosen_manifest",
     "platforms_of",
@@ -70,23 +68,6 @@ class Layer:
     digest: str
     """SHA-256, hexadecimal."""
     size: int
-
-
-@dataclass(frozen=True, slots=True)
-class NodeImage:
-    """The variant of an image for one node."""
-
-    reference: str
-    """As in the inventory, with its registry."""
-    number: str
-    """Podman's ID of it: the SHA-256 of its configuration, hexadecimal."""
-    manifest: bytes
-    digest: str
-    """The manifest's SHA-256, hexadecimal."""
-    parts: tuple[Blob, ...]
-    """Its configuration and layers."""
-    volumes: tuple[str, ...] = ()
-    """The paths that it declares as VOLUME."""
 
 
 def platforms_of(facts: Facts) -> tuple[tuple[str, str], ...]:

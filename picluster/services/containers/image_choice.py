@@ -21,11 +21,11 @@ from picluster.core.model.file_format import newer_format
 from picluster.core.model.inventory import Inventory
 from picluster.errors import ImageError, PiclusterError, ProvisionError
 from picluster.provision.facts import Facts
+from picluster.provision.node_context import NodeImage, services_of
 from picluster.provision.plan import Plan
 from picluster.provision.steps import LoadImage, StoredBlob
 from picluster.services.containers.image import (
     Layer,
-    NodeImage,
     Reference,
     chosen_manifest,
     platforms_of,
@@ -33,7 +33,6 @@ from picluster.services.containers.image import (
     read_layers,
     read_volumes,
 )
-from picluster.services.install.desired_services import services_of
 
 __all__ = ["ContainerImages", "Notes", "Registry", "read_notes", "written_notes"]
 

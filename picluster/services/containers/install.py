@@ -14,11 +14,11 @@ from picluster.core.model.containers import IMAGES, Container
 from picluster.core.model.services import Run, Service
 from picluster.provision import steps
 from picluster.provision.facts import Facts, Question
+from picluster.provision.node_context import NodeImage
 from picluster.provision.plan import Change
 from picluster.provision.resources import HEADING
 from picluster.provision.restarts import Effect
 from picluster.services.containers.container_mounts import STARTER, device_option, mounts_of, option_values
-from picluster.services.containers.image import NodeImage
 
 __all__ = ["PACKAGES", "UNKNOWN", "ContainerImage", "DataDirectory", "image_marker", "old_images", "unit_path", "unit_text"]
 

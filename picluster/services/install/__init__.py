@@ -1,1 +1,6 @@
 """What `picluster up` installs for services: packages, files, units, and the executor."""
+
+from picluster.provision.needs import Needs
+from picluster.services.install.executor import resources
+
+PART = Needs(daemons=lambda context, agent: resources(context, (agent.software, agent.account)))

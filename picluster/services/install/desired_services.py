@@ -14,12 +14,11 @@ from picluster.core.model.containers import VOLUME_CLIENT, place_of
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import Run, Service, drain_unit, slice_of, start_condition
 from picluster.provision.facts import Question
-from picluster.provision.node_context import NodeContext
+from picluster.provision.node_context import NodeContext, NodeImage, services_of
 from picluster.provision.resources import HEADING, Resource, TextFile
 from picluster.provision.settings import Packages
 from picluster.services.containers import install as containers
 from picluster.services.containers.container_mounts import STARTER, STARTER_TEXT, mounts_of
-from picluster.services.containers.image import NodeImage
 from picluster.services.containers.install import (
     UNKNOWN,
     ContainerImage,
@@ -45,18 +44,13 @@ from picluster.volumes.install import volume_disks, volume_space
 from picluster.volumes.install.volume_sizes import size_notes
 from picluster.volumes.install.volume_space import COPIES
 
-__all__ = ["conditions", "files", "handlers", "notes", "packages", "question", "services_of"]
+__all__ = ["conditions", "files", "handlers", "notes", "packages", "question"]
 
 PART = "services"
 COPYING, MIRRORING = ("btrfs-progs",), ("drbd-utils", "e2fsprogs")
 """Packages for volumes that are copied by snapshots, and for mirrored ones."""
 UNIT_FILES = "/etc/systemd/"
 MEGABYTE = 1_000_000
-
-
-def services_of(inventory: Inventory, node: Node) -> tuple[Service, ...]:
-    """The services that the inventory plans for a node, regardless of its devices and memory."""
-    return tuple(one for one in inventory.services if node.name in {able.name for able in inventory.candidates(one)})
 
 
 def question(inventory: Inventory, node: Node) -> Question:

@@ -7,15 +7,10 @@ It follows the agent. When the agent restarts, it hands its addresses over, so n
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
-from picluster.provision import steps
-from picluster.provision.facts import Facts, Question
-from picluster.provision.node_context import NodeContext
-from picluster.provision.plan import Change
+from picluster.provision.node_context import NodeContext, services_of
 from picluster.provision.resources import Dependency, Resource, TextFile
-from picluster.provision.restarts import Service
-from picluster.services.install.desired_services import services_of
+from picluster.provision.restarts import Retired, Service
 
 __all__ = ["resources"]
 
@@ -32,21 +27,3 @@ def resources(context: NodeContext, needed: tuple[Dependency, ...]) -> Iterator[
         yield from (unit, Service(PART, UNIT, (*needed, unit)))
     else:
         yield Retired(PART, UNIT, PATH)
-
-
-@dataclass(frozen=True, slots=True)
-class Retired:
-    """A unit of picluster that is no longer needed."""
-
-    part: str
-    name: str
-    path: str
-
-    @property
-    def question(self) -> Question:
-        return Question(files=(self.path,))
-
-    def changes(self, facts: Facts) -> Iterator[Change]:
-        if self.path in facts.files:
-            done = (steps.ChangeUnit(self.name, enabled=False, state="stopped"), steps.Remove(self.path))
-            yield Change(self.part, self.name.removesuffix(".service"), "is no longer needed", done)

@@ -18,7 +18,7 @@ ROOT_SOON_S = 365 * 86_400
 
 
 def look(evidence: Evidence) -> Iterator[Finding]:
-    store = evidence.certificates
+    store = evidence.found(Store)
     if store is None:
         return
     up = f"picluster up {evidence.place}"

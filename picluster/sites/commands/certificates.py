@@ -17,10 +17,10 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from picluster.agent.configuration import read_inventory
 from picluster.core.system.files import create_file
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory
+from picluster.inventory.files import read_inventory
 from picluster.sites.certificates.devices import SYSTEMS
 from picluster.sites.certificates.page import root_file
 from picluster.sites.certificates.renewal import Origin, Root, Store, date, refusal, shortcoming
@@ -39,7 +39,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    from picluster.provision.commands.console import show_lines  # noqa: PLC0415  loaded where it is wanted
+    from picluster.core.console.dialogue import show_lines  # noqa: PLC0415  loaded where it is wanted
     from picluster.sites.commands.site_certificates import certificates_of, site_names  # noqa: PLC0415  as above
 
     path = find_inventory(arguments.inventory)

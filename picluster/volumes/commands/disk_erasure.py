@@ -7,11 +7,11 @@ import argparse
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from picluster.core.console.dialogue import tell, typed
 from picluster.core.model.inventory import Inventory
 from picluster.errors import AccessError, PiclusterError
-from picluster.provision.commands.console import tell, typed
 from picluster.provision.facts import DiskFact, Facts
-from picluster.services.install.desired_services import services_of
+from picluster.provision.node_context import services_of
 from picluster.volumes.install.volume_disks import NodeDisk, serials, unconfirmed
 
 __all__ = ["Erasure", "add_erase"]

@@ -19,10 +19,10 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from picluster.core.console.dialogue import tell
 from picluster.core.texts.amounts import duration
 from picluster.core.texts.copies import told_sending
 from picluster.errors import PiclusterError
-from picluster.provision.commands.console import tell
 from picluster.volumes.daemon.client import obey
 from picluster.volumes.system.replicator_socket import ask_replicator
 

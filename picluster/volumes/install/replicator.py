@@ -9,8 +9,7 @@ from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.provision.node_context import NodeContext
 from picluster.provision.resources import Absent, Dependency, Resource, TextFile
-from picluster.provision.restarts import Service
-from picluster.services.install.executor import Retired
+from picluster.provision.restarts import Retired, Service
 from picluster.volumes.install.volume_sizes import VolumeSize
 
 __all__ = ["copied_volumes", "resources"]

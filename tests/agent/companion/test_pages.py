@@ -22,7 +22,7 @@ from picluster.core.ports import Order
 from picluster.core.system.files import replace_file
 from picluster.core.system.network.http_server import listen
 from picluster.core.system.signals import Signals
-from picluster.dashboard.example import HEALTHY
+from tests.dashboard.example import HEALTHY
 from tests.patience import until
 
 

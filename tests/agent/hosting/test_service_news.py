@@ -6,7 +6,7 @@ from picluster.agent.observation.snapshot_diff import SnapshotDiff
 from picluster.core.model.events import Severity
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ServiceNodeView
-from picluster.dashboard.example import SCENES
+from tests.dashboard.example import SCENES
 
 SCENE = SCENES["services"]
 

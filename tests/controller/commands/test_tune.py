@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from picluster.agent.configuration import read_inventory
 from picluster.cli.main import main
 from picluster.controller.commands import tune
 from picluster.core.model.serialization import plain
 from picluster.failover.tuning.measurement import Measurement
+from picluster.inventory.files import read_inventory
 from tests.cli.test_verbs import picluster
 from tests.failover.tuning.test_advice import measured
 

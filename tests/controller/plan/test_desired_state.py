@@ -11,9 +11,10 @@ import pytest
 
 from picluster.agent.system.sensors.calls import FIRMWARE
 from picluster.controller.plan.desired_state import PARTS, questions, wanted
+from picluster.controller.plan.node_plan import plan_for, unasked
 from picluster.inventory import load
 from picluster.lights.boards import wiring_of
-from picluster.provision.compare import plan_for, question, unasked
+from picluster.provision.compare import question
 from picluster.provision.facts import AgentFact, Facts, InterfaceFact, UnitFact, covers
 from picluster.provision.plan import NodePlan, Plan
 from picluster.provision.steps import encoded

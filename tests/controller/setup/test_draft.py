@@ -7,10 +7,10 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.controller.setup.draft import Draft, NewAddress, NewNode, high_addresses, named, written
+from picluster.controller.setup.draft import Draft, NewAddress, NewNode, named, written
 from picluster.controller.setup.proposal import free_addresses, fresh_pis, nodes_of, proposed, with_address
 from picluster.core.model.inventory import Inventory, Role
-from picluster.core.model.local_network import Neighbour, Service, Uplink
+from picluster.core.model.local_network import Neighbour, Service, Uplink, high_addresses
 from picluster.discovery.scan.hosts import Host, gathered
 from picluster.errors import InventoryError
 from picluster.inventory import load

@@ -11,8 +11,8 @@ from picluster.core.console.canvas import Frame
 from picluster.core.console.recent_history import TEMPERATURE, TRIP, Past
 from picluster.core.model.messages import Cause
 from picluster.core.model.snapshot import ClusterSnapshot, MoveView
-from picluster.dashboard.example import HEALTHY, WEB, node
 from picluster.dashboard.panels.sparkline import course
+from tests.dashboard.example import HEALTHY, WEB, node
 
 S = 1_000_000_000
 

@@ -13,9 +13,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from picluster.agent.configuration import read_inventory
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.core.model.snapshot import ClusterSnapshot, Health, MoveView, NodeState
+from picluster.inventory.files import read_inventory
 
 EXAMPLES = sorted((Path(__file__).parents[3] / "inventory").glob("*.toml"))
 

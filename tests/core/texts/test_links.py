@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from picluster.core.texts.links import Way, faults, ways
-from picluster.dashboard.example import HEALTHY, SILENT, hearing
+from tests.dashboard.example import HEALTHY, SILENT, hearing
 
 
 def test_all_is_well_and_nothing_is_said() -> None:

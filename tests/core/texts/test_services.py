@@ -10,7 +10,7 @@ from picluster.core.model.snapshot import NodeState, QuorumView, ServiceNodeView
 from picluster.core.texts.services import severity, told_place, told_reason, told_successor
 from picluster.core.texts.summary import summary
 from picluster.core.texts.summary_sentence import sentence
-from picluster.dashboard.example import SCENES
+from tests.dashboard.example import SCENES
 
 SCENE = SCENES["services"]
 HOME, NAMES, PHOTOS = SCENE.services

@@ -7,7 +7,7 @@ import pytest
 from picluster.core.texts.amounts import duration, milliseconds, number
 from picluster.core.texts.summary import summary
 from picluster.core.texts.summary_sentence import tally
-from picluster.dashboard.example import stack
+from tests.dashboard.example import stack
 
 
 @pytest.mark.parametrize(

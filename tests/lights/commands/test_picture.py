@@ -10,12 +10,12 @@ from rich.style import Style
 
 from picluster.core.console.canvas import Frame
 from picluster.core.console.glyphs import ASCII
-from picluster.core.console.palette import LAMPS
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.model.vitals import Vitals
-from picluster.dashboard.example import SCENES
 from picluster.lights.boards import BOARDS, Colour, Wiring
 from picluster.lights.commands.picture import boards
+from picluster.lights.lamp_glyphs import LAMPS
+from tests.dashboard.example import SCENES
 
 HEALTHY = SCENES["healthy"]
 TRAFFIC = Wiring("traffic-light", BOARDS["traffic-light"].lamps)

@@ -15,17 +15,16 @@ import signal
 import socket
 import struct
 import time
-from pathlib import Path
 
 import pytest
 
-import picluster
 from picluster.core.model.services import slice_of, start_condition
 from picluster.lab.booted import disk
 from picluster.lab.booted.hardware import USUAL
 from picluster.lab.booted.machines import CONTROLLER, MachineWorld, run_world
 from picluster.lab.demo import report as demo_report
 from picluster.lab.sample_service import Runs
+from picluster.provision.software.unit_files import unit_files
 from tests.conftest import ROWS
 from tests.machines.support.stage import LOG_LINES, WEB, MachineStage, refused
 from tests.own_network import outside
@@ -33,7 +32,6 @@ from tests.scenarios.stage import Setting, pause_ms, until_it_counts
 
 __all__ = ["WEB", "ServicesStage", "services"]
 
-UNITS = Path(picluster.__file__).parent / "agent" / "systemd"
 WHOLE_S = 150.0
 LISTENER = ("10.77.0.4", 7_070)
 SIGN = struct.Struct("<8sQQ")
@@ -82,7 +80,7 @@ class ServicesWorld(MachineWorld):
         disk.put(self._shared / "opt/writer.py", PROGRAM)
         disk.put(units / "writer.service", UNIT)
         disk.put(units / "writer.service.d/picluster.conf", DROP_IN)
-        disk.put(units / EXECUTOR, (UNITS / EXECUTOR).read_text(encoding="utf-8"))
+        disk.put(units / EXECUTOR, unit_files()[EXECUTOR])
         for unit in ("writer.service", EXECUTOR):
             (units / "multi-user.target.wants" / unit).symlink_to(f"/etc/systemd/system/{unit}")
 

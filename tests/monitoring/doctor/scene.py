@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from picluster import __version__
-from picluster.backup.places import RECORDS
+from picluster.core.model.backup import RECORDS
 from picluster.core.model.inventory import Role
 from picluster.core.model.local_network import Ear, Echo
 from picluster.core.model.services import Run, ServiceState
@@ -188,8 +188,10 @@ HEALTHY = Evidence(
         hosts=gathered([agent("home", name, address(name)) for name in NAMES], ()), ears=(Ear("eth0", Echo.HEARD),)
     ),
     keeping=Keeping("home.secrets", newest="cluster.key", changed_s=NOW_S - 30 * 86_400, copied_s=NOW_S, looked_s=NOW_S),
-    certificates=Store(NOW_S, "home.secrets", {"home": ROOT}, {"photos.home": CERTIFICATE}, ("photos.home",)),
-    site_names=NamesSeen("192.168.1.50", {"photos.home": ("192.168.1.50",)}),
+    gathered=(
+        Store(NOW_S, "home.secrets", {"home": ROOT}, {"photos.home": CERTIFICATE}, ("photos.home",)),
+        NamesSeen("192.168.1.50", {"photos.home": ("192.168.1.50",)}),
+    ),
 )
 
 

@@ -7,8 +7,8 @@ from typing import Any
 
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 from picluster.core.model.vitals import Vitals
-from picluster.dashboard.example import SCENES
 from picluster.monitoring.web.routes import Routes
+from tests.dashboard.example import SCENES
 
 ALL: dict[str, Any] = {field.name: True if "bool" in str(field.type) else 1 for field in fields(Vitals)}
 MEASURED = Vitals(**{**ALL, "temperature_c": 81.5, "throttled": 0x50005, "load_percent": 55})

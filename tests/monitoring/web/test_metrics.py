@@ -13,11 +13,11 @@ from picluster.core.model.serialization import Plain
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, MoveView, ServiceNodeView
 from picluster.core.model.vitals import Vitals
-from picluster.dashboard.example import SCENES, WEB, hearing
 from picluster.monitoring.web.board_metrics import MEASURES
 from picluster.monitoring.web.counters import MoveCounters
 from picluster.monitoring.web.exposition import Family, Kind, exposition
 from picluster.monitoring.web.metrics import families
+from tests.dashboard.example import SCENES, WEB, hearing
 from tests.monitoring.web.scene import HOT, site_of
 from tests.needs import need
 

@@ -8,9 +8,9 @@ import pytest
 
 from picluster.core.model.serialization import rebuilt
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.dashboard.example import HEALTHY, NO_QUORUM, SILENT
 from picluster.errors import ControlError
 from picluster.monitoring.web.routes import Routes
+from tests.dashboard.example import HEALTHY, NO_QUORUM, SILENT
 from tests.monitoring.web.scene import HOT, site_of
 
 

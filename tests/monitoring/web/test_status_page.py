@@ -10,11 +10,11 @@ from html.parser import HTMLParser
 import pytest
 
 from picluster.core.model.snapshot import NodeState
-from picluster.dashboard.example import HEALTHY, NO_QUORUM, SCENES, SILENT
 from picluster.lights.state_colours import IDENTIFYING, LIGHTS, Pattern, lit
 from picluster.monitoring.web.files import shipped
 from picluster.monitoring.web.lamp_styles import lamp_kind, lamp_styles
 from picluster.monitoring.web.markup import VOID, Markup, element
+from tests.dashboard.example import HEALTHY, NO_QUORUM, SCENES, SILENT
 from tests.monitoring.web.scene import HOT, site_of
 
 

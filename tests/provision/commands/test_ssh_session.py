@@ -15,12 +15,13 @@ from typing import cast
 
 import pytest
 
+from picluster.core.console.dialogue import painted, typed
 from picluster.core.model.inventory import Access, Node
 from picluster.errors import AccessError, PiclusterError
 from picluster.failover.wire import Keyring
 from picluster.lab.processes import environment
 from picluster.provision.commands.chosen_nodes import chosen, command_of, names, target
-from picluster.provision.commands.console import Lines, Prefixed, painted, typed
+from picluster.provision.commands.console import Lines, Prefixed
 from picluster.provision.commands.run import as_json, failures, line_of
 from picluster.provision.commands.ssh_session import WayIn, outcome_lines, success
 from picluster.provision.nodes.pool import Outcome

@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from picluster.agent.configuration import read_inventory
 from picluster.cli.main import main
+from picluster.inventory.files import read_inventory
 from picluster.services.commands import service_answers
 
 HOME = '# Mine.\n[cluster]\nname = "home"\n[network]\nsubnet = "192.168.1.0/24"\n[nodes.pi1]\n[nodes.pi2]\n[nodes.pi3]\n'

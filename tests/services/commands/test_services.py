@@ -16,13 +16,13 @@ from picluster.cli.main import main
 from picluster.core.model.executor_messages import Restart
 from picluster.core.model.serialization import plain
 from picluster.core.model.services import ServiceOrder
-from picluster.dashboard.example import HEALTHY, SCENES
 from picluster.provision.commands.console import Prefixed
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.prompts import Prompts
 from picluster.services.commands.services import lines_of, print_logs, show
 from tests.agent.support.workbench import Bench
 from tests.controller.shells import Answering, nodes_of
+from tests.dashboard.example import HEALTHY, SCENES
 
 HOME = '[services.home]\nunit = "home.service"\naddress = "web"\n'
 

@@ -5,12 +5,11 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.controller.plan.node_plan import plan_for
 from picluster.inventory import load
-from picluster.provision.compare import plan_for
-from picluster.provision.node_context import Source
+from picluster.provision.node_context import NodeImage, Source
 from picluster.provision.steps import Blob, LoadImage, MakeDirectory, RemoveImages, Write
 from picluster.services.containers.container_mounts import STARTER
-from picluster.services.containers.image import NodeImage
 from picluster.services.containers.install import image_marker, unit_text
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S, a_file
 

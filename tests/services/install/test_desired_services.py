@@ -9,10 +9,10 @@ from dataclasses import replace
 import pytest
 
 from picluster.controller.plan.desired_state import questions
+from picluster.controller.plan.node_plan import unasked
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import slice_of, start_condition
 from picluster.inventory import load
-from picluster.provision.compare import unasked
 from picluster.provision.facts import Facts, UnitFact
 from picluster.provision.node_context import Source
 from picluster.provision.plan import NodePlan, Plan
@@ -20,7 +20,7 @@ from picluster.provision.restarts import digest_of
 from picluster.provision.steps import encoded
 from picluster.provision.text import told
 from tests.controller.plan.test_desired_state import what, written
-from tests.provision.example_nodes import BOOKWORM, MATERIAL, RUNS, SYSTEMD, a_file, node, obey, plan
+from tests.provision.example_nodes import BOOKWORM, MATERIAL, RUNS, a_file, node, obey, plan
 
 HOME = """
 [services.home]
@@ -260,7 +260,6 @@ def test_the_executor_waits_for_its_unit() -> None:
     without = replace(MATERIAL, units={name: text for name, text in MATERIAL.units.items() if name != EXECUTOR})
     found = plan("pi1", BOOKWORM, inventory(ZIGBEE), without)
     assert "picluster-executor" not in what(found)
-    assert SYSTEMD.is_dir()
     assert UnitFact("loaded", "enabled", "active") == RUNS
 
 

@@ -19,8 +19,8 @@ from pathlib import Path
 import pytest
 
 import picluster
-from picluster.agent.configuration import read_inventory
 from picluster.cli.main import main
+from picluster.inventory.files import read_inventory
 from picluster.provision.secrets import Secrets
 from picluster.services.commands.add_service import recipes
 from picluster.services.install.service_files import read_service_files

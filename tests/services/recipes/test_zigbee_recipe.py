@@ -2,8 +2,8 @@
 
 import pytest
 
-from picluster.agent.configuration import read_inventory
 from picluster.cli.main import main
+from picluster.inventory.files import read_inventory
 from tests.provision.example_nodes import INVENTORY
 
 

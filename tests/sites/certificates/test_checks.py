@@ -16,7 +16,7 @@ def told(found, site="photos.home", root=ROOT):
     store = Store(NOW_S, "home.secrets", {"home": root} if root else {}, certificates, (site,))
     return [
         (one.verdict, f"{one.seen}. {one.mend}", one.command)
-        for one in look(Evidence([], place="home.toml", certificates=store))
+        for one in look(Evidence([], place="home.toml", gathered=(store,)))
     ]
 
 

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from picluster.controller.plan.desired_state import questions
+from picluster.controller.plan.node_plan import plan_for
 from picluster.errors import PiclusterError
 from picluster.inventory import load
-from picluster.provision.compare import plan_for
 from picluster.provision.steps import ChangeUnit, InstallPackages, Write
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S, a_file
 

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.controller.plan.node_plan import plan_for
 from picluster.inventory import load
-from picluster.provision.compare import plan_for
 from picluster.provision.facts import DiskFact
+from picluster.provision.node_context import services_of
 from picluster.provision.steps import FormatDisk, MakeDirectory
-from picluster.services.install.desired_services import services_of
 from picluster.volumes.install.volume_disks import unconfirmed
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S
 

@@ -7,11 +7,11 @@ from dataclasses import replace
 
 from picluster.core.model.serialization import Plain
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.dashboard.example import HEALTHY
 from picluster.errors import PowerError
 from picluster.inventory import load
 from picluster.monitoring.web.settings import Http
 from picluster.monitoring.web.worker.move_counts import MOST_TRIES, Counting
+from tests.dashboard.example import HEALTHY
 
 NAMES = [node.name for node in HEALTHY.nodes]
 INVENTORY = load("[cluster]\nname = 'home'\n" + "".join(f"[nodes.{name}]\n" for name in NAMES), "home.toml")

@@ -1,0 +1,62 @@
+"""Questions and messages of commands: answers typed at the terminal, and lines with problems in colour."""
+
+from __future__ import annotations
+
+import argparse
+import getpass
+import os
+import re
+import sys
+
+from picluster.errors import AccessError, PiclusterError
+
+__all__ = ["SIGN", "SIGNS", "confirmed", "painted", "show_lines", "tell", "typed"]
+
+SIGNS = {"✓": 32, "✗": 31, "!": 33, "→": 36, "OLDER": 31}
+"""The colours of signs in a line."""
+SIGN = re.compile(r"(?<!\S)(?P<sign>[✓✗!]|(?<=^    )→|OLDER)(?P<rest>(?:\s.*)?$)")
+
+
+def typed(question: str, *, secret: bool) -> str:
+    """Ask at the terminal. Raises AccessError if there is none."""
+    if sys.stdin is None or not sys.stdin.isatty():
+        raise AccessError(f"there is no terminal to answer at: {question.strip()}")
+    try:
+        if secret:
+            return getpass.getpass(question)
+        print(question, end="", file=sys.stderr, flush=True)
+        return sys.stdin.readline().strip()
+    except EOFError as error:
+        raise AccessError("nobody answered") from error
+
+
+def confirmed(question: str, arguments: argparse.Namespace) -> bool:
+    """Whether `--yes` is given or the user agrees. Raises PiclusterError without a terminal."""
+    if arguments.yes:
+        return True
+    try:
+        return typed(f"{question} [y/N] ", secret=False).lower() in {"y", "yes"}
+    except AccessError as error:
+        raise PiclusterError(f"there is no terminal to confirm at: {question} Confirm with --yes") from error
+
+
+def show_lines(*lines: str) -> None:
+    """Print lines, on a terminal with problems in colour."""
+    if sys.stdout.isatty() and "NO_COLOR" not in os.environ:
+        lines = tuple(painted(line) for line in lines)
+    print("\n".join(lines), flush=True)
+
+
+def painted(text: str) -> str:
+    """Colour each line from its sign on; for `✓` only the sign."""
+    return "\n".join(SIGN.sub(_paint, line, count=1) for line in text.split("\n"))
+
+
+def _paint(found: re.Match[str]) -> str:
+    sign, rest = found["sign"], found["rest"]
+    colour = SIGNS[sign]
+    return f"\x1b[{colour}m{sign}\x1b[0m{rest}" if sign == "✓" else f"\x1b[{colour}m{sign}{rest}\x1b[0m"
+
+
+def tell(text: str) -> None:
+    print(text, file=sys.stderr, flush=True)

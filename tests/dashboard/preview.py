@@ -1,0 +1,35 @@
+"""Draws the example scenes, for work on the dashboard without a cluster.
+
+python -m tests.dashboard.preview nodes     one module of `picluster.dashboard.panels`
+python -m tests.dashboard.preview screen    the whole screen
+python -m tests.dashboard.preview live      live; a digit selects a scene
+python -m tests.dashboard.preview svg       one scene as an SVG
+"""
+
+import contextlib
+import importlib
+import sys
+
+from rich.console import Console
+
+from picluster.dashboard import export, live, screen
+from tests.dashboard.example import DEMO_KEYS, SCENES, SILENT, Scenery, show
+
+
+def preview(what):
+    view = screen.View(keys=DEMO_KEYS)
+    if what == "screen":
+        for scene in SCENES.values():
+            Console().print(screen.render(scene, view))
+    elif what == "live":
+        scenery = Scenery()
+        with contextlib.suppress(KeyboardInterrupt):
+            live.run(scenery.snapshot, scenery)
+    elif what == "svg":
+        sys.stdout.write(export.svg(SILENT, view=view))
+    else:
+        show(importlib.import_module(f"picluster.dashboard.panels.{what}").PANEL)
+
+
+if __name__ == "__main__":
+    preview(sys.argv[1] if sys.argv[1:] else "screen")
