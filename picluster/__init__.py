@@ -4,4 +4,25 @@ Start reading at `picluster.failover`, the rules that decide who holds a floatin
 shows the rest of the house.
 """
 
-__version__ = "0.2.0"
+import sys
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from importlib.machinery import ModuleSpec
+
+__version__ = "0.3.0"
+
+
+class _OldNames:
+    """The last finder of modules. It loads `picluster.old_names` only for a name that no other finder knows."""
+
+    @staticmethod
+    def find_spec(name: str, _path: object = None, _target: object = None) -> "ModuleSpec | None":
+        if not name.startswith("picluster.") or name in ("picluster.old_names", "picluster.moved_modules"):
+            return None
+        from picluster.old_names import spec_of  # noqa: PLC0415
+
+        return spec_of(name)
+
+
+sys.meta_path.append(_OldNames)

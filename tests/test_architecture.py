@@ -1,163 +1,99 @@
-"""The house stays as docs/project/architecture.md draws it: who imports whom, who touches the world, how long things get."""
+"""The rules of docs/project/architecture.md: who imports whom, who touches the world, and how large things get."""
 
 from __future__ import annotations
 
 import ast
+import re
 import subprocess
 import sys
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 import picluster
-from picluster.features import FEATURES
 
 HOUSE = Path(picluster.__file__).parent
 MODULES = sorted(HOUSE.rglob("*.py"))
-
-NUMBERS = {
-    "__init__": 0,
-    "errors": 0,
-    "features": 0,
-    "model": 1,
-    "remote": 1,
-    "ports": 2,
-    "failover": 2,
-    "membership": 2,
-    "wire": 2,
-    "discovery": 2,
-    "imaging": 2,
-    "inventory": 2,
-    "jobs": 2,
-    "backup": 2,
-    "certificates": 2,
-    "lights": 2,
-    "provision": 2,
-    "replication": 2,
-    "services": 2,
-    "sites": 2,
-    "texts": 2,
-    "trust": 2,
-    "vitals": 2,
-    "scan": 3,
-    "adapters": 3,
-    "simulated": 3,
-    "tuning": 3,
-    "web": 3,
-    "setup": 4,
-    "agent": 4,
-    "controller": 4,
-    "executor": 4,
-    "flashing": 4,
-    "replicator": 5,
-    "companion": 5,
-    "dashboard": 5,
-    "doctor": 5,
-    "lab": 5,
-    "cli": 6,
-}
-"""By package; an import points to a smaller one."""
-FEATURE_PARTS = {"inventory": 3, "node": 3, "worker": 6, "checks": 6, "panel": 6, "verbs": 7}
-"""The parts of a feature (`picluster/features.py`) that others load by name."""
-
-CHOOSE_ADAPTERS = {"cli", "lab", "adapters", "worker", "verbs"}
-EXCEPTIONS = {
-    "agent/entry.py": None,
-    "companion/entry.py": None,
-    "executor/entry.py": None,
-    "replicator/client.py": {"picluster.volumes.system.replicator_request"},
-    "replicator/entry.py": None,
-    "dashboard/live.py": {"picluster.core.system.terminal"},
-}
-"""Modules of other packages that choose adapters too, and which; None: any."""
+PAGE = (HOUSE.parent / "docs/project/architecture.md").read_text(encoding="utf-8")
+PACKAGES = re.findall(r"^\| `(\w+)/` \|", PAGE.split("## Packages")[1].split("## ")[0], re.MULTILINE)
+"""From top to bottom, as the page lists them."""
 
 WORLD = {
-    *(
-        "asyncio",
-        "ctypes",
-        "fabric",
-        "fcntl",
-        "gpiozero",
-        "ifaddr",
-        "lgpio",
-        "multiprocessing",
-        "os",
-        "paramiko",
-        "pathlib",
-        "pty",
-        "resource",
-        "rich",
-        "secrets",
-    ),
-    *("select", "selectors", "shutil", "signal", "socket", "subprocess", "sys", "tempfile", "termios", "threading", "time"),
-    *("tty", "zeroconf"),
+    *("asyncio", "ctypes", "fabric", "fcntl", "gpiozero", "ifaddr", "lgpio", "multiprocessing", "os", "paramiko"),
+    *("pathlib", "pty", "resource", "rich", "secrets", "select", "selectors", "shutil", "signal", "socket", "subprocess"),
+    *("sys", "tempfile", "termios", "threading", "time", "tty", "zeroconf"),
 }
 """Modules through which a program touches, or learns of, anything outside itself; and those that are slow to import."""
-MAY_TOUCH = {
-    "adapters": WORLD - {"rich", "subprocess"},
-    "lab": WORLD - {"rich", "zeroconf", "gpiozero", "lgpio", "ifaddr", "fabric", "paramiko"},
-    "agent": {"os", "pathlib", "secrets", "select", "sys", "threading", "time"},
-    "executor": {"os", "pathlib", "select", "sys"},
-    "replicator": {"pathlib", "select", "sys", "threading"},
+SSH = {"fabric", "paramiko"}
+ROLES = {
+    "rules": set(),
+    "simulation": set(),
+    "system": WORLD - {"rich"} - SSH,
+    "ssh": WORLD - {"rich", "subprocess"},
+    "software": {"os", "pathlib", "secrets", "subprocess", "sys", "tempfile"},
+    "remote": {"fcntl", "os", "pathlib", "select", "shutil", "signal", "socket", "subprocess", "sys", "tempfile"}
+    | {"threading", "time"},
+    "commands": {"os", "pathlib", "rich", "sys", "time"},
+    "console": {"os", "pathlib", "rich", "sys", "time"},
+    "daemon": {"os", "pathlib", "select", "sys", "threading"},
     "companion": {"pathlib", "select", "sys", "threading", "time"},
-    "worker": {"time"},
-    "verbs": {"os", "pathlib", "rich", "sys", "time"},
-    "dashboard": {"os", "rich", "sys", "time"},
+    "worker": {"pathlib", "time"},
+    "evidence": {"pathlib"},
+}
+"""What a folder or file of this name may touch, in any package."""
+OTHERS = {
+    "agent": {"os", "pathlib", "secrets", "select", "sys", "threading", "time"},
+    "cards/flashing": {"pathlib", "threading", "time"},
     "cli": {"os", "pathlib", "sys", "time"},
-    "wire": {"secrets"},
-    "remote": {
-        "fcntl",
-        "os",
-        "pathlib",
-        "select",
-        "shutil",
-        "signal",
-        "socket",
-        "subprocess",
-        "sys",
-        "tempfile",
-        "threading",
-        "time",
-    },
-    "controller": {"fcntl", "pathlib", "threading", "time"},
-    "flashing": {"pathlib", "threading", "time"},
+    "controller": {"pathlib", "threading", "time"},
+    "dashboard": {"os", "rich", "sys", "time"},
+    "failover/wire": {"secrets"},
+    "lab": WORLD - {"rich", "zeroconf", "gpiozero", "lgpio", "ifaddr"} - SSH,
+    "lab/simulation/report": {"multiprocessing", "os", "time"},
+    "power": {"pathlib", "threading", "time"},
+    "provision/nodes": {"rich", "threading", "time"},
+    "provision/lock": {"fcntl", "pathlib", "time"},
+    "provision/secrets": {"pathlib"},
+    "inventory/files": {"pathlib"},
+    "backup/secrets": {"pathlib"},
+    "lights/lamp_glyphs": {"rich"},
+    "services/control": {"time"},
+    "services/containers/image_choice": {"pathlib", "threading", "time"},
+    "services/maintenance_switch": {"time"},
+    "monitoring/history": {"time"},
+    "services/install/service_files": {"pathlib"},
+    "__init__": {"sys"},
+    "old_names": {"sys"},
 }
-"""Whatever is not named here is pure: it touches nothing."""
-STARTS_PROGRAMS = {
-    *("adapters/package_index.py", "adapters/fat.py", "adapters/block_devices.py", "adapters/decompression.py"),
-    *("adapters/power_programs.py", "adapters/child_command.py", "adapters/service_checks.py"),
-    *("adapters/btrfs.py", "adapters/jobs/connection.py", "adapters/jobs/parallel.py"),
-    *("adapters/backup/restic.py", "adapters/backup/service_data.py", "adapters/backup/second_copy.py"),
-    "adapters/disk_commands.py",
+"""The same by path. Whatever is in neither table is pure."""
+CHOOSE_SYSTEM = {
+    "system",
+    "ssh",
+    "software",
+    "commands",
+    "console",
+    "worker",
+    "evidence",
+    "entry",
+    "client",
+    "lab",
+    "cli",
+    "live",
 }
-"""Modules of adapters that start a program, because what it does cannot be had otherwise."""
+"""Folders and files that may import from a folder `system`. All others get what they need as an argument."""
 
 LONGEST_FUNCTION = 70
+MOST_FILES = 25
 
 
 def place(path: Path) -> str:
     return path.relative_to(HOUSE).as_posix()
 
 
-def package_of(path: Path) -> str:
-    return path.relative_to(HOUSE).parts[0].removesuffix(".py")
-
-
-def part_of(path: Path) -> str:
-    """The part of a feature that it belongs to, or its package."""
-    package, *inside = path.relative_to(HOUSE).with_suffix("").parts
-    named = f"picluster.{package}" in FEATURES and inside and inside[0] in FEATURE_PARTS
-    return inside[0] if named else package
-
-
-def number_of(name: str) -> int:
-    """Of a module, by its full name."""
-    _, package, *inside = name.split(".")
-    if f"picluster.{package}" in FEATURES and inside and inside[0] in FEATURE_PARTS:
-        return FEATURE_PARTS[inside[0]]
-    assert package in NUMBERS, f"{name}: its package has no number"
-    return NUMBERS[package]
+def parts_of(path: Path) -> tuple[str, ...]:
+    return path.relative_to(HOUSE).with_suffix("").parts
 
 
 def imports(path: Path) -> Iterator[str]:
@@ -169,43 +105,40 @@ def imports(path: Path) -> Iterator[str]:
             assert node.level == 0, f"{place(path)} imports relatively; name the package"
             assert node.module is not None
             yield node.module
-            # `from picluster.adapters import mdns` imports a module too.
-            yield from (f"{node.module}.{alias.name}" for alias in node.names if is_module(f"{node.module}.{alias.name}"))
 
 
-def is_module(name: str) -> bool:
-    path = HOUSE.parent.joinpath(*name.split("."))
-    return path.with_suffix(".py").exists() or (path / "__init__.py").exists()
+def may_touch(path: Path) -> set[str]:
+    """The innermost folder or file that a table names decides."""
+    parts = parts_of(path)
+    for length in range(len(parts), 0, -1):
+        name = parts[length - 1]
+        if "/".join(parts[:length]) in OTHERS:
+            return OTHERS["/".join(parts[:length])]
+        if name in ROLES and (length < len(parts) or name in ("worker", "evidence")):
+            return ROLES[name]
+    return set()
 
 
-def housemates(path: Path) -> set[str]:
-    return {name for name in imports(path) if name.startswith("picluster.")}
-
-
-@pytest.mark.parametrize("path", MODULES, ids=place)
-def test_an_import_points_to_a_smaller_number(path: Path) -> None:
-    own = "picluster." + place(path).removesuffix(".py").replace("/", ".")
-    for name in housemates(path):
-        within = name.split(".")[1] == package_of(path)
-        allowed = number_of(name) <= number_of(own) if within else number_of(name) < number_of(own)
-        assert allowed, f"{place(path)} ({number_of(own)}) imports {name} ({number_of(name)})"
-
-
-def test_only_who_chooses_adapters_imports_them() -> None:
-    for path in MODULES:
-        chosen = {name for name in housemates(path) if name.startswith("picluster.adapters.")}
-        if part_of(path) in CHOOSE_ADAPTERS or not chosen:
-            continue
-        assert place(path) in EXCEPTIONS, f"{place(path)} imports {chosen}: let it be handed a port instead"
-        allowed = EXCEPTIONS[place(path)]
-        assert allowed is None or chosen == allowed
+def test_the_page_lists_every_package() -> None:
+    assert sorted(PACKAGES) == sorted(init.parent.name for init in HOUSE.glob("*/__init__.py"))
+    assert len(PACKAGES) <= 20
 
 
 @pytest.mark.parametrize("path", MODULES, ids=place)
-def test_only_who_may_touches_the_world(path: Path) -> None:
-    touched = {name.split(".")[0] for name in imports(path)} & WORLD
-    allowed = MAY_TOUCH.get(part_of(path), set()) | ({"subprocess"} if place(path) in STARTS_PROGRAMS else set())
-    assert touched <= allowed, f"{place(path)}: {touched}"
+def test_imports_point_down_and_touch_only_what_the_role_allows(path: Path) -> None:
+    parts, imported = parts_of(path), set(imports(path))
+    below = PACKAGES[PACKAGES.index(parts[0]) :] if len(parts) > 1 else []
+    ours = [name.split(".")[1:] for name in imported if name.startswith("picluster.")]
+    assert [name for name in ours if name[0] in PACKAGES and name[0] not in below] == []
+    assert {name.split(".")[0] for name in imported} & WORLD <= may_touch(path)
+    if not CHOOSE_SYSTEM & set(parts):
+        assert [name for name in ours if HOUSE.joinpath(name[0], "system").is_dir() and name[1:2] == ["system"]] == []
+
+
+def test_no_folder_has_too_many_modules() -> None:
+    files = (*MODULES, *(HOUSE.parent / "tests").rglob("*.py"))
+    folders = Counter(file.parent for file in files if file.name != "__init__.py")
+    assert {folder: count for folder, count in folders.items() if count > MOST_FILES} == {}
 
 
 @pytest.mark.parametrize("path", MODULES, ids=place)
@@ -216,16 +149,6 @@ def test_every_module_teaches_and_no_function_gets_too_long(path: Path) -> None:
     for node in ast.walk(tree):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             assert (node.end_lineno or 0) - node.lineno < LONGEST_FUNCTION, f"{place(path)}: {node.name}"
-
-
-def test_the_drawing_shows_every_room() -> None:
-    """docs/project/architecture.md names each package with its number."""
-    drawing = (HOUSE.parent / "docs/project/architecture.md").read_text(encoding="utf-8")
-    words = [line.split()[:2] for line in drawing.splitlines()]
-    for room, number in NUMBERS.items():
-        names = ([f"{room}/", str(number)], [f"{room}.py", str(number)])
-        assert room == "__init__" or names[0] in words or names[1] in words, f"{room} {number} is not in the drawing"
-    assert {package_of(path) for path in MODULES} == set(NUMBERS)
 
 
 def loaded_by(*modules: str) -> set[str]:
@@ -254,10 +177,8 @@ def test_the_agent_starts_light() -> None:
         "zeroconf",
     }
     assert not heavy & loaded
-    rooms = {name.split(".")[1] for name in loaded if name.startswith("picluster.")}
-    rooms -= {"lights", "web", "backup"}  # of features the command line knows the verbs
-    assert not rooms & {"controller", "dashboard", "scan", "setup", "lab", "provision", "remote", "simulated", "trust"}
-    assert {name for name in loaded if name.startswith("picluster.lights.")} <= {"picluster.lights.commands"}
+    ours = {name.split(".")[1] for name in loaded if name.startswith("picluster.")}
+    assert ours <= {"agent", "cli", "core", "discovery", "errors", "failover", "features", "inventory"}
 
 
 def test_the_companion_loads_no_rules_of_failover() -> None:

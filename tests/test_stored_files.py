@@ -47,11 +47,11 @@ WRITE = """
 import datetime, json, sys
 from pathlib import Path
 from picluster.adapters.boot import FileBootRecord
-from picluster.core.system.clock import BootClock
+from picluster.adapters.clock import BootClock
 from picluster.controller import history
-from picluster.cards.kept import Kept
-from picluster.provision.remote.manifest import Manifest
-from picluster.provision.remote.node import Node
+from picluster.imaging.kept import Kept
+from picluster.remote.manifest import Manifest
+from picluster.remote.node import Node
 
 place, drill = Path(sys.argv[1]), json.loads(sys.argv[2])
 history.remember(history.history_of(place / "home.toml"), drill)

@@ -1,4 +1,4 @@
-"""Everything outside the pure packages, as Protocols. `picluster.adapters` implements them for a real machine and
+"""Everything outside the pure packages, as Protocols. The `system` folders implement them for a real machine and
 `picluster.lab.simulation` for a seeded one, under the same module names.
 
 The agent's loop is a plain `selectors` loop: a port that has something to read gives its file descriptors, and a method that

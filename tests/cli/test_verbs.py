@@ -67,7 +67,6 @@ def test_every_verb_explains_itself(verb: str) -> None:
 
 
 def test_every_module_of_the_command_line_is_a_verb() -> None:
-    """What verbs share stands in `shared/`."""
     modules = {path.stem for path in (ROOT / "picluster" / "cli").glob("*.py")} - {"__init__"}
     assert modules - {verb.replace("-", "_") for verb in VERBS} == {"main", "verbs"}
 

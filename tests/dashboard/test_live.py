@@ -121,7 +121,7 @@ def test_a_dumb_terminal_gets_plain_lines() -> None:
 def test_a_pipe_gets_plain_lines_whenever_something_changes_and_may_be_closed() -> None:
     program = """
 import itertools, sys
-from picluster.dashboard.example import HEALTHY, SILENT
+from tests.dashboard.example import HEALTHY, SILENT
 from picluster.dashboard.live import run
 scenes = itertools.cycle([HEALTHY, HEALTHY, SILENT])
 run(lambda: next(scenes))

@@ -21,14 +21,14 @@ from tests.no_reboot import without_permission
 
 ROOT = Path(__file__).parents[2]
 TARGETS = {
-    "agent/control": ("agent/control.py", "agent/test_control.py", "agent/test_control_socket.py"),
-    "doctor": ("doctor", "doctor"),
+    "agent/control": ("agent/control.py", "agent/test_control.py", "agent/system/test_control_socket.py"),
+    "doctor": ("monitoring/doctor", "monitoring/doctor"),
     "failover": ("failover", "failover"),
-    "flashing": ("flashing", "flashing"),
-    "imaging/writable_disks": ("imaging/writable_disks.py", "imaging/test_writable_disks.py"),
-    "trust": ("trust", "trust"),
-    "vitals": ("vitals", "vitals"),
-    "wire": ("wire", "wire"),
+    "flashing": ("cards/flashing", "cards/flashing"),
+    "cards/writable_disks": ("cards/writable_disks.py", "cards/test_writable_disks.py"),
+    "trust": ("provision/trust", "provision/trust"),
+    "vitals": ("core/vitals", "core/vitals"),
+    "wire": ("failover/wire", "failover/wire"),
 }
 """Where a mistake costs an address, a disk or a secret: what is mutated below picluster/, and its tests below tests/."""
 MEMORY_KB = 4_000_000

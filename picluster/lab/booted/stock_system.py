@@ -114,7 +114,7 @@ def write_shared(layer: Path) -> None:
     """Write the layer that all cards share."""
     write_settings(layer)
     put(layer / "etc/resolv.conf", RESOLVER)
-    shutil.copy(Path(__file__).with_name("responder.py"), _place(layer / "usr/local/lib/responder.py"))
+    shutil.copy(Path(__file__).parents[1] / "responder.py", _place(layer / "usr/local/lib/responder.py"))
     _wanted(layer, "regenerate_ssh_host_keys.service", MAKE_HOST_KEYS)
 
 

@@ -1,6 +1,5 @@
 """The machine at which one sits is recognised, named, and spared unless its own name says otherwise."""
 
-import argparse
 import io
 from contextlib import redirect_stderr
 from pathlib import Path
@@ -9,7 +8,7 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from picluster.agent.commands.own_machine import own_node
-from picluster.cli.main import main
+from picluster.cli.main import main, parser_of
 from picluster.inventory import load
 from tests.failover.system.scene import Scene
 from tests.support.isolation import isolated
@@ -68,7 +67,4 @@ def test_it_is_spared_even_with_yes_until_its_name_is_given():
 
 @pytest.mark.parametrize("verb", ["reboot", "shutdown", "reset", "power", "up"])
 def test_every_verb_that_may_hit_it_knows_the_word(verb):
-    module = __import__(f"picluster.cli.{verb}", fromlist=["add_arguments"])
-    parser = argparse.ArgumentParser()
-    module.add_arguments(parser)
-    assert "--own-machine NODE" in parser.format_help()
+    assert "--own-machine NODE" in parser_of(verb).format_help()

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from picluster.lab.processes import environment
-from picluster.monitoring.doctor.checks import CHECKS
+from picluster.monitoring.doctor.checks import all_checks
 from tests.support.isolation import isolated
 
 pytestmark = pytest.mark.slow
@@ -39,7 +39,7 @@ def test_a_machine_without_anything_is_looked_at_all_the_same() -> None:
     assert done.stderr == ""
     told = json.loads(done.stdout)
     found = {one["check"]: one for one in told["findings"]}
-    assert set(found) <= {check.name for check in CHECKS}
+    assert set(found) <= {check.name for check in all_checks()}
     assert found["agent"]["verdict"] == "bad", "none runs here"
     assert found["sensors"]["verdict"] == "good", "nobody is needed to read them"
     assert "disk space" in found

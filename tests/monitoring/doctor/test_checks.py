@@ -31,6 +31,7 @@ from picluster.monitoring.doctor.evidence import (
 from picluster.monitoring.doctor.findings import Finding
 from picluster.provision.facts import UnitFact
 from picluster.provision.node_context import CONTROLLERS, WATCHDOG
+from picluster.services.checks import PART as SERVICE_CHECKS
 from tests.discovery.scan.scene import agent
 from tests.monitoring.doctor.scene import (
     FLOATING,
@@ -321,7 +322,7 @@ def test_a_healthy_cluster_gives_every_check_something_to_look_at_and_nothing_to
 
 def test_every_check_has_a_case_in_which_it_fires() -> None:
     assert {case.check for case in CASES if case.verdict is not UNKNOWN or case.check == "sensors"} == {
-        check.name for check in CHECKS
+        check.name for check in (*CHECKS, *SERVICE_CHECKS.checks)
     }
 
 
