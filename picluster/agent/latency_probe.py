@@ -28,18 +28,19 @@ from picluster.agent.messenger import Messenger
 from picluster.core.model.inventory import Configuration, Inventory
 from picluster.core.model.messages import Claim, Envelope, Grant, Refusal
 from picluster.core.model.serialization import Plain, plain
-from picluster.core.model.timing import LONGEST_LEASE_MS, NANOSECONDS_PER_MS
+from picluster.core.model.timing import LONGEST_LEASE_MS
 from picluster.core.ports import Clock
+from picluster.core.units import NS_PER_MS
 from picluster.failover.ballot import NEVER_NS
 from picluster.failover.member import Member
 from picluster.failover.tuning.measurement import Histogram, Measurement, Path
 
 __all__ = ["LatencyProbe", "Listener", "Surveyor", "Task", "task_of"]
 
-LONGEST_GAP_NS = 100 * NANOSECONDS_PER_MS
-SHORTEST_PERIOD_NS = 80 * NANOSECONDS_PER_MS
+LONGEST_GAP_NS = 100 * NS_PER_MS
+SHORTEST_PERIOD_NS = 80 * NS_PER_MS
 """Time from one pair of rounds to the next: at most 25 questions a second to each voter."""
-PATIENCE_NS = LONGEST_LEASE_MS * NANOSECONDS_PER_MS
+PATIENCE_NS = LONGEST_LEASE_MS * NS_PER_MS
 """An answer that takes longer than the longest lease counts as lost."""
 REPORT_NS = 1_000_000_000
 SHORTEST_S, LONGEST_S = 1, 86_400

@@ -20,20 +20,20 @@ from dataclasses import dataclass
 from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.messages import Heartbeat
 from picluster.core.ports import AddressKeeper
+from picluster.core.units import NS_PER_S
 from picluster.errors import KernelError
 
 __all__ = ["Reachability"]
 
-SECOND_NS = 1_000_000_000
-PAUSE_NS = 4 * SECOND_NS
+PAUSE_NS = 4 * NS_PER_S
 """Time between an answered request and the next one."""
-PATIENCE_NS = SECOND_NS
+PATIENCE_NS = NS_PER_S
 """How long to wait for an answer."""
 MOST_UNANSWERED = 5
 """With 5 % loss in each direction, so many requests in a row fail by chance once in 110,000 times."""
 ASKING = 3
 """How many candidates send requests."""
-FIRST_RETREAT_NS, LONGEST_RETREAT_NS = 60 * SECOND_NS, 3_600 * SECOND_NS
+FIRST_RETREAT_NS, LONGEST_RETREAT_NS = 60 * NS_PER_S, 3_600 * NS_PER_S
 
 
 @dataclass(slots=True)

@@ -10,12 +10,12 @@ expires, up to a minute.
 
 from __future__ import annotations
 
-from picluster.core.model.timing import NANOSECONDS_PER_MS
+from picluster.core.units import NS_PER_MS
 from picluster.failover.ballot import NEVER_NS
 
-SOON_AFTER_NS = tuple(ms * NANOSECONDS_PER_MS for ms in (0, 50, 200, 1_000, 3_000))
+SOON_AFTER_NS = tuple(ms * NS_PER_MS for ms in (0, 50, 200, 1_000, 3_000))
 """Times of the first announcements after the takeover."""
-EVERY_NS = 60_000 * NANOSECONDS_PER_MS
+EVERY_NS = 60_000 * NS_PER_MS
 
 
 class Announcements:

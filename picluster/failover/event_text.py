@@ -5,7 +5,7 @@ from __future__ import annotations
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.messages import Cause
-from picluster.core.model.timing import NANOSECONDS_PER_MS
+from picluster.core.units import NS_PER_MS
 
 __all__ = [
     "conflict",
@@ -23,7 +23,7 @@ __all__ = [
 
 def taken(floating: FloatingAddress, previous: str, cause: Cause, outage_ns: int) -> Event:
     """`previous` is the previous holder; empty where there was none."""
-    took_ms = outage_ns / NANOSECONDS_PER_MS
+    took_ms = outage_ns / NS_PER_MS
     origin = f"from {previous} ({cause.value}), {took_ms:.1f} ms after its last sign" if previous else "first"
     text = f"{floating.name} ({floating.address}) taken {origin}"
     return Event(EventKind.TOOK, Severity.INFO, text, floating.name, previous, cause.value, took_ms)
@@ -60,7 +60,7 @@ def majority_lost(floating: FloatingAddress) -> Event:
 
 def other_term(floating: FloatingAddress, term_ns: int, lease_ns: int) -> Event:
     """Its holder requests leases of another length."""
-    term_ms, lease_ms = term_ns // NANOSECONDS_PER_MS, lease_ns // NANOSECONDS_PER_MS
+    term_ms, lease_ms = term_ns // NS_PER_MS, lease_ns // NS_PER_MS
     if term_ns > lease_ns:
         why = f"in place of {lease_ms} ms, since renewals come late: is a node too busy?"
         return Event(EventKind.LEASE, Severity.WARNING, f"leases of {floating.name} last {term_ms} ms {why}", floating.name)

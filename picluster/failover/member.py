@@ -28,7 +28,8 @@ from picluster.core.model.messages import (
     Refusal,
     Release,
 )
-from picluster.core.model.timing import LONGEST_LEASE_MS, NANOSECONDS_PER_MS
+from picluster.core.model.timing import LONGEST_LEASE_MS
+from picluster.core.units import NS_PER_MS
 from picluster.failover import ranking
 from picluster.failover.ballot import NEVER_NS
 from picluster.failover.candidacy import Candidacy
@@ -39,7 +40,7 @@ from picluster.failover.fitness import Fitness
 from picluster.failover.renewal_schedule import RenewalSchedule
 from picluster.failover.voter import LONGEST_TERM_US, Holder, Remembered, Voter
 
-CALM_NS = 10_000 * NANOSECONDS_PER_MS
+CALM_NS = 10_000 * NS_PER_MS
 """So long an address stays at least before it goes where its services are better."""
 _INCARNATION_BITS = (1 << 31) - 1
 _DEADLINE: Callable[[Candidacy], int] = attrgetter("deadline_ns")
@@ -81,7 +82,7 @@ class Member:
         self._fencing = self.fencing_kind(self)
         self._peers: Mapping[str, PeerView] = {}
         self._chance = chance
-        self.pulse = RenewalSchedule(chance.randrange(LONGEST_LEASE_MS * NANOSECONDS_PER_MS))
+        self.pulse = RenewalSchedule(chance.randrange(LONGEST_LEASE_MS * NS_PER_MS))
         """Of its renewals: those of all addresses fall together."""
         self._effects: list[Effect] = []
         # Not from 0: a grant for the run before this one may still be under way, and must fit no claim of this one.

@@ -25,8 +25,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from picluster.core.model.inventory import DEFAULT_PORT
-from picluster.core.model.timing import NANOSECONDS_PER_MS
 from picluster.core.system.realtime import take_priority
+from picluster.core.units import NS_PER_MS
 from picluster.lab.processes import started
 
 __all__ = ["Flaws", "is_agents", "main", "stand_in"]
@@ -59,7 +59,7 @@ class Flaws:
     def _delay_ns(self, chance: random.Random) -> int:
         if chance.randrange(100) >= self.late_percent:
             return 0
-        return chance.randrange(1, self.late_ms * NANOSECONDS_PER_MS + 1)
+        return chance.randrange(1, self.late_ms * NS_PER_MS + 1)
 
 
 def stand_in(spliced: Callable[[], Iterable[str]], log: Path, flaws: Flaws) -> subprocess.Popen[bytes]:

@@ -25,7 +25,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from picluster.core.model.snapshot import NodeState, NodeView
-from picluster.core.model.timing import NANOSECONDS_PER_MS
+from picluster.core.units import NS_PER_MS
 from picluster.lights.boards import Colour
 
 
@@ -110,9 +110,9 @@ def until_change_ns(pattern: Pattern, now_ns: int) -> int | None:
 
 def _phase(pattern: Pattern, now_ns: int) -> tuple[int, int]:
     """The index of the pattern's length at that moment, and the nanoseconds that are left of it."""
-    moment_ns = now_ns % (pattern.period_ms * NANOSECONDS_PER_MS)
+    moment_ns = now_ns % (pattern.period_ms * NS_PER_MS)
     for phase, length_ms in enumerate(pattern.value):
-        moment_ns -= length_ms * NANOSECONDS_PER_MS
+        moment_ns -= length_ms * NS_PER_MS
         if moment_ns < 0:
             return phase, -moment_ns
     raise AssertionError("a moment lies within the period")

@@ -15,11 +15,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TextIO
 
+from picluster.core.units import DAY_S
 from picluster.errors import ProvisionError
 
 __all__ = ["busy", "locked"]
-
-DAY_S = 86_400
 
 
 @contextmanager

@@ -41,13 +41,14 @@ from picluster.core.model.events import EventKind
 from picluster.core.model.inventory import Candidate, Configuration, FloatingAddress
 from picluster.core.model.membership import PeerView
 from picluster.core.model.messages import Claim, Dead, FencingMessage, Grant, LeaseMessage, Offer, Refusal, Release, Unheard
-from picluster.core.model.timing import NANOSECONDS_PER_MS, Timing
+from picluster.core.model.timing import Timing
+from picluster.core.units import NS_PER_MS
 from picluster.errors import TransitionError
 from picluster.failover.effects import Announce, Answer, AskGateway, Effect, Hold, LetGo, Probe, RememberTerm, Send, Tell
 from picluster.failover.member import Member
 from picluster.failover.voter import Holder
 
-MS = NANOSECONDS_PER_MS
+MS = NS_PER_MS
 TIMING = Timing(lease_ms=100, renewal_ms=20, retry_ms=5, heartbeat_ms=50, rank_step_ms=5, settle_ms=300, probe_ms=30)
 UPTIME_NS = 10_000 * MS
 

@@ -8,7 +8,7 @@ import pytest
 
 from picluster.core.model.inventory import Role
 from picluster.core.model.snapshot import NodeState, NodeView
-from picluster.core.model.timing import NANOSECONDS_PER_MS
+from picluster.core.units import NS_PER_MS
 from picluster.lights.boards import Colour
 from picluster.lights.colour_fallback import DARK, Colours, Glow, glow_of, panel
 from picluster.lights.state_colours import IDENTIFYING, LIGHTS, LOST, Light, Pattern, light_of
@@ -65,7 +65,7 @@ def test_a_board_without_an_agent_calls_for_help() -> None:
 
 def test_a_glow_is_dark_between_its_flashes() -> None:
     glow = Glow(Colours({GREEN}), Pattern.FAST)
-    assert [glow.at(moment * NANOSECONDS_PER_MS) for moment in (0, 200, 400)] == [{GREEN}, DARK, {GREEN}]
+    assert [glow.at(moment * NS_PER_MS) for moment in (0, 200, 400)] == [{GREEN}, DARK, {GREEN}]
 
 
 # ── panels ──────────────────────────────────────────────────────────────────────────────────────────────────────────────

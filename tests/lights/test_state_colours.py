@@ -8,7 +8,7 @@ import pytest
 
 from picluster.core.model.inventory import Role
 from picluster.core.model.snapshot import NodeState, NodeView
-from picluster.core.model.timing import NANOSECONDS_PER_MS
+from picluster.core.units import NS_PER_MS
 from picluster.lights.state_colours import IDENTIFYING, LIGHTS, LOST, SERVICE_DOWN, Pattern, light_of, lit, until_change_ns
 
 GONE = {NodeState.LEFT, NodeState.SILENT}
@@ -16,7 +16,7 @@ GONE = {NodeState.LEFT, NodeState.SILENT}
 
 def flashes(pattern: Pattern, from_ms: int, to_ms: int) -> int:
     """How often the lamp comes on in the span, seen every 10 ms."""
-    seen = [lit(pattern, moment * NANOSECONDS_PER_MS) for moment in range(from_ms, to_ms, 10)]
+    seen = [lit(pattern, moment * NS_PER_MS) for moment in range(from_ms, to_ms, 10)]
     return sum(now and not before for before, now in itertools.pairwise(seen))
 
 
@@ -63,8 +63,8 @@ def test_a_service_that_is_not_well_shows_on_the_board_where_it_should_run() -> 
     ],
 )
 def test_a_pattern_is_lit_at_its_moments(pattern: Pattern, on_ms: tuple[int, ...], off_ms: tuple[int, ...]) -> None:
-    assert all(lit(pattern, moment * NANOSECONDS_PER_MS) for moment in on_ms)
-    assert not any(lit(pattern, moment * NANOSECONDS_PER_MS) for moment in off_ms)
+    assert all(lit(pattern, moment * NS_PER_MS) for moment in on_ms)
+    assert not any(lit(pattern, moment * NS_PER_MS) for moment in off_ms)
 
 
 @pytest.mark.parametrize("pattern", Pattern)
@@ -80,7 +80,7 @@ def test_eight_looks_a_second_see_every_flash(pattern: Pattern) -> None:
 
 @pytest.mark.parametrize("pattern", Pattern)
 def test_a_pattern_says_how_long_it_stays_as_it_is(pattern: Pattern) -> None:
-    for now_ns in range(0, 4_000 * NANOSECONDS_PER_MS, 73 * NANOSECONDS_PER_MS):
+    for now_ns in range(0, 4_000 * NS_PER_MS, 73 * NS_PER_MS):
         left_ns = until_change_ns(pattern, now_ns)
         assert (left_ns is None) is (pattern in {Pattern.SOLID, Pattern.OFF})
         if left_ns is not None:

@@ -27,6 +27,7 @@ from picluster.agent.journal import line_of
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.serialization import rebuilt
 from picluster.core.model.vitals import Vitals
+from picluster.core.units import DAY_S
 from picluster.errors import PiclusterError
 
 __all__ = ["KEPT", "MOST_A_DAY", "History", "due_s"]
@@ -41,7 +42,6 @@ KEPT = frozenset(
     }
 )
 """They show who held an address when, why it moved, which services ran, and when a node was up."""
-DAY_S = 86_400.0
 MOST_A_DAY = 48
 AT_ONCE = MOST_A_DAY // 2
 GAP_S = 3_600.0

@@ -12,11 +12,11 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from picluster.core.model.services import MaintenanceOrder
+from picluster.core.units import NS_PER_S
 
 __all__ = ["Maintenance"]
 
 EVERYWHERE = ""
-S = 1_000_000_000
 
 
 class Maintenance:
@@ -29,7 +29,7 @@ class Maintenance:
 
     def orders(self, now_ns: int) -> tuple[MaintenanceOrder, ...]:
         """The orders, as they are sent to other nodes now."""
-        return tuple(replace(one, for_s=one.for_s + (now_ns - at_ns) // S) for one, at_ns in self._latest.values())
+        return tuple(replace(one, for_s=one.for_s + (now_ns - at_ns) // NS_PER_S) for one, at_ns in self._latest.values())
 
     @property
     def known(self) -> bool:

@@ -20,7 +20,6 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from picluster.core.model.timing import NANOSECONDS_PER_MS
 from picluster.core.system.network.netlink import Netlink
 from picluster.core.system.network.nftables import (
     DROP,
@@ -41,6 +40,7 @@ from picluster.core.system.network.nftables import (
     rule,
     socket_group,
 )
+from picluster.core.units import NS_PER_MS
 from picluster.errors import KernelError
 from picluster.failover.system.gate import PRIORITY, TIME, Moment, tick_ns
 
@@ -105,7 +105,7 @@ class ServiceGate:
     def _openings(self, names: Iterable[str], now: Moment) -> Iterable[bytes]:
         for name in names:
             left_ns = self._until_ns[name] - now.boot_ns
-            timeout_ms = (left_ns - 2 * tick_ns()) // NANOSECONDS_PER_MS
+            timeout_ms = (left_ns - 2 * tick_ns()) // NS_PER_MS
             # Some kernels treat a timeout of less than a tick as none.
-            if timeout_ms * NANOSECONDS_PER_MS >= tick_ns():
+            if timeout_ms * NS_PER_MS >= tick_ns():
                 yield fill_set(NFPROTO_INET, TABLE, name, TIME.pack(now.wall_ns + left_ns), TIME.pack(timeout_ms))

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING
 from picluster.backup.commands.chosen_version import add_choice, found_version, version_there
 from picluster.core.model.serialization import Plain
 from picluster.core.texts.amounts import duration
+from picluster.core.units import MEGABYTE
 from picluster.errors import BackupError, DoesNotFitError
 
 if TYPE_CHECKING:  # loaded where they are wanted
@@ -34,7 +35,6 @@ STEADY_S = 5.0
 LOOK_S = 0.5
 MEMORY_SHARE = 0.8
 """Of the free memory, what the copy may use."""
-MEGABYTE = 1_000_000
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

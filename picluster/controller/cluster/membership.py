@@ -17,8 +17,9 @@ from dataclasses import dataclass, replace
 
 from picluster.controller.cluster.config_push import Arrival, Dispatch, Electorate, PushedFiles, electorate
 from picluster.core.model.inventory import Configuration, Inventory, Node, Role
-from picluster.core.model.timing import LONGEST_LEASE_MS, NANOSECONDS_PER_MS, grant_length_ns
+from picluster.core.model.timing import LONGEST_LEASE_MS, grant_length_ns
 from picluster.core.texts.reasons import by_reason
+from picluster.core.units import NS_PER_MS
 from picluster.errors import InventoryError, Mistake, ProvisionError
 from picluster.inventory import load
 from picluster.inventory.editing import with_node, with_voters, without_node
@@ -121,7 +122,7 @@ class Membership:
 
         The margin counts twice: for the grant, and for this machine's clock.
         """
-        self._dispatch.pause(grant_length_ns(grant_length_ns(longest_lease_ms * NANOSECONDS_PER_MS)) / 1e9)
+        self._dispatch.pause(grant_length_ns(grant_length_ns(longest_lease_ms * NS_PER_MS)) / 1e9)
 
     # ── verbs ───────────────────────────────────────────────────────────────────────────────────────────────────────
 

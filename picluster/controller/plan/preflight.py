@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 
 from picluster.agent.install.agent import configuration
 from picluster.core.model.readable_sizes import size
+from picluster.core.units import MEGABYTE
 from picluster.provision.facts import AgentFact
 from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
@@ -23,7 +24,6 @@ from picluster.volumes.install import volume_space
 __all__ = ["notes", "obstacle", "too_full"]
 
 SYSTEMS = ("debian", "raspbian", "ubuntu")
-MEGABYTE = 1_000_000
 ROOM_BYTES = 8 * MEGABYTE
 """For new files, and copies of the replaced ones."""
 PACKAGE_ROOM_BYTES = 64 * MEGABYTE

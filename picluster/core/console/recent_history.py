@@ -14,6 +14,7 @@ from functools import lru_cache
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, MoveView, NodeView
 from picluster.core.model.vitals import Vitals
 from picluster.core.texts.amounts import bytes_per_second, milliseconds
+from picluster.core.units import NS_PER_S
 
 __all__ = [
     "JITTER",
@@ -30,13 +31,12 @@ __all__ = [
     "Past",
 ]
 
-NS = 1_000_000_000
-SLICE_NS = 5 * NS
+SLICE_NS = 5 * NS_PER_S
 SLICES_KEPT = 60
 """Five minutes."""
 MOVES_KEPT = 8
 """The most moves that are stored for each address."""
-SAME_MOVE_NS = 5 * NS
+SAME_MOVE_NS = 5 * NS_PER_S
 """How much the time of one move may differ between two snapshots."""
 
 
@@ -123,7 +123,7 @@ class Past:
         known = self.moves.get(floating.name, ())
         if floating.last_move is None:
             return known
-        move = _Move(floating.last_move, now_ns - round(floating.last_move.ago_s * NS))
+        move = _Move(floating.last_move, now_ns - round(floating.last_move.ago_s * NS_PER_S))
         if known and known[-1].is_same(move):
             # The latest report counts: over days, clocks drift apart by more than the time between two moves.
             return (*known[:-1], move)
@@ -133,7 +133,7 @@ class Past:
         """The moves before its last one, the latest first, as old as they are now."""
         known = self.moves.get(floating.name, ())
         before = known[:-1] if floating.last_move is not None else known
-        return tuple(replace(move.view, ago_s=(self.at_ns - move.at_ns) / NS) for move in reversed(before))
+        return tuple(replace(move.view, ago_s=(self.at_ns - move.at_ns) / NS_PER_S) for move in reversed(before))
 
     def course(self, node: str, measure: Measure, parts: int) -> tuple[float | None, ...]:
         """The last minutes in so many parts, the oldest first: the worst reading of each, None without one."""

@@ -20,7 +20,8 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-NANOSECONDS_PER_MS = 1_000_000
+from picluster.core.units import NS_PER_MS
+
 LONGEST_LEASE_MS = 5_000
 """The longest lease that a claim may ask for: a voter that has forgotten its grants waits this long, plus the margin."""
 MOST_HEARTBEATS_HEARD = 16
@@ -54,7 +55,7 @@ class Timing:
 
     @cached_property
     def lease_ns(self) -> int:
-        return self.lease_ms * NANOSECONDS_PER_MS
+        return self.lease_ms * NS_PER_MS
 
     @cached_property
     def grant_ns(self) -> int:
@@ -63,27 +64,27 @@ class Timing:
 
     @cached_property
     def renewal_ns(self) -> int:
-        return self.renewal_ms * NANOSECONDS_PER_MS
+        return self.renewal_ms * NS_PER_MS
 
     @cached_property
     def retry_ns(self) -> int:
-        return self.retry_ms * NANOSECONDS_PER_MS
+        return self.retry_ms * NS_PER_MS
 
     @property
     def heartbeat_ns(self) -> int:
-        return self.heartbeat_ms * NANOSECONDS_PER_MS
+        return self.heartbeat_ms * NS_PER_MS
 
     @property
     def rank_step_ns(self) -> int:
-        return self.rank_step_ms * NANOSECONDS_PER_MS
+        return self.rank_step_ms * NS_PER_MS
 
     @property
     def settle_ns(self) -> int:
-        return self.settle_ms * NANOSECONDS_PER_MS
+        return self.settle_ms * NS_PER_MS
 
     @property
     def probe_ns(self) -> int:
-        return self.probe_ms * NANOSECONDS_PER_MS
+        return self.probe_ms * NS_PER_MS
 
     @property
     def slack_ms(self) -> int:

@@ -11,9 +11,9 @@ from picluster.core.console.canvas import Frame, Line, Panel
 from picluster.core.console.palette import PLAIN, QUIET, SEVERITIES
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, EventView, Health, NodeState
+from picluster.core.units import DAY_S
 
 FRESH_S = 60.0
-DAY_S = 86_400.0
 UNWELL = frozenset({NodeState.SILENT, NodeState.NO_QUORUM, NodeState.DEGRADED})
 LINES_AT_MOST = 3
 """The most lines for one event, so that others fit."""

@@ -10,6 +10,7 @@ from picluster.core.console.recent_history import MEASURES, SLICE_NS, SLICES_KEP
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.texts.amounts import duration
 from picluster.core.texts.links import AWAY, Way, ways
+from picluster.core.units import NS_PER_S
 from picluster.dashboard.panels import events
 from picluster.dashboard.panels.columns import VERDICTS
 from picluster.dashboard.panels.node_rows import Entry, roster
@@ -19,7 +20,6 @@ from picluster.lights.lamp_glyphs import lamp, word_style
 __all__ = ["inspection"]
 
 TERM_CELLS, VALUE_CELLS, PEAK_CELLS = 14, 8, 18
-NS = 1_000_000_000
 
 
 def inspection(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
@@ -72,7 +72,7 @@ def _readings(node: NodeView, frame: Frame, name: str = "") -> Iterator[Line]:
     peaks = {measure: peak for measure in MEASURES if (peak := frame.past.peak(node.name, measure)) is not None}
     if not peaks:
         return
-    minutes = SLICES_KEPT * SLICE_NS // NS // 60
+    minutes = SLICES_KEPT * SLICE_NS // NS_PER_S // 60
     yield frame.rule(f"{name}, the last {minutes} minutes".removeprefix(", "))
     room = frame.inner - TERM_CELLS - VALUE_CELLS - PEAK_CELLS - 4
     cells = next((cells for cells in (60, 30, 20, 15, 12, 10) if cells <= room), 0)

@@ -70,7 +70,6 @@ from dataclasses import dataclass
 from typing import NamedTuple, Self
 
 from picluster.core.model.inventory import FloatingAddress
-from picluster.core.model.timing import NANOSECONDS_PER_MS
 from picluster.core.system.network.netlink import Netlink
 from picluster.core.system.network.nftables import (
     DROP,
@@ -98,6 +97,7 @@ from picluster.core.system.network.nftables import (
     rules_of,
     trial,
 )
+from picluster.core.units import NS_PER_MS
 from picluster.errors import KernelError
 from picluster.failover.system.nat_rules import is_tracking, translation_rules
 
@@ -370,8 +370,8 @@ class Gate:
     def _interval(self, now: Moment, until_ns: int) -> tuple[bytes, bytes]:
         """The end by the wall clock, and the timeout in milliseconds."""
         left_ns = until_ns - now.boot_ns
-        shortened_ms = (left_ns - min(2 * self._tick_ns, left_ns // 4)) // NANOSECONDS_PER_MS
-        if shortened_ms * NANOSECONDS_PER_MS < self._tick_ns:
+        shortened_ms = (left_ns - min(2 * self._tick_ns, left_ns // 4)) // NS_PER_MS
+        if shortened_ms * NS_PER_MS < self._tick_ns:
             return self._never()
         return TIME.pack(now.wall_ns + left_ns), TIME.pack(shortened_ms)
 
@@ -381,7 +381,7 @@ class Gate:
 
     def _tick(self) -> bytes:
         """In whole milliseconds, rounded up."""
-        return TIME.pack(-(-self._tick_ns // NANOSECONDS_PER_MS))
+        return TIME.pack(-(-self._tick_ns // NS_PER_MS))
 
     def _can_translate(self) -> bool:
         """Whether connections are tracked here, and the kernel supports the rules for them."""

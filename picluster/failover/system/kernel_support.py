@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from picluster.core.model.inventory import AUTO, FloatingAddress
-from picluster.core.model.timing import NANOSECONDS_PER_MS, Timing
+from picluster.core.model.timing import Timing
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.netlink import Netlink
 from picluster.core.system.network.nftables import (
@@ -38,6 +38,7 @@ from picluster.core.system.network.nftables import (
     trial,
 )
 from picluster.core.system.privileges import CAPABILITIES, missing_capabilities
+from picluster.core.units import NS_PER_MS
 from picluster.errors import KernelError
 from picluster.failover.system.gate import (
     NF_ARP_OUT,
@@ -96,7 +97,7 @@ def examine_timing(timing: Timing, tick: int | None = None) -> Finding:
     tick = tick_ns() if tick is None else tick
     holds_ms = gate_holds_ms(timing, tick)
     made_up_ms = timing.renewal_ms + timing.retry_ms
-    part = f"tick of {tick / NANOSECONDS_PER_MS:g} ms, lease of {timing.lease_ms} ms"
+    part = f"tick of {tick / NS_PER_MS:g} ms, lease of {timing.lease_ms} ms"
     why_not = f"the gate may close {holds_ms} ms after a renewal, but a lost one is repeated after {made_up_ms} ms"
     covers = f"the gate stays open when a renewal is lost: for at least {holds_ms} ms after the last one"
     mend = "This is safe, but a lost renewal may cause an outage of some milliseconds: use a longer lease"
@@ -107,7 +108,7 @@ def gate_holds_ms(timing: Timing, tick: int) -> int:
     """The shortest time in ms that the gate is open after a renewal that was granted at once: the lease minus two ticks or a
     quarter, rounded down to ticks, without the present tick."""
     shortened_ns = timing.lease_ns - min(2 * tick, timing.lease_ns // 4)
-    return max(0, shortened_ns // tick - 1) * tick // NANOSECONDS_PER_MS
+    return max(0, shortened_ns // tick - 1) * tick // NS_PER_MS
 
 
 def _clock() -> Finding:

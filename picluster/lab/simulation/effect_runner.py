@@ -10,7 +10,7 @@ from picluster.agent.hosting.executor_requests import Requests
 from picluster.core.model.events import Event, EventKind
 from picluster.core.model.executor_messages import Request, Task
 from picluster.core.model.messages import FencingMessage, LeaseMessage, Release
-from picluster.core.model.timing import NANOSECONDS_PER_MS
+from picluster.core.units import NS_PER_MS
 from picluster.failover.ballot import GATEWAY
 from picluster.failover.effects import (
     Answer,
@@ -158,7 +158,7 @@ class EffectRunner:
         if isinstance(effect, CopyData):
             self._copying[address] = effect
             delay_ms = self._shared.chance.choice((1, 50, 500, 4_000))
-            self._timeline.after(delay_ms * NANOSECONDS_PER_MS, self._data_copied, effect)
+            self._timeline.after(delay_ms * NS_PER_MS, self._data_copied, effect)
         elif isinstance(effect, StopServices):
             self._unanswered[address] = self._requests.stop(address)
             executor.ask(self._unanswered[address])
@@ -195,7 +195,7 @@ class EffectRunner:
         """Often that takes no time, sometimes longer than the rules wait, and sometimes nobody answers."""
         delay_ms = self._shared.chance.choice((0, 50, 3_000, 8_000, None))
         if delay_ms is not None:
-            self._timeline.after(delay_ms * NANOSECONDS_PER_MS, self._requests_ended, address)
+            self._timeline.after(delay_ms * NS_PER_MS, self._requests_ended, address)
 
     def _requests_ended(self, address: str) -> None:
         self._order("requests ended", lambda member, local_ns: member.requests_ended(local_ns, address))

@@ -13,7 +13,8 @@ from dataclasses import dataclass, replace
 from random import Random
 
 from picluster.core.model.inventory import Candidate, Configuration, FloatingAddress
-from picluster.core.model.timing import NANOSECONDS_PER_MS, PRESETS, Timing, own_timing
+from picluster.core.model.timing import PRESETS, Timing, own_timing
+from picluster.core.units import NS_PER_MS
 from picluster.lab.simulation.network import NetworkFaults
 
 WITNESS = "box"
@@ -157,7 +158,7 @@ def _draw_addresses(chance: Random, nodes: tuple[str, ...]) -> tuple[FloatingAdd
 
 def _draw_weather(chance: Random, timing: Timing) -> NetworkFaults:
     """A network that is fast enough, without faults, for a round trip within a retry and two within a step of rank."""
-    longest_ns = min(timing.retry_ms, timing.rank_step_ms / 2) * NANOSECONDS_PER_MS / 2.2
+    longest_ns = min(timing.retry_ms, timing.rank_step_ms / 2) * NS_PER_MS / 2.2
     shortest_ns = int(longest_ns * chance.choice((0.002, 0.01, 0.05, 0.3)))
     spread_ns = int((longest_ns - shortest_ns) * chance.choice((0.01, 0.1, 1.0)))
     return NetworkFaults(

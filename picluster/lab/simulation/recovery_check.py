@@ -21,7 +21,8 @@ from collections import Counter
 from random import Random
 
 from picluster.core.model.inventory import Configuration, FloatingAddress
-from picluster.core.model.timing import NANOSECONDS_PER_MS, grant_length_ns
+from picluster.core.model.timing import grant_length_ns
+from picluster.core.units import NS_PER_MS
 from picluster.failover.ballot import GATEWAY
 from picluster.failover.effects import Effect
 from picluster.failover.leaving import LONGEST_END_NS
@@ -240,4 +241,4 @@ class Calm:
 
 def _by_any_clock(duration_ns: int) -> int:
     """The longest true time of a duration on any machine's clock, with a reserve for rounding."""
-    return duration_ns + duration_ns // 150 + NANOSECONDS_PER_MS // 100
+    return duration_ns + duration_ns // 150 + NS_PER_MS // 100

@@ -12,6 +12,7 @@ from random import Random
 
 from picluster.core.model.executor_messages import Extend, Hold, Leave, Left, Request, Task
 from picluster.core.model.inventory import Configuration
+from picluster.core.units import NS_PER_MS
 from picluster.lab.simulation.clock import DriftingClock
 from picluster.lab.simulation.safety_checker import Oracle
 from picluster.lab.simulation.timeline import NEVER_NS, Timeline, told
@@ -19,7 +20,6 @@ from picluster.services.rules.lifecycle import Effect, Kill, Permit, Reset, Star
 
 __all__ = ["Executor", "task_of"]
 
-MS = 1_000_000
 LONGEST_RESTART_MS = 900
 """The longest time until the watchdog has killed a hung executor, and the next one has started."""
 
@@ -101,7 +101,7 @@ class Executor:
         """The executor hangs, its watchdog kills it, and it starts again with the recorded permits."""
         if self._frozen_until_ns == NEVER_NS:
             return
-        self._frozen_until_ns = self._timeline.now_ns + self._chance.randrange(LONGEST_RESTART_MS) * MS
+        self._frozen_until_ns = self._timeline.now_ns + self._chance.randrange(LONGEST_RESTART_MS) * NS_PER_MS
         self.note("executor hangs")
         self._timeline.at(self._frozen_until_ns, self._begin_anew)
 
@@ -141,7 +141,7 @@ class Executor:
         tasks = [task_of(address) for address in self._programs]
         self._obey(self._tenancies.tick(self._clock.local_ns(now_ns), tasks, self._views()))
         pause_ns = self._tenancies.pause_ns(self._clock.local_ns(now_ns), self._views())
-        self._due_ns = now_ns + pause_ns + MS // 100
+        self._due_ns = now_ns + pause_ns + NS_PER_MS // 100
         self._timeline.at(self._due_ns, self._look_if_due, self._due_ns)
 
     def _look_if_due(self, due_ns: int) -> None:
@@ -181,7 +181,7 @@ class Executor:
     def _after(self, task: Task, least_ms: int, most_ms: int, change: Callable[[str, Program, int], None]) -> None:
         program = self._programs.setdefault(task.name, Program())
         program.change += 1
-        delay_ns = self._chance.randint(least_ms * MS, most_ms * MS)
+        delay_ns = self._chance.randint(least_ms * NS_PER_MS, most_ms * NS_PER_MS)
         self._timeline.after(delay_ns, change, task.name, program, program.change)
 
     def _started(self, name: str, program: Program, change: int) -> None:

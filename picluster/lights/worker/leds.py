@@ -12,6 +12,7 @@ from typing import Protocol
 
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.core.model.snapshot import NodeState
+from picluster.core.units import NS_PER_S
 from picluster.core.vitals import unwell
 from picluster.errors import ControlError
 from picluster.lights.button import Press, stage_of
@@ -20,8 +21,7 @@ from picluster.lights.state_colours import Light, light_of, until_change_ns
 
 __all__ = ["Button", "Lamps", "LedController"]
 
-NANOSECONDS = 1_000_000_000
-LOOK_NS, LOOK_AT_ALL_NS = 5 * NANOSECONDS, NANOSECONDS
+LOOK_NS, LOOK_AT_ALL_NS = 5 * NS_PER_S, NS_PER_S
 """The longest time between two looks at the state, for a node's own lamps and for a panel: not every change is an event
 here."""
 STAGE_S = 0.2
@@ -92,7 +92,7 @@ class LedController:
         self._lamps.show([glow.at(now_ns) for glow in glows])
         changes_ns = [until_change_ns(glow.pattern, now_ns) for glow in glows]
         due_ns = [self._look_ns - now_ns, *(change_ns for change_ns in changes_ns if change_ns is not None)]
-        wait_s = min(due_ns) / NANOSECONDS
+        wait_s = min(due_ns) / NS_PER_S
         return wait_s if held_s is None else min(wait_s, STAGE_S)
 
     def _look(self) -> Sequence[Light]:

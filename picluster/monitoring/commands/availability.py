@@ -24,6 +24,7 @@ from picluster.core.console.glyphs import for_encoding
 from picluster.core.console.time_arguments import FORMS, moment
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
+from picluster.core.units import US_PER_S
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import add_inventory
 from picluster.inventory.value_reader import suggestion
@@ -37,7 +38,6 @@ from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import outcome_lines, session, success
 
-US_PER_S = 1_000_000
 WIDTH = 100
 """The width without a terminal."""
 

@@ -13,12 +13,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from statistics import median
 
+from picluster.core.units import US_PER_S
 from picluster.monitoring.history.events import Told
 from picluster.monitoring.history.holders import Span, State, spans_of, takings_in
 
 __all__ = ["Availability", "as_json", "measure", "percentage"]
-
-US_PER_S = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)

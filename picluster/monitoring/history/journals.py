@@ -16,6 +16,7 @@ from picluster.agent.clients.agent_client import ask_status
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.core.units import US_PER_S
 from picluster.errors import AccessError, ControlError
 from picluster.monitoring.history.events import HISTORY, JOURNAL, Once, Told, read_told
 from picluster.monitoring.history.takeovers import happened_us
@@ -24,7 +25,6 @@ from picluster.provision.nodes.shell import Shell
 
 __all__ = ["PATIENCE_S", "NodeHistory", "Past", "recall", "together"]
 
-US_PER_S = 1_000_000
 CLOCK = "cat /proc/sys/kernel/random/boot_id /proc/uptime"
 PATIENCE_S = 120.0
 """How long reading may take: a journal of many months, on a Pi Zero."""

@@ -17,15 +17,14 @@ from itertools import count
 
 from picluster.core.console.glyphs import UNICODE, Glyphs
 from picluster.core.texts.amounts import milliseconds
+from picluster.core.units import DAY_S, US_PER_S
 from picluster.monitoring.history.availability import Availability, percentage
 from picluster.monitoring.history.holders import Span, State
 
 __all__ = ["drawn", "holders_in", "summary", "ticks"]
 
-US_PER_S = 1_000_000
 INDENT = "  "
 NOBODY, UNKNOWN = "nobody", "unknown"
-DAY_S = 86_400
 DATE = "%d %b"
 STEPS = (
     *((seconds, "%H:%M:%S") for seconds in (1, 5, 15, 30)),

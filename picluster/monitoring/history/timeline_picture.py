@@ -10,10 +10,11 @@ from collections.abc import Iterator, Sequence
 from html import escape
 
 from picluster.core.texts.amounts import milliseconds
+from picluster.core.units import US_PER_S
 from picluster.monitoring.history.availability import Availability
 from picluster.monitoring.history.holders import Span, State
 from picluster.monitoring.history.svg_frame import WIDTH, framed, text
-from picluster.monitoring.history.timeline import US_PER_S, holders_in, summary, ticks
+from picluster.monitoring.history.timeline import holders_in, summary, ticks
 
 __all__ = ["picture"]
 

@@ -28,6 +28,7 @@ from picluster.core.model.probe import Probe
 from picluster.core.model.snapshot import ClusterSnapshot, MoveView, NodeState
 from picluster.core.model.timing import Timing
 from picluster.core.texts.reasons import by_reason
+from picluster.core.units import NS_PER_S
 from picluster.errors import AccessError, PowerError, ProvisionError, TrustError
 from picluster.power.drill.outage import Outage, Verdict, judge_outage, longest_outage, round_trip_ms
 from picluster.power.outlets import Darkness, Outlet, Pace, together
@@ -37,7 +38,6 @@ from picluster.provision.nodes.shell import Shell
 
 __all__ = ["CUT", "CUT_DELAY_S", "SYNC", "WAYS", "Dark", "Drill", "DrillPlan", "Measured", "Prober", "Return", "cut_command"]
 
-NS = 1_000_000_000
 FIT = frozenset({NodeState.READY, NodeState.HOLDER})
 POWER, SYSRQ = "power", "sysrq"
 WAYS = (POWER, SYSRQ)
@@ -57,12 +57,12 @@ def cut_command(trigger: str, reboot: Sequence[str]) -> str:
 CUT = cut_command("/proc/sysrq-trigger", ("systemctl", "reboot", "--force", "--force"))
 CUT_S = 30.0
 LOOK_S = 0.25
-BEFORE_NS = 1 * NS
+BEFORE_NS = 1 * NS_PER_S
 """How long requests are measured before the cut."""
-CALM_NS = 1 * NS
+CALM_NS = 1 * NS_PER_S
 """How long the address has to answer until the outage counts as over."""
-NO_OUTAGE_NS = 10 * NS
-DARK_NS = 30 * NS
+NO_OUTAGE_NS = 10 * NS_PER_S
+DARK_NS = 30 * NS_PER_S
 """After so long without an answer the drill stops waiting."""
 AGREED_S = 5.0
 """How long agents may take to report the new holder: it is in the next heartbeats."""
@@ -256,7 +256,7 @@ class Drill:
         else:
             verdict = judge_outage(outage, timing, trip_ms, prober.interval_ns / 1e6, move)
         asked = prober.probes(ordered_ns)
-        seconds = (asked[-1].sent_ns - asked[0].sent_ns) / NS if len(asked) > 1 else 0.0
+        seconds = (asked[-1].sent_ns - asked[0].sent_ns) / NS_PER_S if len(asked) > 1 else 0.0
         return Measured(ordered_ns, outage, holder, move, verdict, (len(asked) - 1) / seconds if seconds else 0.0)
 
     def _trip_ms(self, prospect: DrillPlan, prober: Prober) -> float:
@@ -336,7 +336,7 @@ class Drill:
             return Return(None, None, (measured.dark.trouble,))
 
         def passed_s() -> float:
-            return (now_ns() - measured.ordered_ns) / NS
+            return (now_ns() - measured.ordered_ns) / NS_PER_S
 
         why_not = self._call(prospect, passed_s)
         if why_not:

@@ -14,11 +14,11 @@ from statistics import median
 from picluster.core.model.probe import Probe
 from picluster.core.model.snapshot import MoveView
 from picluster.core.model.timing import DRIFT_RATIO, Timing
+from picluster.core.units import NS_PER_MS
 
 __all__ = ["Outage", "Verdict", "judge_outage", "longest_outage", "round_trip_ms"]
 
-MS = 1_000_000
-LEAST_NS = 10 * MS
+LEAST_NS = 10 * NS_PER_MS
 """Shorter gaps are a single lost request, or an answer that is still on its way."""
 LEAST_ROUND_TRIP_MS = 1.0
 """The least round trip between agents, including their processing; the formula's default."""
@@ -43,7 +43,7 @@ class Outage:
 
     @property
     def length_ms(self) -> float | None:
-        return None if self.ended_ns is None else (self.ended_ns - self.began_ns) / MS
+        return None if self.ended_ns is None else (self.ended_ns - self.began_ns) / NS_PER_MS
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +78,7 @@ def longest_outage(probes: Sequence[Probe], since_ns: int) -> Outage | None:
 
 def round_trip_ms(probes: Sequence[Probe]) -> float | None:
     """The median round trip of the answered probes."""
-    answered = [(probe.answered_ns - probe.sent_ns) / MS for probe in probes if probe.answered_ns is not None]
+    answered = [(probe.answered_ns - probe.sent_ns) / NS_PER_MS for probe in probes if probe.answered_ns is not None]
     return median(answered) if answered else None
 
 
@@ -90,7 +90,7 @@ def judge_outage(outage: Outage, timing: Timing, trip_ms: float, interval_ms: fl
     trip_ms = max(LEAST_ROUND_TRIP_MS, trip_ms)
     longest_ms = timing.longest_outage_ms(trip_ms)
     formula = f"{longest_ms:.1f} ms = lease {timing.lease_ms} ms × {1 + DRIFT_RATIO:.2f} + 2 × {trip_ms:.1f} ms round trip"
-    length_ms, pause_ms = outage.length_ms, outage.pause_ns / MS
+    length_ms, pause_ms = outage.length_ms, outage.pause_ns / NS_PER_MS
     if length_ms is None:
         return Verdict(False, longest_ms, f"no answer since; at most {formula}")
     said = f"{length_ms:.1f} ms, at most {formula}"

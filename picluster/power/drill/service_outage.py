@@ -15,13 +15,13 @@ from urllib.parse import urlsplit
 
 from picluster.core.model.probe import Probe
 from picluster.core.model.services import CheckKind, Service
+from picluster.core.units import NS_PER_MS
 from picluster.errors import ProvisionError
 from picluster.power.drill.outage import longest_outage
 from picluster.provision.nodes.shell import Shell
 
 __all__ = ["ServiceOutage", "parts_of", "port_of", "start_ms"]
 
-MS = 1_000_000
 PORTS = {"http": 80, "https": 443}
 DNS_PORT = 53
 ASK_START = "systemctl show --property=InactiveExitTimestampMonotonic,ActiveEnterTimestampMonotonic"
@@ -60,9 +60,9 @@ def parts_of(address: Sequence[Probe], service: Sequence[Probe], since_ns: int, 
         return ServiceOutage(0.0)
     if away.ended_ns is None:
         return ServiceOutage(None)
-    away_ms = (away.ended_ns - away.began_ns) / MS
+    away_ms = (away.ended_ns - away.began_ns) / NS_PER_MS
     dark = longest_outage(address, since_ns)
-    waiting_ms = 0.0 if dark is None or dark.ended_ns is None else min(away_ms, (dark.ended_ns - away.began_ns) / MS)
+    waiting_ms = 0.0 if dark is None or dark.ended_ns is None else min(away_ms, (dark.ended_ns - away.began_ns) / NS_PER_MS)
     left_ms = max(0.0, away_ms - waiting_ms)
     starting_ms = None if started_ms is None else min(started_ms, left_ms)
     return ServiceOutage(away_ms, waiting_ms, starting_ms, left_ms - (starting_ms or 0.0))

@@ -12,6 +12,7 @@ from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import Any
 
+from picluster.core.units import MEGABYTE
 from picluster.errors import ProvisionError
 from picluster.provision.facts import Facts, Question, read_facts
 from picluster.provision.lock import busy
@@ -27,7 +28,6 @@ FACTS_S = 90.0
 cards."""
 
 Tell = Callable[[Progress], None]
-MEGABYTE = 1_000_000
 WORDLESS = "the program there ended without a result; run this again"
 
 

@@ -8,12 +8,12 @@ from collections.abc import Iterator
 from picluster.core.model.readable_sizes import size
 from picluster.core.texts.copies import LOW_SPACE
 from picluster.core.texts.services import running_notes
+from picluster.core.units import DAY_S
 from picluster.monitoring.doctor.evidence import Evidence
 from picluster.monitoring.doctor.findings import Finding, bad, good, warning
 
 __all__ = ["space", "wear"]
 
-DAY_S = 86_400
 SHORTEST_UPTIME_S = 3_600
 """Sooner after a boot, the installation or an upgrade would be taken for the daily amount."""
 HEAVY_BYTES = 20_000_000_000

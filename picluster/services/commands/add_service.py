@@ -17,6 +17,7 @@ from pathlib import Path
 from picluster.core.console.dialogue import tell
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import create_file, replace_file
+from picluster.core.units import MEGABYTE
 from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.inventory.commands.inventory_option import find_inventory
@@ -44,7 +45,6 @@ OWN_RECIPES = "services"
 SALT_BYTES = 12
 """As many as `mosquitto_passwd` takes."""
 KEY_BYTES = 64
-MEGABYTE = 1_000_000
 
 
 def add_service(arguments: argparse.Namespace) -> int:

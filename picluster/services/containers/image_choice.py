@@ -19,6 +19,7 @@ from typing import Protocol
 
 from picluster.core.model.file_format import newer_format
 from picluster.core.model.inventory import Inventory
+from picluster.core.units import MEGABYTE
 from picluster.errors import ImageError, PiclusterError, ProvisionError
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import NodeImage, services_of
@@ -36,7 +37,6 @@ from picluster.services.containers.image import (
 
 __all__ = ["ContainerImages", "Notes", "Registry", "read_notes", "written_notes"]
 
-MEGABYTE = 1_000_000
 REPORT_S = 10.0
 
 

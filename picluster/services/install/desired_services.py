@@ -13,6 +13,7 @@ from dataclasses import replace
 from picluster.core.model.containers import VOLUME_CLIENT, place_of
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import Run, Service, drain_unit, slice_of, start_condition
+from picluster.core.units import MEGABYTE
 from picluster.provision.facts import Question
 from picluster.provision.node_context import NodeContext, NodeImage, services_of
 from picluster.provision.resources import HEADING, Resource, TextFile
@@ -50,7 +51,6 @@ PART = "services"
 COPYING, MIRRORING = ("btrfs-progs",), ("drbd-utils", "e2fsprogs")
 """Packages for volumes that are copied by snapshots, and for mirrored ones."""
 UNIT_FILES = "/etc/systemd/"
-MEGABYTE = 1_000_000
 
 
 def question(inventory: Inventory, node: Node) -> Question:

@@ -19,10 +19,11 @@ from typing import Any
 from picluster.core.model.containers import Volume, copies_note
 from picluster.core.model.volume_notes import size_note
 from picluster.core.texts.copies import told_copies, told_space
+from picluster.core.units import NS_PER_S
 from picluster.errors import DataElsewhereError, DiskMissingError, VolumeError, VolumeWaitsError
 from picluster.volumes.daemon.majority_record import MajorityRecord
 from picluster.volumes.daemon.mirrors import Mirrors
-from picluster.volumes.daemon.node import LocalNode, S
+from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.daemon.snapshot_copies import SnapshotCopies
 from picluster.volumes.rules import messages
 from picluster.volumes.rules.record import Writer
@@ -62,7 +63,7 @@ class Replicator:
         """Make the volume's data available at its path for this service; returns which data that is. Waits for nodes that do
         not answer yet, as long as the lease lasts. Raises VolumeError if this node's copy is not current."""
         node, volume = self._node, self._volume(name)
-        end_ns = node.now_ns() + PATIENCE_S * S
+        end_ns = node.now_ns() + PATIENCE_S * NS_PER_S
         self._wanted.add(name)
         while True:
             try:

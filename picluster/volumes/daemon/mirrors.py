@@ -21,9 +21,10 @@ from typing import Any
 
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import Space
+from picluster.core.units import NS_PER_S
 from picluster.errors import DataElsewhereError, VolumeError, VolumeWaitsError
 from picluster.volumes.daemon.majority_record import MajorityRecord
-from picluster.volumes.daemon.node import LocalNode, S
+from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.messages import Accepted, AskAccepted, DiscardData
 from picluster.volumes.rules.mirror import Mirror
 from picluster.volumes.rules.record import Writer
@@ -106,7 +107,7 @@ class Mirrors:
                 self._node.log(f"closed {volume.name}")
 
     def _release_disk(self, volume: Volume) -> None:
-        end_ns = self._node.now_ns() + DEMOTE_S * S
+        end_ns = self._node.now_ns() + DEMOTE_S * NS_PER_S
         while True:
             try:
                 self._node.disks.close(volume)
@@ -120,7 +121,7 @@ class Mirrors:
 
     def _help_release(self, volume: Volume, released: threading.Event) -> None:
         """Unmounting writes, too. If the connection breaks meanwhile, it would wait for ever."""
-        node, end_ns = self._node, self._node.now_ns() + DEMOTE_S * S
+        node, end_ns = self._node, self._node.now_ns() + DEMOTE_S * NS_PER_S
         while not released.wait(AGAIN_S):
             with suppress(VolumeError):
                 if node.disks.state(volume).suspended:
@@ -187,7 +188,7 @@ class Mirrors:
                 self.close(volume)
                 return
             if node.now_ns() >= refresh_ns:
-                refresh_ns = node.now_ns() + REFRESH_S * S
+                refresh_ns = node.now_ns() + REFRESH_S * NS_PER_S
                 self._record.refresh(volume, use.writer)
             with suppress(VolumeError):
                 with use.lock:

@@ -12,9 +12,13 @@ from picluster.volumes.rules.messages import AnswerKind, Request
 from picluster.volumes.rules.mirror import Mirror
 from picluster.volumes.rules.record import Record
 
-__all__ = ["Call", "Disks", "Files", "LocalNode", "Records", "S"]
-
-S = 1_000_000_000
+__all__ = [
+    "Call",
+    "Disks",
+    "Files",
+    "LocalNode",
+    "Records",
+]
 
 
 class Files(Protocol):

@@ -20,9 +20,10 @@ from typing import Any
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_notes import closing_note
 from picluster.core.texts.copies import told_sending
+from picluster.core.units import NS_PER_S
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.majority_record import MajorityRecord
-from picluster.volumes.daemon.node import LocalNode, S
+from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.messages import ListSnapshots, OfferSnapshot, TakeSnapshot
 from picluster.volumes.rules.progress import Progress
 from picluster.volumes.rules.record import Writer
@@ -151,7 +152,7 @@ class Sender:
                     return
                 if copy.problem:
                     raise VolumeError(copy.problem)
-                if copy.sent_bytes < LITTLE_BYTES or not SHORT_S * S < copy.took_ns < 0.8 * before_ns:
+                if copy.sent_bytes < LITTLE_BYTES or not SHORT_S * NS_PER_S < copy.took_ns < 0.8 * before_ns:
                     return
                 before_ns = copy.took_ns
 
@@ -161,7 +162,7 @@ class Sender:
         return {
             "turn": self.writer.turn,
             "current": self.writer.current,
-            "copies_s": {peer: (now_ns - copy.confirmed_ns) / S for peer, copy in copies if copy.snapshot},
+            "copies_s": {peer: (now_ns - copy.confirmed_ns) / NS_PER_S for peer, copy in copies if copy.snapshot},
             "sending": {peer: self._sending(progress) for peer, copy in copies if (progress := copy.progress)},
             "problems": {peer: copy.problem for peer, copy in copies if copy.problem},
         }
@@ -179,7 +180,7 @@ class Sender:
                 on_lease_end()
                 return
             if node.now_ns() >= refresh_ns:  # a voter may have missed the record, and the next opening may depend on it
-                refresh_ns = node.now_ns() + REFRESH_S * S
+                refresh_ns = node.now_ns() + REFRESH_S * NS_PER_S
                 self._record.refresh(self._volume, self.writer)
             judged = self._judge()
             is_recorded = self._write_record(judged[0])
@@ -215,17 +216,17 @@ class Sender:
         return was_reached and not has_failed and not self._has_stalled(copy, closed_ns)
 
     def _has_stalled(self, copy: Copy, since_ns: int) -> bool:
-        return self._node.now_ns() > max(copy.active_ns, since_ns) + STALL_S * S
+        return self._node.now_ns() > max(copy.active_ns, since_ns) + STALL_S * NS_PER_S
 
     def _expiry_ns(self, copy: Copy) -> int:
         """When it has to be struck out, so that the voters know it before it lacks more than `keep`."""
-        keep_ns = self._volume.copy_s * S
-        return copy.confirmed_ns + keep_ns - min(keep_ns // 20, S)
+        keep_ns = self._volume.copy_s * NS_PER_S
+        return copy.confirmed_ns + keep_ns - min(keep_ns // 20, NS_PER_S)
 
     def _pause_s(self) -> float:
         now_ns = self._node.now_ns()
         left_ns = (self._expiry_ns(copy) - now_ns for copy in self._copies.values())
-        return min([WATCH_S, *(some_ns / S for some_ns in left_ns if some_ns > 0)])
+        return min([WATCH_S, *(some_ns / NS_PER_S for some_ns in left_ns if some_ns > 0)])
 
     def _write_record(self, current: tuple[str, ...]) -> bool:
         try:
@@ -237,7 +238,7 @@ class Sender:
         return True
 
     def _note_closing(self, is_closing: bool) -> None:
-        until = str(self._node.now_ns() + NOTE_S * S) if is_closing else ""
+        until = str(self._node.now_ns() + NOTE_S * NS_PER_S) if is_closing else ""
         self._node.write_note(closing_note(self._volume.name), until)
 
     # ── rounds ──────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -259,17 +260,17 @@ class Sender:
         """False if this sender has ended."""
         with self._change:
             while not self._ended and copy.started_ns >= self._wanted_ns and self._node.now_ns() < copy.due_ns:
-                self._change.wait((copy.due_ns - self._node.now_ns()) / S)
+                self._change.wait((copy.due_ns - self._node.now_ns()) / NS_PER_S)
             copy.started_ns = copy.active_ns = self._node.now_ns()
             return not self._ended
 
     def _finish_round(self, copy: Copy, problem: str) -> None:
-        now_ns, keep_ns = self._node.now_ns(), self._volume.copy_s * S
+        now_ns, keep_ns = self._node.now_ns(), self._volume.copy_s * NS_PER_S
         with self._change:
             copy.took_ns, copy.sent_bytes = now_ns - copy.started_ns, copy.progress.sent_bytes if copy.progress else 0
             if problem:
                 longest_s = LONGEST_RETRY_S if copy.sent_bytes > LITTLE_BYTES else SILENT_RETRY_S
-                copy.due_ns = now_ns + min(RETRY_S << min(copy.failures, 10), longest_s) * S
+                copy.due_ns = now_ns + min(RETRY_S << min(copy.failures, 10), longest_s) * NS_PER_S
             else:  # twice within `keep`, and earlier if rounds are slow
                 copy.due_ns = min(copy.confirmed_ns + keep_ns // 2, self._expiry_ns(copy) - 2 * copy.took_ns)
             copy.problem, copy.failures = problem, copy.failures + 1 if problem else 0
@@ -300,7 +301,7 @@ class Sender:
         now_ns = self._node.now_ns()
         if self._ended:
             raise VolumeError("it is not open here any more")
-        is_recent = len(self._copies) > 1 and now_ns - self._latest_ns < self._volume.copy_s * S // 8
+        is_recent = len(self._copies) > 1 and now_ns - self._latest_ns < self._volume.copy_s * NS_PER_S // 8
         if not is_recent or self._latest_ns < self._wanted_ns:
             self._latest, self._latest_ns = self._node.files.snapshot(self._volume, self.writer.turn), now_ns
         return self._latest, self._latest_ns

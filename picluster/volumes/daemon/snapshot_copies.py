@@ -16,9 +16,10 @@ from typing import Any
 
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import Space
+from picluster.core.units import NS_PER_S
 from picluster.errors import DataElsewhereError, VolumeError, VolumeWaitsError
 from picluster.volumes.daemon.majority_record import MajorityRecord
-from picluster.volumes.daemon.node import LocalNode, S
+from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.daemon.sender import Sender
 from picluster.volumes.rules.messages import ListSnapshots, OfferSnapshot, Snapshots, TakeSnapshot
 from picluster.volumes.rules.record import Record, Writer
@@ -199,14 +200,14 @@ class SnapshotCopies:
             self._node.files.prepare(volume)
         self._node.files.tidy(volume)
         received_ns = self._received_ns.get(volume.name)
-        return "" if received_ns is not None and self._node.now_ns() - received_ns < volume.copy_s * S else None
+        return "" if received_ns is not None and self._node.now_ns() - received_ns < volume.copy_s * NS_PER_S else None
 
     def state(self, volume: Volume) -> dict[str, Any]:
         """For `picluster volumes`."""
         sender, received_ns = self._senders.get(volume.name), self._received_ns.get(volume.name)
         if sender is not None and sender.is_open:
             return {"open": True, **sender.state()}
-        return {"open": False, "copied_s": None if received_ns is None else (self._node.now_ns() - received_ns) / S}
+        return {"open": False, "copied_s": None if received_ns is None else (self._node.now_ns() - received_ns) / NS_PER_S}
 
     def space(self, volume: Volume) -> Space:
         """Of a volume that is open. Raises VolumeError."""

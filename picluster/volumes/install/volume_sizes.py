@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from picluster.core.model.containers import VOLUME_CLIENT, Volume
 from picluster.core.model.readable_sizes import size
 from picluster.core.model.volume_notes import size_note
+from picluster.core.units import MEGABYTE
 from picluster.provision import steps
 from picluster.provision.facts import Facts, Question
 from picluster.provision.plan import Change
@@ -15,7 +16,6 @@ from picluster.provision.plan import Change
 __all__ = ["VolumeSize", "size_notes"]
 
 NOTES = "/run/picluster-volumes"
-MEGABYTE = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)

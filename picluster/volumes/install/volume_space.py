@@ -7,13 +7,13 @@ from collections.abc import Mapping
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import size
+from picluster.core.units import MEGABYTE
 from picluster.provision.facts import Facts
 
 __all__ = ["COPIES", "files", "missing_bytes", "on_card", "spare_bytes", "spelled"]
 
 COPIES = "/var/lib/picluster-volumes"
 """The directory with their files."""
-MEGABYTE = 1_000_000
 SPARE_RATIO, MOST_SPARE_BYTES = 0.05, 500 * MEGABYTE
 
 

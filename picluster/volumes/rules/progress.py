@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from picluster.core.units import NS_PER_S
+
 __all__ = ["Progress"]
 
-S = 1_000_000_000
-STEADY_NS = 5 * S
+STEADY_NS = 5 * NS_PER_S
 """Shorter transfers do not tell how long the rest takes."""
 
 
@@ -30,4 +31,4 @@ class Progress:
         took_ns = now_ns - self.began_ns
         if not self.total_bytes or not self.sent_bytes or took_ns < STEADY_NS:
             return None
-        return max(0, self.total_bytes - self.sent_bytes) * took_ns / self.sent_bytes / S
+        return max(0, self.total_bytes - self.sent_bytes) * took_ns / self.sent_bytes / NS_PER_S

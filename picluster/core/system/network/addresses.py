@@ -44,12 +44,12 @@ from picluster.core.system.network.links import (
     link_state,
 )
 from picluster.core.system.network.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_REPLACE, Message, Netlink, attribute, text
+from picluster.core.units import NS_PER_S
 from picluster.errors import KernelError
 
 __all__ = ["Addresses"]
 
 RTNLGRP_LINK, RTNLGRP_IPV4_IFADDR, RTNLGRP_IPV6_IFADDR = 1, 5, 9
-SECOND_NS = 1_000_000_000
 SPARE_S = 2
 """How long an address can exist after its lease, since the kernel counts in seconds. It is renewed when half of it is
 left."""
@@ -155,17 +155,17 @@ class Addresses:
     def refresh(self, floating: FloatingAddress, now_ns: int, until_ns: int) -> None:
         """Add the address or extend its lifetime. Asks the kernel only when half of the spare time has passed."""
         entry = self._configured.get(floating.name)
-        if entry is not None and entry.valid_until_ns >= until_ns + self.spare_s * SECOND_NS // 2:
+        if entry is not None and entry.valid_until_ns >= until_ns + self.spare_s * NS_PER_S // 2:
             return
         index = self._index(floating.interface)
-        valid_s = -(-(until_ns - now_ns) // SECOND_NS) + self.spare_s
+        valid_s = -(-(until_ns - now_ns) // NS_PER_S) + self.spare_s
         try:
             self._netlink.ask(RTM_NEWADDR, NLM_F_CREATE | NLM_F_REPLACE, _body(index, floating.address, valid_s))
         except PermissionError as error:
             raise KernelError(f"cannot add {floating.address} to {floating.interface}: needs CAP_NET_ADMIN") from error
         except OSError as error:
             raise KernelError(f"the kernel refuses {floating.address} on {floating.interface}: {error.strerror}") from error
-        self._configured[floating.name] = Configured(floating, index, now_ns + valid_s * SECOND_NS)
+        self._configured[floating.name] = Configured(floating, index, now_ns + valid_s * NS_PER_S)
 
     def remove(self, floating: FloatingAddress) -> None:
         """Remove the address. Does nothing if it is not configured."""
