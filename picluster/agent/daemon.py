@@ -310,7 +310,7 @@ class Agent:
 
     def _live_by_newer(self, now_ns: int) -> None:
         settings = self._newer
-        if settings is None or self.services.part_with(now_ns, settings.inventory):
+        if settings is None or self.services.stop_removed(now_ns, settings.inventory):
             return
         self._newer, inventory = None, settings.inventory
         for address, term_us in self._terms.expect(inventory.configuration).items():
@@ -320,7 +320,7 @@ class Agent:
         self.surveyor.end("the inventory was read again")
         self._forget(self.placement.floats, inventory.configuration.addresses)
         self.settings, self.inventory = settings, inventory
-        self.services.live_by(inventory)
+        self.services.use_inventory(inventory)
         self.placement.expect(inventory)
         self._obey(self.placement.look(self.ports.clock.now_ns(), self.member))
         self.messenger.expect(inventory, settings.keyring)
@@ -397,7 +397,7 @@ class Agent:
     def _tell_services(self, now_ns: int) -> None:
         """To everybody, and to the rules: an address goes where its services are well."""
         self.services.news, self._services_ns = False, now_ns + TELL_SERVICES_NS
-        for event in self.services.happenings(now_ns):
+        for event in self.services.new_events(now_ns):
             self.tell(event)
         self.member.maintained = self.services.maintained
         self._obey(self.member.set_unable(now_ns, self.services.unable(now_ns)))
@@ -426,7 +426,7 @@ class Agent:
         """Whoever came, went or changed its mind changes the order among the candidates."""
         self._look_ns = now_ns + LOOK_NS
         held = [held.address for held in self.member.held(now_ns)]
-        for event in self.messenger.happenings(now_ns, [*held, *self.member.elsewhere(now_ns)]):
+        for event in self.messenger.new_events(now_ns, [*held, *self.member.elsewhere(now_ns)]):
             self.tell(event)
             if event.kind is EventKind.PEER_UP:
                 self._services_ns = now_ns  # it may have missed that somebody stopped one

@@ -228,7 +228,7 @@ class Messenger:
         return frozenset(name for name, link in self.links.items() if link.is_heard(now_ns))
 
     def is_calm(self, now_ns: int) -> bool:
-        """Whether the same peers are there as when `happenings` was called last, and all addresses had a holder then."""
+        """Whether the same peers are there as when `new_events` was called last, and all addresses had a holder then."""
         return not self._vacant and all(
             link.is_heard(now_ns) == (name in self._present) for name, link in self.links.items()
         )
@@ -250,7 +250,7 @@ class Messenger:
         for name in self._roster.other_clusters(now_ns):
             yield f"another cluster, {name}, is on this network"
 
-    def happenings(self, now_ns: int, held: Collection[str] = ()) -> list[Event]:
+    def new_events(self, now_ns: int, held: Collection[str] = ()) -> list[Event]:
         """What changed since the last call: who came, who fell silent, who took what, who moved, who has a twin, and which
         address nobody has taken. This node holds those that are `held`."""
         present = self.heard(now_ns)

@@ -20,7 +20,7 @@ from picluster.core.model.containers import Volume
 from picluster.core.model.services import Run, Service
 from picluster.errors import BackupError, FilesVanishedError, NoRepositoryError
 
-__all__ = ["Data", "Job", "Node", "Restic", "Result"]
+__all__ = ["Data", "Job", "JobDependencies", "Restic", "Result"]
 
 PAUSE_S = 10
 """A service may be paused for so long; its checks tolerate more."""
@@ -65,8 +65,8 @@ class Data(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Node:
-    """The outside of a job."""
+class JobDependencies:
+    """Dependencies of a backup job."""
 
     name: str
     cluster: str
@@ -98,7 +98,7 @@ class Result:
 
 
 class Job:
-    def __init__(self, node: Node, backup: Backup) -> None:
+    def __init__(self, node: JobDependencies, backup: Backup) -> None:
         self._node, self._backup = node, backup
 
     # ── backups ─────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from picluster.backup.job import Job, Node
+from picluster.backup.job import Job, JobDependencies
 from picluster.backup.places import FETCHED
 from picluster.backup.versions import Version
 from picluster.core.model.services import Service
@@ -38,7 +38,7 @@ class Plan:
 class Restoring:
     """Every method raises BackupError."""
 
-    def __init__(self, node: Node, job: Job) -> None:
+    def __init__(self, node: JobDependencies, job: Job) -> None:
         self._restic, self._data, self._job = node.restic, node.data, job
 
     def plan(self, service: Service, version: Version) -> Plan:

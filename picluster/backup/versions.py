@@ -108,14 +108,14 @@ def late_count(versions: Sequence[Version]) -> int:
     """How many of these ordered versions may take the place of a wanted one through a date that is too late. The node that
     has just made the last one cannot know that about it, so a leap counts."""
     leap = len(versions) > 1 and versions[-1].time_s - versions[-2].time_s > UNDO_S
-    believed_s = max((one.time_s for one in versions if not one.wrong_date), default=0.0)
-    return leap + sum(one.time_s > believed_s for one in versions)
+    believed_s = max((version.time_s for version in versions if not version.wrong_date), default=0.0)
+    return leap + sum(version.time_s > believed_s for version in versions)
 
 
 def protected(versions: Sequence[Version], days: int) -> set[str]:
     """Of these ordered versions, the IDs of those that stay whatever their dates say."""
     recent = [one for one in versions[-max(days, UNDO_DAYS) :] if one.wrong_date]
-    believed = [one for one in versions if not one.wrong_date]
+    believed = [version for version in versions if not version.wrong_date]
     if len(believed) > 1 and believed[-1].time_s - believed[-2].time_s > UNDO_S:
         recent += [one for one in believed if one.time_s >= believed[-2].time_s - UNDO_S]
     return {one.id for one in (*recent, *versions[-1:])}

@@ -54,7 +54,7 @@ Begin = Callable[[Words], ChildCommand]
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class Confirmation:
     """A question before a command is started."""
 
     text: str
@@ -78,7 +78,7 @@ class ClusterActions:
 
     def __init__(self, begin: Begin, now_s: Callable[[], float] = time.monotonic) -> None:
         self._begin, self._now_s = begin, now_s
-        self._question: Question | None = None
+        self._question: Confirmation | None = None
         self._words: Words = ()
         self._said = ""
         self._said_until_s = 0.0
@@ -160,7 +160,7 @@ class ClusterActions:
         else:
             self._question = question
 
-    def _answer(self, key: str, question: Question) -> None:
+    def _answer(self, key: str, question: Confirmation) -> None:
         if question.name and key != "escape":
             self._type(key, question)
             return
@@ -170,10 +170,10 @@ class ClusterActions:
         else:
             self._say("nothing was done")
 
-    def _type(self, key: str, question: Question) -> None:
+    def _type(self, key: str, question: Confirmation) -> None:
         if key != "enter":
             typed = _with_key(question.typed, key)
-            self._question = Question(question.text, question.answers, question.name, typed)
+            self._question = Confirmation(question.text, question.answers, question.name, typed)
             return
         self._question = None
         if question.typed == question.name:
@@ -207,14 +207,14 @@ def _with_key(typed: str, key: str) -> str:
     return typed + (" " if key == "space" else key if len(key) == 1 else "")
 
 
-def _standby(node: NodeView, _snapshot: ClusterSnapshot) -> Question | str:
+def _standby(node: NodeView, _snapshot: ClusterSnapshot) -> Confirmation | str:
     if node.state is NodeState.STANDBY:
-        return Question(f"{node.name}: take part again?  y/n", {"y": ("active", node.name)})
+        return Confirmation(f"{node.name}: take part again?  y/n", {"y": ("active", node.name)})
     gives = f"; {' and '.join(node.holds)} moves to another node" if node.holds else ""
-    return Question(f"{node.name}: hold no address from now on{gives}?  y/n", {"y": ("standby", node.name)})
+    return Confirmation(f"{node.name}: hold no address from now on{gives}?  y/n", {"y": ("standby", node.name)})
 
 
-def _move(node: NodeView, snapshot: ClusterSnapshot) -> Question | str:
+def _move(node: NodeView, snapshot: ClusterSnapshot) -> Confirmation | str:
     def words(floating: FloatingView) -> Words:
         return "move", floating.name, "--to", node.name
 
@@ -225,19 +225,19 @@ def _move(node: NodeView, snapshot: ClusterSnapshot) -> Question | str:
         return f"no address can move to {node.name}"
     if len(could) == 1:
         [one] = could
-        return Question(f"move {one.name} from {one.holder} to {node.name}?  y/n", {"y": words(one)})
+        return Confirmation(f"move {one.name} from {one.holder} to {node.name}?  y/n", {"y": words(one)})
     choices = {str(number): one for number, one in enumerate(could[:9], 1)}
     listed = "  ".join(f"{key} {one.name}" for key, one in choices.items())
-    return Question(f"move what to {node.name}?  {listed}  Esc", {key: words(one) for key, one in choices.items()})
+    return Confirmation(f"move what to {node.name}?  {listed}  Esc", {key: words(one) for key, one in choices.items()})
 
 
-def _identify(node: NodeView, _snapshot: ClusterSnapshot) -> Question | str:
-    return Question(f"{node.name}: let its lamps blink, to find it?  y/n", {"y": ("identify", node.name)})
+def _identify(node: NodeView, _snapshot: ClusterSnapshot) -> Confirmation | str:
+    return Confirmation(f"{node.name}: let its lamps blink, to find it?  y/n", {"y": ("identify", node.name)})
 
 
-def _drill(node: NodeView, snapshot: ClusterSnapshot) -> Question | str:
+def _drill(node: NodeView, snapshot: ClusterSnapshot) -> Confirmation | str:
     if not node.holds:
         holders = " or ".join(one.name for one in snapshot.nodes if one.holds) or "none, since no node holds an address"
         return f"a drill cuts a holder, and {node.name} holds no address: choose {holders}"
     text = f"a drill cuts {node.name} as if its plug was pulled. Type its name to start:"
-    return Question(text, {"enter": ("drill", "--address", node.holds[0], "--yes")}, node.name)
+    return Confirmation(text, {"enter": ("drill", "--address", node.holds[0], "--yes")}, node.name)

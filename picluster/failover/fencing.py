@@ -45,7 +45,7 @@ class FencedNode(Protocol):
     def do(self, effect: Effect) -> None: ...
     def holder_of(self, now_ns: int, address: str) -> Holder | None: ...
     def successors(self, now_ns: int, floating: FloatingAddress, holder: str) -> list[str]: ...
-    def bury(self, now_ns: int, holder: Holder) -> None: ...
+    def forget_dead_holder(self, now_ns: int, holder: Holder) -> None: ...
 
 
 class Fencing:
@@ -157,7 +157,7 @@ class Fencing:
 
     def _buried(self, now_ns: int, holder: Holder) -> None:
         self._dead[holder.node] = (holder, now_ns)
-        self._ward.bury(now_ns, holder)
+        self._ward.forget_dead_holder(now_ns, holder)
 
     def _tell(self, kind: EventKind, severity: Severity, node: str, text: str, reason: str) -> None:
         self._ward.do(Tell(Event(kind, severity, text, node=node, reason=reason)))

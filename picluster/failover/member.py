@@ -399,9 +399,9 @@ class Member:
         """Who could take it over from that node, this one included, first in rank first."""
         return ranking.order([floating], self._everybody(), self._load(now_ns), {floating.name: holder})[floating.name]
 
-    def bury(self, now_ns: int, holder: Holder) -> None:
+    def forget_dead_holder(self, now_ns: int, holder: Holder) -> None:
         """That run of a node's agent has ended with its power."""
-        self._voter.bury(holder)
+        self._voter.forget_dead_holder(holder)
         for candidacy in self._candidacies.values():
             if holder == self.me:
                 candidacy.taken_for_dead(now_ns)

@@ -93,7 +93,7 @@ class Voter:
         if grant is not None and grant.holder == holder and grant.number <= release.number:
             del self._grants[release.address]
 
-    def bury(self, holder: Holder) -> None:
+    def forget_dead_holder(self, holder: Holder) -> None:
         """That run of a node's agent has ended for good: its grants end now, and its late claims will find no ear."""
         self._dead[holder.node] = holder.incarnation
         self._grants = {address: grant for address, grant in self._grants.items() if grant.holder != holder}

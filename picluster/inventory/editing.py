@@ -16,7 +16,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.loader import load
 from picluster.inventory.toml.editor import Setting, TomlEditor, spelled
-from picluster.inventory.toml.positions import KeyPath, Lines
+from picluster.inventory.toml.positions import KeyLines, KeyPath
 from picluster.inventory.toml.syntax import parse, plain
 from picluster.inventory.value_reader import spelled_out, suggestion
 
@@ -86,7 +86,7 @@ class _Change:
     def __init__(self, text: str, source: str) -> None:
         self.inventory: Inventory = load(text, source)
         self._source = source
-        self._lines = Lines(plain(text))
+        self._lines = KeyLines(plain(text))
         self._draft = TomlEditor(text)
         self._wanted = parse(plain(text), source)
         self._by_hand: dict[str, str] = {}

@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 
 from picluster.core.model.inventory import IPAddress
 from picluster.errors import InventoryError, Mistake
-from picluster.inventory.toml.positions import KeyPath, Lines
+from picluster.inventory.toml.positions import KeyLines, KeyPath
 
 Value = TypeVar("Value")
 Schema = Mapping[str, Sequence[str]]
@@ -59,9 +59,9 @@ class Findings:
         self._mistakes: list[Mistake] = []
 
     @cached_property
-    def _lines(self) -> Lines:
+    def _lines(self) -> KeyLines:
         """Computed only after the first mistake."""
-        return Lines(self._text)
+        return KeyLines(self._text)
 
     def add(self, path: KeyPath, wrong: str, mend: str) -> None:
         """Note a mistake. Both sentences have no full stop at their end."""

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import TypeVar
 
 from picluster.agent.clients.agent_client import ask_account
-from picluster.agent.clients.health import Account, Standing, abandoned, judge, spared
+from picluster.agent.clients.health import Account, ClusterHealth, abandoned, judge, spared
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import AccessError, PiclusterError, ProvisionError, TrustError
 from picluster.power.vacate import vacated
@@ -75,7 +75,7 @@ class Rolling:
                 del self.silent[name]
         return {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
 
-    def until_well(self, nodes: Iterable[Node], dark: Collection[str] = ()) -> Standing:
+    def until_well(self, nodes: Iterable[Node], dark: Collection[str] = ()) -> ClusterHealth:
         """Wait until a majority receives these nodes and all addresses are held, or for `patience_s`; returns the cluster's
         health then. Addresses that were `dark` before do not count."""
         names = frozenset(node.name for node in nodes)
@@ -147,7 +147,7 @@ class Rolling:
         why_not = spared(self._inventory, accounts, [node.name]) if missing else ""
         return f"{why_not}; bring back {' and '.join(missing)} first" if why_not else ""
 
-    def _is_back(self, node: Node, before: Standing) -> bool:
+    def _is_back(self, node: Node, before: ClusterHealth) -> bool:
         """Whether the node is as healthy as before its turn."""
         self._lost.discard(node.name)
         return node.name in before.unheard or node.name not in self.until_well([node], dark_in(before)).unheard
@@ -173,12 +173,12 @@ def silent_s(inventory: Inventory) -> float:
     return max((one.timing.grant_ns / 1e9 for one in addresses if one.once and one.timing), default=0.0)
 
 
-def dark_in(standing: Standing) -> frozenset[str]:
+def dark_in(standing: ClusterHealth) -> frozenset[str]:
     """The addresses without a holder."""
     return frozenset(address for address, holder in standing.holders.items() if holder is None)
 
 
-def holders_of(standing: Standing) -> tuple[str, ...]:
+def holders_of(standing: ClusterHealth) -> tuple[str, ...]:
     return tuple(holder for holder in standing.holders.values() if holder is not None)
 
 

@@ -84,7 +84,7 @@ def view_of(snapshot: ClusterSnapshot, service: str) -> ServiceView:
 
 def places(service: ServiceView) -> tuple[str, ...]:
     """The nodes on which it runs; otherwise those on which it tried to start."""
-    tried = (one.node for one in service.nodes if one.state in (*ALIVE, ServiceState.FAILED))
+    tried = (node.node for node in service.nodes if node.state in (*ALIVE, ServiceState.FAILED))
     return service.runs_on or tuple(tried)
 
 
@@ -115,7 +115,7 @@ def change(cluster: Cluster, deed: str, name: str, pause: Callable[[float], None
 def _runs(service: ServiceView) -> bool:
     """Whether it runs on all nodes on which it should, healthy or not."""
     waiting = (ServiceState.STOPPED, ServiceState.STARTING, ServiceState.STOPPING)
-    return bool(service.runs_on) and (service.run is Run.ONCE or all(one.state not in waiting for one in service.nodes))
+    return bool(service.runs_on) and (service.run is Run.ONCE or all(node.state not in waiting for node in service.nodes))
 
 
 def _settled(node: str, service: ServiceView) -> bool:

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from picluster.backup.job import Job, Node
+from picluster.backup.job import Job, JobDependencies
 from picluster.backup.repository import Repository
 from picluster.backup.restoring import Restoring
 from picluster.backup.system.restic import Restic
@@ -54,7 +54,7 @@ class Desk:
             str(self.place / "cache"),
         )
         read, write = lambda name: self.records.get(name, Record()), self.records.__setitem__
-        outside = Node(node, "cluster", restic, self.files, time.time, lambda *_: None, read, write)
+        outside = JobDependencies(node, "cluster", restic, self.files, time.time, lambda *_: None, read, write)
         return Job(outside, Backup("pi3"))
 
     @property

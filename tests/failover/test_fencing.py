@@ -36,7 +36,7 @@ class Node:
     def successors(self, _now_ns, floating, _holder):
         return HEIRS[floating.name]
 
-    def bury(self, _now_ns, holder):
+    def forget_dead_holder(self, _now_ns, holder):
         self.done.append(holder)
 
 

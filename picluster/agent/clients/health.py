@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from picluster.core.model.inventory import Configuration, Inventory
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 
-__all__ = ["Account", "Standing", "account_of", "judge", "sees_all_well", "spared"]
+__all__ = ["Account", "ClusterHealth", "account_of", "judge", "sees_all_well", "spared"]
 
 NOT_HEARD = frozenset({NodeState.STARTING, NodeState.LEFT, NodeState.SILENT})
 
@@ -31,7 +31,7 @@ class Account:
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class ClusterHealth:
     """The cluster's health, from all reports."""
 
     unheard: Mapping[str, int]
@@ -62,12 +62,12 @@ def account_of(node: str, cluster: ClusterSnapshot) -> Account:
     return Account(node, hears, holders, maintained)
 
 
-def judge(inventory: Inventory, accounts: Mapping[str, Account]) -> Standing:
+def judge(inventory: Inventory, accounts: Mapping[str, Account]) -> ClusterHealth:
     """`accounts` by node, of those whose agents have answered."""
     configuration = inventory.configuration
     needed = min(configuration.majority, len(configuration.voters))
     heard = {name: _heard_by(configuration, accounts, name) for name in inventory.node_names}
-    return Standing(
+    return ClusterHealth(
         unheard={name: count for name, count in heard.items() if count < needed},
         holders={one.name: _holder(configuration, accounts, one.name, needed) for one in configuration.addresses},
         needed=needed,

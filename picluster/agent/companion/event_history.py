@@ -62,7 +62,7 @@ TOO_LOW = Event(EventKind.POWER, Severity.BAD, "its supply voltage was too low; 
 CUT = Event(EventKind.POWER, Severity.WARNING, "it booted without having been shut down: power cut, crash or reset")
 
 
-class Lines(Protocol):
+class EventFile(Protocol):
     """The file of events."""
 
     def lines(self) -> Sequence[bytes]: ...
@@ -85,7 +85,7 @@ class History:
 
     def __init__(
         self,
-        file: Lines,
+        file: EventFile,
         boot: str,
         clock_is_set: Callable[[], bool | None],
         now_s: Callable[[], float] = time.time,

@@ -67,13 +67,13 @@ class LocalServices:
         self._passed_ns: dict[str, int] = {}
         """When each service last passed its check."""
         self._seen: dict[str, bool | None] = {}
-        """Whether each service was healthy here at the last call of `happenings`; None: it did not run, and should not."""
+        """Whether each service was healthy here at the last call of `new_events`; None: it did not run, and should not."""
         self._seen_maintained = False
         self._holding: set[str] = set()
         self._heard_ns = 0
         self._remind_ns = 0
 
-    def part_with(self, now_ns: int, newer: Inventory) -> bool:
+    def stop_removed(self, now_ns: int, newer: Inventory) -> bool:
         """Stop the services that may not run twice and that the newer inventory has no more. Returns whether any of them
         still runs here; repeat the call until none does."""
         staying = {service.name for service in newer.services}
@@ -85,7 +85,7 @@ class LocalServices:
         self._parting = frozenset(one.name for one in parting)  # a still newer inventory may lack others
         return now_ns < self._parting_until_ns
 
-    def live_by(self, inventory: Inventory) -> None:
+    def use_inventory(self, inventory: Inventory) -> None:
         """Use a new inventory."""
         self._inventory, self._remind_ns, self._parting = inventory, 0, frozenset()
         self._accompanied |= _accompanied(inventory)
@@ -276,7 +276,7 @@ class LocalServices:
         self.news, self._remind_ns = True, 0
         if self.maintained:
             return  # this runs again when maintenance ends
-        ended = {one.service for one in self._reports if one.state in (ServiceState.STOPPED, ServiceState.FAILED)}
+        ended = {report.service for report in self._reports if report.state in (ServiceState.STOPPED, ServiceState.FAILED)}
         for service in self._here():
             wanted = service.name in services and not self._orders.stopped(service.name)
             if wanted and service.run is Run.EVERYWHERE and service.name in ended:
@@ -329,7 +329,7 @@ class LocalServices:
                 )
         return found
 
-    def happenings(self, now_ns: int) -> Iterator[Event]:
+    def new_events(self, now_ns: int) -> Iterator[Event]:
         """The events since the last call: services that have started, stopped or failed, and maintenance that began or
         ended."""
         if self.maintained is not self._seen_maintained:

@@ -104,7 +104,7 @@ class SnapshotDiff:
             before = self._services.get(service.name, service)
             if service.stopped and not before.stopped:
                 yield News(Severity.INFO, f"{service.name} was stopped by hand")
-            states = {one.node: one.state for one in before.nodes}
+            states = {node.node: node.state for node in before.nodes}
             for one in service.nodes:
                 if arriving or one.state is states.get(one.node):
                     continue

@@ -33,7 +33,7 @@ def told_address(name: str) -> str:
         nodes = Agent().snapshot().nodes
     except ControlError as error:
         raise BackupError(f"the agent does not tell where {name} is: {error}") from error
-    endpoint = next((one.endpoint for one in nodes if one.name == name and one.endpoint), "")
+    endpoint = next((node.endpoint for node in nodes if node.name == name and node.endpoint), "")
     if not endpoint:
         raise BackupError(f"{name}, which keeps the backups, is silent. Check that it is on, then run picluster backup")
     return endpoint.rpartition(":")[0].strip("[]")

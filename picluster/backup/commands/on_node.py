@@ -15,7 +15,7 @@ from functools import partial
 
 from picluster.agent.commands.own_machine import AGENT
 from picluster.agent.configuration import Place, read_place
-from picluster.backup.job import Job, Node
+from picluster.backup.job import Job, JobDependencies
 from picluster.backup.places import backed_up
 from picluster.backup.repository import Repository, repository_of
 from picluster.backup.restoring import Restoring
@@ -75,7 +75,7 @@ def here() -> Here:
     if backup is None:
         raise BackupError("the inventory has no section [backup]; docs/guides/backup.md shows how to write one")
     records, data, progress = Records(), ServiceData(), Progress()
-    node = Node(
+    node = JobDependencies(
         place.node.name,
         place.inventory.cluster,
         Restic(partial(repository, place, backup), tell=say, is_dead=partial(is_dead, place)),

@@ -18,7 +18,7 @@ from typing import Any
 from picluster.cards.card import Card, KeyPair, card_for
 from picluster.cards.commands.image_options import DEFAULT_IMAGE, Chosen, add_list, choose, meant
 from picluster.cards.first_boot_kind import detect
-from picluster.cards.flashing.card_progress import Stage, Standing
+from picluster.cards.flashing.card_progress import CardState, Stage
 from picluster.cards.flashing.card_writer import Job
 from picluster.cards.flashing.flash import Interrupted, Outcome, flash
 from picluster.cards.flashing.verify import verify
@@ -40,7 +40,7 @@ from picluster.inventory.commands.inventory_option import add_inventory_option, 
 from picluster.inventory.commands.region_warnings import require_places
 from picluster.inventory.files import read_inventory
 from picluster.inventory.value_reader import suggestion
-from picluster.provision.commands.console import Lines, Quiet, watcher_for
+from picluster.provision.commands.console import LogWatcher, Quiet, watcher_for
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.secrets import Secrets, open_secrets
 
@@ -369,10 +369,10 @@ class _Showing:
 
     def __init__(self, watcher: Quiet) -> None:
         self._watcher = watcher
-        self._coarse = isinstance(watcher, Lines)
+        self._coarse = isinstance(watcher, LogWatcher)
         self._ended: set[str] = set()
 
-    def hear(self, standings: Sequence[Standing]) -> None:
+    def hear(self, standings: Sequence[CardState]) -> None:
         for standing in standings:
             if standing.node not in self._ended:
                 self._watcher.hear(self._progress(standing))
@@ -380,7 +380,7 @@ class _Showing:
                 self._ended.add(standing.node)
         self._watcher.tick()
 
-    def _progress(self, standing: Standing) -> Progress:
+    def _progress(self, standing: CardState) -> Progress:
         percent, text = standing.percent, standing.stage.value
         if standing.stage is Stage.DONE:
             return Progress(standing.node, Kind.ENDED, "")

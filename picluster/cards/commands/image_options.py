@@ -109,7 +109,7 @@ def fetching(source: str) -> Iterator[Fetch]:
 def watched() -> Iterator[Watcher]:
     """A live display on a terminal, otherwise lines. After Ctrl-C it reports what was saved."""
     on_terminal = sys.stderr is not None and sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
-    watcher = Picture() if on_terminal else Watcher()
+    watcher = LiveLine() if on_terminal else Watcher()
     try:
         yield watcher
     except KeyboardInterrupt:
@@ -157,7 +157,7 @@ class Watcher:
         return ", ".join([far, rate(self.gauge.rate), *([] if left_s is None else [f"{duration(left_s)} left"])])
 
 
-class Picture(Watcher):
+class LiveLine(Watcher):
     """A live line, for terminals."""
 
     def __init__(self) -> None:

@@ -6,7 +6,7 @@ import enum
 from collections import deque
 from dataclasses import dataclass
 
-__all__ = ["Pace", "Stage", "Standing"]
+__all__ = ["CardState", "Pace", "Stage"]
 
 WINDOW_S = 10.0
 """Seconds for the average rate: a card pauses now and then for its internal housekeeping."""
@@ -24,7 +24,7 @@ class Stage(enum.Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class CardState:
     """The progress of one card."""
 
     node: str

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import BinaryIO
 
 from picluster.cards.flashing.boot_partition import Confirm
-from picluster.cards.flashing.card_progress import Pace, Standing
+from picluster.cards.flashing.card_progress import CardState, Pace
 from picluster.cards.flashing.card_writer import CardWriter, Content, Job, StoppedError
 from picluster.cards.flashing.ports import OpenPartition
 from picluster.cards.flashing.source import Source
@@ -26,7 +26,7 @@ from picluster.errors import PiclusterError
 
 __all__ = ["Interrupted", "OnProgress", "Outcome", "flash"]
 
-OnProgress = Callable[[Sequence[Standing]], None]
+OnProgress = Callable[[Sequence[CardState]], None]
 """Receives the progress of all cards, several times a second."""
 TICK_S = 0.2
 GRACE_S = 20.0
@@ -137,7 +137,7 @@ class _Round:
         for lane, pace in zip(self._lanes, self._paces, strict=True):
             if not lane.running:
                 self._ended_s.setdefault(lane, now_s)
-            standings.append(Standing(lane.node, lane.stage, lane.done, lane.total, pace.note(now_s, lane.done)))
+            standings.append(CardState(lane.node, lane.stage, lane.done, lane.total, pace.note(now_s, lane.done)))
         self._watch(standings)
 
     def _stop(self, threads: Mapping[CardWriter, threading.Thread]) -> None:

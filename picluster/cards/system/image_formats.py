@@ -96,7 +96,7 @@ def image_in_zip(archive: zipfile.ZipFile) -> zipfile.ZipInfo:
     """The only .img file in it. Raises ImageError if there is not exactly one, or if it is encrypted."""
     # macOS adds a directory with metadata files of the same names.
     files = [one for one in archive.infolist() if not one.is_dir() and not one.filename.startswith("__MACOSX/")]
-    images = [one for one in files if one.filename.lower().endswith(".img")]
+    images = [file for file in files if file.filename.lower().endswith(".img")]
     if len(images) != 1:
         there = ", ".join(repr(one.filename) for one in (images or files)[:5]) or "nothing"
         raise ImageError(f"{archive.filename} must contain one .img file, but has {there}. Unpack the right one")

@@ -23,7 +23,7 @@ from pathlib import Path
 from picluster.controller.setup.draft import Draft, NewNode, written
 from picluster.controller.setup.proposal import free_addresses, fresh_pis, proposed, with_address
 from picluster.controller.setup.questions import (
-    Question,
+    SetupQuestion,
     address_of,
     complaints,
     enough,
@@ -258,12 +258,12 @@ def at_terminal() -> bool:
     return sys.stdin is not None and sys.stdin.isatty()
 
 
-def proposed_option(question: Question, draft: Draft) -> str:
+def proposed_option(question: SetupQuestion, draft: Draft) -> str:
     """`--node pi1 --node pi2`."""
     return " ".join(f"{question.flag} {word}" for word in question.proposal(draft).split()) or f"{question.flag} …"
 
 
-def ask(question: Question, draft: Draft) -> Draft:
+def ask(question: SetupQuestion, draft: Draft) -> Draft:
     """Until the answer is good."""
     proposal = question.proposal(draft)
     shown = f" [{proposal}]" if proposal else ""

@@ -27,7 +27,7 @@ from picluster.agent.commands.own_machine import add_own_machine, own_agreed
 from picluster.agent.commands.remote_agent import ask_in
 from picluster.controller.cluster.config_push import Dispatch
 from picluster.controller.cluster.membership import Membership
-from picluster.controller.commands.up import Work, read
+from picluster.controller.commands.up import UpRun, read
 from picluster.controller.plan.up import STEPS_S
 from picluster.core.console.dialogue import confirmed, tell
 from picluster.core.model.inventory import Node, Role
@@ -141,7 +141,7 @@ def bring_up(there: Session, arguments: argparse.Namespace) -> int:
         allow_downgrade=False,
         yes=arguments.yes,
     )
-    return Work(there, like_up).run()
+    return UpRun(there, like_up).run()
 
 
 # ── remove ──────────────────────────────────────────────────────────────────────────────────────────────────────────────

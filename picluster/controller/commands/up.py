@@ -122,11 +122,11 @@ def run(arguments: argparse.Namespace) -> int:
         nullcontext() if arguments.dry_run else alone(path, "up"),
         session(path, inventory, watcher_for(nodes, quiet=arguments.json), awaited) as opened,
     ):
-        work = Work(opened, arguments)
+        work = UpRun(opened, arguments)
         return run_as_they_come(work, opened, awaited, arguments.wait) if awaited else work.run()
 
 
-def run_as_they_come(work: Work, opened: Session, awaited: dict[str, str], most_s: float) -> int:
+def run_as_they_come(work: UpRun, opened: Session, awaited: dict[str, str], most_s: float) -> int:
     """Set up each of the awaited nodes as it appears. Those that do not appear count as failed."""
     began_s, order = time.monotonic(), tuple(awaited)
     with lookouts(opened) as pool:
@@ -167,7 +167,7 @@ class Round:
     """None if nothing was done: after a declined question or with --dry-run."""
 
 
-class Work:
+class UpRun:
     """One run of the verb."""
 
     def __init__(self, opened: Session, arguments: argparse.Namespace) -> None:

@@ -15,7 +15,7 @@ import argparse
 from contextlib import nullcontext
 from pathlib import Path
 
-from picluster.controller.commands.up import Work, add_allow_downgrade, read
+from picluster.controller.commands.up import UpRun, add_allow_downgrade, read
 from picluster.controller.plan.report import Report
 from picluster.controller.plan.up import Survey, Up
 from picluster.controller.plan.upgrade import Upgrade
@@ -47,7 +47,7 @@ def run(arguments: argparse.Namespace) -> int:
         return OneByOne(opened, arguments).run()
 
 
-class OneByOne(Work):
+class OneByOne(UpRun):
     """Like `up`, but one node after the other."""
 
     def _apply(self, up: Up, survey: Survey) -> Report:

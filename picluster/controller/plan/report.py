@@ -6,7 +6,7 @@ import enum
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from picluster.agent.clients.health import Standing
+from picluster.agent.clients.health import ClusterHealth
 
 __all__ = ["NodeReport", "Report", "State", "lines"]
 
@@ -41,7 +41,7 @@ class NodeReport:
 class Report:
     nodes: tuple[NodeReport, ...]
     took_s: float
-    standing: Standing | None = None
+    standing: ClusterHealth | None = None
     """None if no agent was asked."""
     troubles: tuple[str, ...] = ()
     """Problems of the cluster as a whole."""
@@ -74,16 +74,16 @@ class Report:
     def as_json(self) -> dict[str, object]:
         nodes = [
             {
-                "node": one.node,
-                "state": one.state.value,
-                "changes": one.changes,
-                "text": one.text,
-                "took_s": round(one.took_s, 2),
-                "rebooted": one.rebooted,
-                "awaits_reboot": one.awaits_reboot,
-                "unmet": list(one.unmet),
+                "node": node.node,
+                "state": node.state.value,
+                "changes": node.changes,
+                "text": node.text,
+                "took_s": round(node.took_s, 2),
+                "rebooted": node.rebooted,
+                "awaits_reboot": node.awaits_reboot,
+                "unmet": list(node.unmet),
             }
-            for one in self.nodes
+            for node in self.nodes
         ]
         holders = dict(self.standing.holders) if self.standing else {}
         return {"nodes": nodes, "took_s": round(self.took_s, 2), "holders": holders, "troubles": list(self.troubles)}
@@ -100,11 +100,11 @@ def lines(report: Report) -> list[str]:
 
 def _table(nodes: Sequence[NodeReport]) -> list[str]:
     names, results = (max((len(text) for text in column), default=0) for column in _columns(nodes))
-    return [_line(one, names, results) for one in nodes]
+    return [_line(node, names, results) for node in nodes]
 
 
 def _columns(nodes: Sequence[NodeReport]) -> tuple[list[str], list[str]]:
-    return [one.node for one in nodes], [one.result for one in nodes]
+    return [node.node for node in nodes], [node.result for node in nodes]
 
 
 def _line(one: NodeReport, names: int, results: int) -> str:

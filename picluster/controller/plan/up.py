@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from picluster.agent.clients.agent_client import ask_account, ask_status
-from picluster.agent.clients.health import Standing, judge, sees_all_well
+from picluster.agent.clients.health import ClusterHealth, judge, sees_all_well
 from picluster.controller.cluster.epoch_order import waves
 from picluster.controller.plan.node_planner import Blueprint
 from picluster.controller.plan.report import NodeReport, Report, State
@@ -239,7 +239,7 @@ class Up:
         troubles = self._troubles(standing) if standing is not None else ()
         return Report(nodes, time.monotonic() - self._began_s, standing, troubles)
 
-    def _standing(self, nodes: Sequence[NodeReport], *, changed: bool) -> Standing | None:
+    def _standing(self, nodes: Sequence[NodeReport], *, changed: bool) -> ClusterHealth | None:
         """The health of the whole cluster. If nothing was changed, one agent that reports all nodes as healthy is
         enough."""
         fine = [self._node(one.node) for one in nodes if one.state is not State.FAILED]
@@ -251,13 +251,13 @@ class Up:
                 [first], lambda node, shell: ask_account(shell, node.name), AGENTS_S, quietly=True
             ).values()
             if outcome.value is not None and sees_all_well(self._inventory, outcome.value):
-                return Standing({}, dict(outcome.value.holders), 1, 1)
+                return ClusterHealth({}, dict(outcome.value.holders), 1, 1)
             # An address may have been moving at that moment.
             self._pause(SETTLING_S)
             return judge(self._inventory, self._rolling.accounts())
         return self._waited_for(fine)
 
-    def _waited_for(self, nodes: Sequence[Node]) -> Standing:
+    def _waited_for(self, nodes: Sequence[Node]) -> ClusterHealth:
         hear = self._pool.prompts.watcher.hear
         for node in nodes:
             hear(Progress(node.name, Kind.STAGE, "waiting until its agent takes part"))
@@ -266,7 +266,7 @@ class Up:
             hear(Progress(node.name, Kind.ENDED, ""))
         return standing
 
-    def _troubles(self, standing: Standing) -> tuple[str, ...]:
+    def _troubles(self, standing: ClusterHealth) -> tuple[str, ...]:
         addresses = [one for one in self._inventory.configuration.addresses if standing.holders.get(one.name)]
         holders = {one.name: self._node(str(standing.holders[one.name])) for one in addresses}
         silent = [one for one in addresses if not self._reach(one, holders[one.name].access.port)]

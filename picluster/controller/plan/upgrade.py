@@ -14,7 +14,7 @@ import time
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 
-from picluster.agent.clients.health import Standing, judge
+from picluster.agent.clients.health import ClusterHealth, judge
 from picluster.agent.install.agent import UNIT
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.up import Survey, Up
@@ -44,7 +44,7 @@ class Upgrade:
         nodes = tuple(turns.reports[plan.node] for plan in survey.plan.nodes)
         return Report(nodes, time.monotonic() - began_s, turns.standing, turns.troubles)
 
-    def _order(self, survey: Survey, before: Standing) -> list[Node]:
+    def _order(self, survey: Survey, before: ClusterHealth) -> list[Node]:
         nodes = [node for plan in survey.plan.nodes if (node := self._inventory.node(plan.node)) is not None]
         ordered = in_order(self._inventory, nodes, holders_of(before))
         return sorted(ordered, key=lambda node: node.name not in before.unheard)
@@ -54,9 +54,9 @@ class Upgrade:
 class _Turns:
     up: Up
     survey: Survey
-    before: Standing
+    before: ClusterHealth
     reports: dict[str, NodeReport] = field(default_factory=dict)
-    standing: Standing | None = None
+    standing: ClusterHealth | None = None
     troubles: tuple[str, ...] = ()
     _stopped: str = ""
 
@@ -100,7 +100,7 @@ class _Turns:
         return f"no node holds {' and '.join(lost)} since" if lost else ""
 
 
-def _dark(standing: Standing) -> Collection[str]:
+def _dark(standing: ClusterHealth) -> Collection[str]:
     return [name for name, holder in standing.holders.items() if holder is None]
 
 

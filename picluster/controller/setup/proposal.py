@@ -9,7 +9,7 @@ from dataclasses import replace
 from picluster.controller.setup.draft import Draft, NewAddress, NewNode
 from picluster.controller.setup.questions import FLOATING_NAME
 from picluster.core.model.local_network import Uplink, high_addresses
-from picluster.discovery.scan.hosts import DEFAULT_NAMES, Host, Standing, is_pi, standing
+from picluster.discovery.scan.hosts import DEFAULT_NAMES, Affiliation, Host, is_pi, standing
 
 __all__ = ["FEWEST", "free_addresses", "fresh_pis", "nodes_of", "proposed", "with_address"]
 
@@ -24,7 +24,7 @@ boot."""
 
 def fresh_pis(hosts: Iterable[Host]) -> tuple[Host, ...]:
     """Pis that belong to no cluster yet."""
-    return tuple(host for host in hosts if is_pi(host) and standing(host, "") is Standing.FRESH)
+    return tuple(host for host in hosts if is_pi(host) and standing(host, "") is Affiliation.FRESH)
 
 
 def nodes_of(pis: Sequence[Host]) -> tuple[NewNode, ...]:

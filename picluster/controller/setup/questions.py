@@ -18,7 +18,7 @@ from picluster.inventory.regions import misplaced
 
 __all__ = [
     "QUESTIONS",
-    "Question",
+    "SetupQuestion",
     "address_of",
     "complaints",
     "enough",
@@ -38,7 +38,7 @@ AND = "and"
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class SetupQuestion:
     flag: str
     """The option that answers the question as well."""
     words: str
@@ -52,13 +52,13 @@ class Question:
     due: Callable[[Draft], bool] = lambda _: True
 
 
-def open_questions(given: Iterable[str], draft: Draft) -> tuple[Question, ...]:
+def open_questions(given: Iterable[str], draft: Draft) -> tuple[SetupQuestion, ...]:
     """The questions that no option has answered."""
     flags = set(given)
     return tuple(question for question in QUESTIONS if question.flag not in flags and question.due(draft))
 
 
-def complaints(question: Question, draft: Draft, time_zones: Collection[str]) -> tuple[str, ...]:
+def complaints(question: SetupQuestion, draft: Draft, time_zones: Collection[str]) -> tuple[str, ...]:
     """What is wrong with the answer and how to fix it, as sentences. `time_zones`: as for `misplaced`."""
     try:
         mistakes: Sequence[Mistake] = misplaced(written(draft), draft.cluster, time_zones)
@@ -142,21 +142,21 @@ def _shown(items: Iterable[Item]) -> str:
 
 
 QUESTIONS = (
-    Question(
+    SetupQuestion(
         "--subnet",
         "Your home network, such as 192.168.1.0/24",
         ("network.subnet",),
         lambda draft: draft.subnet,
         lambda draft, line: replace(draft, subnet=line),
     ),
-    Question(
+    SetupQuestion(
         "--gateway",
         "Your router, such as 192.168.1.1",
         ("network.gateway",),
         lambda draft: draft.gateway,
         lambda draft, line: replace(draft, gateway=line),
     ),
-    Question(
+    SetupQuestion(
         "--node",
         "The Pis: a number, such as 3, or their names; with an address: pi1=192.168.1.21",
         ("nodes",),
@@ -164,7 +164,7 @@ QUESTIONS = (
         lambda draft, line: with_members(draft, _members(line, draft.members)),
         needed=True,
     ),
-    Question(
+    SetupQuestion(
         "--witness",
         "A third machine that only votes, such as nas=192.168.1.5 (Enter: none, your router breaks the tie)",
         ("nodes", "quorum"),
@@ -172,7 +172,7 @@ QUESTIONS = (
         lambda draft, line: with_witnesses(draft, _each(line, (), node_of)),
         due=lambda draft: len(draft.nodes) == len(draft.members) == 2 and not draft.voters,
     ),
-    Question(
+    SetupQuestion(
         "--address",
         "The floating address: free in your network, and answered by one Pi at a time",
         ("addresses",),
@@ -180,14 +180,14 @@ QUESTIONS = (
         lambda draft, line: replace(draft, addresses=_each(line, draft.addresses, address_of)),
         needed=True,
     ),
-    Question(
+    SetupQuestion(
         "--user",
         "The user name for logging in to the Pis",
         ("access",),
         lambda draft: draft.user,
         lambda draft, line: replace(draft, user=line),
     ),
-    Question(
+    SetupQuestion(
         "--time-zone",
         "The time zone of the Pis",
         ("system",),

@@ -194,7 +194,7 @@ class Inventory:
 
     def services_of(self, address: str, run: Run | None = None) -> tuple[Service, ...]:
         """The services that run with this floating address."""
-        return tuple(one for one in self.services if one.address == address and run in (None, one.run))
+        return tuple(service for service in self.services if service.address == address and run in (None, service.run))
 
     def candidates(self, service: Service) -> tuple[Node, ...]:
         """The nodes on which the service may run, regardless of their devices, memory and data."""

@@ -138,7 +138,7 @@ class ServiceView:
 
     @property
     def runs_on(self) -> tuple[str, ...]:
-        return tuple(one.node for one in self.nodes if one.state is ServiceState.RUNNING)
+        return tuple(node.node for node in self.nodes if node.state is ServiceState.RUNNING)
 
 
 @dataclass(frozen=True, slots=True)

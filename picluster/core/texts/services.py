@@ -44,15 +44,15 @@ def severity(service: ServiceView) -> Severity:
         return Severity.WARNING
     if not service.runs_on:
         changing = (ServiceState.STARTING, ServiceState.STOPPING)
-        return Severity.WARNING if any(one.state in changing for one in service.nodes) else Severity.BAD
+        return Severity.WARNING if any(node.state in changing for node in service.nodes) else Severity.BAD
     return Severity.WARNING if _missing_copies(service) else Severity.INFO
 
 
 def told_place(service: ServiceView) -> str:
     """`runs on pi1 for 3 h`, `stopped by hand`, `runs nowhere: pi1 has no /dev/ttyUSB0`."""
-    running = [one for one in service.nodes if one.state is ServiceState.RUNNING]
+    running = [node for node in service.nodes if node.state is ServiceState.RUNNING]
     if service.stopped:
-        rest = [one.node for one in service.nodes if one.state in (ServiceState.RUNNING, ServiceState.STOPPING)]
+        rest = [node.node for node in service.nodes if node.state in (ServiceState.RUNNING, ServiceState.STOPPING)]
         return f"stopped by hand{f', ends on {_listed(rest)}' if rest else ''}"
     if running:
         text = f"runs on {_listed(one.node for one in running)} for {duration(min(one.for_s for one in running))}"
@@ -62,13 +62,13 @@ def told_place(service: ServiceView) -> str:
         return "runs nowhere: no node reports it"
     if telling.state in VERBS:
         return told_state(telling)
-    reasons = _joined(told_state(one) for one in service.nodes if one.state is ServiceState.MISSING or one.note)
+    reasons = _joined(told_state(node) for node in service.nodes if node.state is ServiceState.MISSING or node.note)
     return f"runs nowhere{f': {reasons}' if reasons else ''}"
 
 
 def running_notes(service: ServiceView) -> list[str]:
     """What to know of a service that runs, such as `one copy of its data`."""
-    return list(dict.fromkeys(one.note for one in service.nodes if one.state is ServiceState.RUNNING and one.note))
+    return list(dict.fromkeys(node.note for node in service.nodes if node.state is ServiceState.RUNNING and node.note))
 
 
 def told_reason(snapshot: ClusterSnapshot, service: ServiceView) -> str:
@@ -150,7 +150,7 @@ def told_state(one: ServiceNodeView) -> str:
 def _missing_copies(service: ServiceView) -> list[ServiceNodeView]:
     """The nodes without a running copy, of a service that should run on all of them."""
     everywhere = service.run is Run.EVERYWHERE
-    return [one for one in service.nodes if everywhere and one.state is not ServiceState.RUNNING]
+    return [node for node in service.nodes if everywhere and node.state is not ServiceState.RUNNING]
 
 
 def _floating(snapshot: ClusterSnapshot, service: ServiceView) -> FloatingView | None:

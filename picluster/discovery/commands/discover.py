@@ -33,7 +33,7 @@ from picluster.discovery.scan.duplicates import doubts
 from picluster.discovery.scan.matching import Found, Offer, found_among, offers
 from picluster.discovery.scan.mdns_diagnosis import hindrances
 from picluster.discovery.scan.next_commands import next_steps
-from picluster.discovery.scan.text import Picture, as_json, change_line
+from picluster.discovery.scan.text import ScanResult, as_json, change_line
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import ENVIRONMENT, add_inventory, find_inventory
 from picluster.inventory.editing import with_board
@@ -89,7 +89,7 @@ def place(given: Path | None) -> Path | None:
         return None
 
 
-def picture_of(look: Look, inventory: Inventory | None, path: Path | None) -> Picture:
+def picture_of(look: Look, inventory: Inventory | None, path: Path | None) -> ScanResult:
     found, others = found_among(look.hosts, inventory)
     picture = pictured(found, inventory, path)
     return replace(
@@ -100,12 +100,12 @@ def picture_of(look: Look, inventory: Inventory | None, path: Path | None) -> Pi
     )
 
 
-def pictured(found: Sequence[Found], inventory: Inventory | None, path: Path | None) -> Picture:
+def pictured(found: Sequence[Found], inventory: Inventory | None, path: Path | None) -> ScanResult:
     """The picture without network problems and offers."""
     named = str(path or "")
     cluster = inventory.cluster if inventory is not None else ""
     steps = next_steps(found, inventory, named)
-    return Picture(found, steps, doubts=doubts(found, inventory), cluster=cluster, place=named)
+    return ScanResult(found, steps, doubts=doubts(found, inventory), cluster=cluster, place=named)
 
 
 # ── into the inventory ──────────────────────────────────────────────────────────────────────────────────────────────────
@@ -159,14 +159,14 @@ def looks(length_s: float) -> Iterator[Look]:
         time.sleep(BETWEEN_S)
 
 
-class Lines:
+class ChangeLog:
     """A line for each change, for logs and programs."""
 
     def __init__(self, *, in_json: bool) -> None:
         self._in_json = in_json
         self._said: set[str] = set()
 
-    def show(self, picture: Picture, changes: Sequence[Change]) -> None:
+    def show(self, picture: ScanResult, changes: Sequence[Change]) -> None:
         steps = dict(zip(picture.found, picture.steps, strict=True)) if picture.found else {}
         for change in changes:
             step = "" if change.kind is Kind.VANISHED else steps.get(change.found, "")
@@ -194,7 +194,7 @@ class Page:
 
         self._page = Drawn()
 
-    def show(self, picture: Picture, changes: Sequence[Change]) -> None:
+    def show(self, picture: ScanResult, changes: Sequence[Change]) -> None:
         for change in changes:
             if change.kind is Kind.VANISHED:
                 self._page.note(f"{time.strftime('%H:%M:%S')} {change_line(change, '')}")
@@ -204,6 +204,6 @@ class Page:
         self._page.leave()
 
 
-def screen_for(arguments: argparse.Namespace) -> Lines | Page:
+def screen_for(arguments: argparse.Namespace) -> ChangeLog | Page:
     on_terminal = sys.stdout.isatty() and os.environ.get("TERM") != "dumb" and not arguments.json
-    return Page() if on_terminal else Lines(in_json=arguments.json)
+    return Page() if on_terminal else ChangeLog(in_json=arguments.json)

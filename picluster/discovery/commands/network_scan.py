@@ -60,4 +60,4 @@ class NetworkScan:
 
 
 def _addresses(services: Sequence[Service]) -> frozenset[IPv4Address]:
-    return frozenset(IPv4Address(host) for one in services for host in one.addresses if "." in host)
+    return frozenset(IPv4Address(host) for service in services for host in service.addresses if "." in host)

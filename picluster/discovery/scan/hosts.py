@@ -21,7 +21,7 @@ from picluster.core.model.sighting import Sighting
 from picluster.discovery.fresh_card import FRESH_KIND, FreshCard, printable, read_card, serial_of
 from picluster.discovery.records import SERVICE_TYPE, decode_text, read
 
-__all__ = ["DEFAULT_NAMES", "KINDS", "Host", "Standing", "gathered", "is_pi", "standing"]
+__all__ = ["DEFAULT_NAMES", "KINDS", "Affiliation", "Host", "gathered", "is_pi", "standing"]
 
 AGENT = SERVICE_TYPE.removesuffix(".local.")
 KINDS = ("_workstation._tcp", "_ssh._tcp", FRESH_KIND, AGENT)
@@ -41,7 +41,7 @@ MAC = re.compile(r"\[((?:[0-9a-f]{2}:){5}[0-9a-f]{2})\]$", re.IGNORECASE)
 MODEL = "Raspberry Pi"
 
 
-class Standing(enum.Enum):
+class Affiliation(enum.Enum):
     """How a machine belongs to a cluster."""
 
     OURS = "ours"
@@ -82,13 +82,13 @@ def is_pi(host: Host) -> bool:
     return said or host.mac.startswith(MAKERS)
 
 
-def standing(host: Host, cluster: str) -> Standing:
+def standing(host: Host, cluster: str) -> Affiliation:
     """`cluster` is the name of our cluster; empty where there is none."""
     if host.agent is not None:
-        return Standing.OURS if host.agent.cluster == cluster else Standing.FOREIGN
+        return Affiliation.OURS if host.agent.cluster == cluster else Affiliation.FOREIGN
     if host.card is not None:
-        return Standing.CARD if host.card.cluster == cluster else Standing.FOREIGN
-    return Standing.FRESH
+        return Affiliation.CARD if host.card.cluster == cluster else Affiliation.FOREIGN
+    return Affiliation.FRESH
 
 
 def gathered(services: Iterable[Service], neighbours: Sequence[Neighbour]) -> tuple[Host, ...]:

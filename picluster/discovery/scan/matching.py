@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from picluster.core.model.inventory import Inventory, Node
-from picluster.discovery.scan.hosts import Host, Standing, is_pi, standing
+from picluster.discovery.scan.hosts import Affiliation, Host, is_pi, standing
 
 __all__ = ["Found", "Match", "Offer", "Sign", "found_among", "match", "offers"]
 
@@ -39,7 +39,7 @@ class Found:
     """A machine that is listed: a Pi, one with an agent, or a node of the inventory."""
 
     host: Host
-    standing: Standing
+    standing: Affiliation
     match: Match | None = None
     """The node of the inventory that it is or will be."""
 
@@ -112,7 +112,7 @@ def offers(found: Sequence[Found], inventory: Inventory) -> tuple[Offer, ...]:
     for one in found:
         node = inventory.node(one.node)
         rivals = [other for other in found if other.node == one.node]
-        if node is None or one.match is None or len(rivals) > 1 or one.standing is Standing.FOREIGN:
+        if node is None or one.match is None or len(rivals) > 1 or one.standing is Affiliation.FOREIGN:
             continue
         taken = {value for other in inventory.nodes for value in (other.serial, other.mac)}
         heard = {"serial": (node.serial, one.host.serial), "mac": (node.mac, one.host.mac)}

@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Sequence
 
 from picluster.core.model.inventory import Inventory
-from picluster.discovery.scan.hosts import DEFAULT_NAMES, Standing
+from picluster.discovery.scan.hosts import DEFAULT_NAMES, Affiliation
 from picluster.discovery.scan.matching import Found
 
 __all__ = ["next_steps"]
@@ -26,7 +26,7 @@ def next_steps(found: Sequence[Found], inventory: Inventory | None, place: str) 
 
 def _next_step(one: Found, inventory: Inventory | None, place: str, taken: set[str]) -> str:
     """Adds the names that it proposes to `taken`."""
-    if one.standing in (Standing.OURS, Standing.FOREIGN):
+    if one.standing in (Affiliation.OURS, Affiliation.FOREIGN):
         return ""
     if inventory is None:
         return "picluster new home"

@@ -11,10 +11,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from picluster.discovery.scan.changes import Change, Kind
-from picluster.discovery.scan.hosts import Standing
+from picluster.discovery.scan.hosts import Affiliation
 from picluster.discovery.scan.matching import Found, Offer, Sign
 
-__all__ = ["Picture", "as_json", "change_line", "short_model"]
+__all__ = ["ScanResult", "as_json", "change_line", "short_model"]
 
 COLUMNS = 80
 INDENT = "  "
@@ -23,17 +23,17 @@ HEADING = ("name", "address", "MAC", "model", "serial")
 WIDTHS = (12, 15, 17, 8, 16)
 """Widths of the columns for values of usual length; with indent and gaps 78."""
 TITLES = {
-    Standing.OURS: "members of {cluster}",
-    Standing.CARD: "fresh cards of {cluster}",
-    Standing.FRESH: "Pis without an agent",
-    Standing.FOREIGN: "of other clusters",
+    Affiliation.OURS: "members of {cluster}",
+    Affiliation.CARD: "fresh cards of {cluster}",
+    Affiliation.FRESH: "Pis without an agent",
+    Affiliation.FOREIGN: "of other clusters",
 }
 """In the order of the groups."""
 NOBODY = "no Pi was found; a Pi needs a minute to start, and one in another network cannot be found"
 
 
 @dataclass(frozen=True, slots=True)
-class Picture:
+class ScanResult:
     """The result of one scan, and what follows from it."""
 
     found: Sequence[Found]
@@ -108,7 +108,7 @@ def _what(one: Found) -> str:
     """What the machine is, for a line of its own."""
     agent, card = one.host.agent, one.host.card
     if agent is not None:
-        owner = agent.node if one.standing is Standing.OURS else f"{agent.node} of cluster {agent.cluster}"
+        owner = agent.node if one.standing is Affiliation.OURS else f"{agent.node} of cluster {agent.cluster}"
         return f"{one.standing.value}: {owner}, {agent.role.value}, version {agent.version}"
     if card is not None:
         return f"fresh card of {card.cluster}: {card.node}"
@@ -118,9 +118,9 @@ def _what(one: Found) -> str:
 def _note(one: Found) -> str:
     """What the row and its title do not show."""
     agent, card = one.host.agent, one.host.card
-    if one.standing is Standing.FOREIGN and agent is not None:
+    if one.standing is Affiliation.FOREIGN and agent is not None:
         return f"{agent.node} of cluster {agent.cluster}, {agent.role.value}, version {agent.version}"
-    if one.standing is Standing.FOREIGN and card is not None:
+    if one.standing is Affiliation.FOREIGN and card is not None:
         return f"fresh card of {card.node} of cluster {card.cluster}"
     if agent is not None:
         named = "" if one.called == agent.node else f"{agent.node}, "

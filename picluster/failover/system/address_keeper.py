@@ -60,7 +60,7 @@ interface in some hundredths of a second, unless it must ask a DHCP server."""
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class GatewayQuery:
     """The latest query to a gateway. ARP has no numbers, so every answer belongs to the latest query."""
 
     interface: str
@@ -102,7 +102,7 @@ class KernelAddressKeeper:
         """Since when held addresses lack an own address beside them, so that they are not configured, by name."""
         self._back: list[str] = []
         """The names of those that were configured again since the last report."""
-        self._question: Question | None = None
+        self._question: GatewayQuery | None = None
         self._own_changed = False
 
     def not_covered(self) -> tuple[str, ...]:
@@ -228,7 +228,7 @@ class KernelAddressKeeper:
         return True
 
     def ask_gateway(self, gateway: IPAddress, interface: str, number: int) -> None:
-        self._question = Question(interface, gateway, number)
+        self._question = GatewayQuery(interface, gateway, number)
         self._listen(interface)
         self._ask(interface, gateway)
 

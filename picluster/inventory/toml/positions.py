@@ -36,7 +36,7 @@ class Statement:
     """Offset where the value ends, before blanks and a comment."""
 
 
-class Lines:
+class KeyLines:
     """Finds lines by key."""
 
     def __init__(self, text: str) -> None:

@@ -13,7 +13,7 @@ from typing import Any
 
 from picluster.core.model.file_format import newer_format
 from picluster.errors import InventoryError, Mistake
-from picluster.inventory.toml.positions import Lines, Statement
+from picluster.inventory.toml.positions import KeyLines, Statement
 
 BYTE_ORDER_MARK = "\ufeff"
 PLACE = re.compile(r" \(at (?:line (\d+), column (\d+)|end of document)\)$")
@@ -53,7 +53,7 @@ def _described(message: str, text: str, source: str) -> Mistake:
     if place is None:  # the only error without a place: int() refuses numbers with thousands of digits
         return Mistake(source, None, "", "not valid TOML: a number has thousands of digits", "Look for a repeated digit")
     line = int(place[1]) if place[1] else text.rstrip("\n").count("\n") + 1
-    repetition = Lines(text).repetition(line)
+    repetition = KeyLines(text).repetition(line)
     if repetition:
         return _repeated(*repetition, source)
     written = text.split("\n")[line - 1]
@@ -86,7 +86,7 @@ def _typed(line: str, column: int) -> tuple[str, str] | None:
 
 def _inline_table_over_lines(text: str, line: int) -> Statement | None:
     """The key on that line, if its value is an inline table of several lines, which TOML 1.0 does not allow."""
-    until = [one for one in Lines(text).statements if one.line <= line]
+    until = [one for one in KeyLines(text).statements if one.line <= line]
     if not until or text[until[-1].value : until[-1].value + 1] != "{":
         return None
     return until[-1] if "\n" in text[until[-1].value : until[-1].end] else None

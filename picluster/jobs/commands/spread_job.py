@@ -12,7 +12,7 @@ from pathlib import Path
 from picluster.core.console.dialogue import tell
 from picluster.core.texts.amounts import duration
 from picluster.errors import PiclusterError
-from picluster.jobs.commands.spread_progress import Lines, NodeState, State, View
+from picluster.jobs.commands.spread_progress import LogView, NodeState, State, View
 from picluster.jobs.sources import Task
 from picluster.jobs.speed import speed_up
 from picluster.jobs.system.nodes import Nodes
@@ -145,10 +145,10 @@ def view(arguments: argparse.Namespace) -> View:
         return View()
     on_terminal = sys.stderr is not None and sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
     if not on_terminal:
-        return Lines(tell)
-    from picluster.jobs.commands.spread_view import Picture  # noqa: PLC0415  loaded while the nodes are connected
+        return LogView(tell)
+    from picluster.jobs.commands.spread_view import LiveView  # noqa: PLC0415  loaded while the nodes are connected
 
-    return Picture()
+    return LiveView()
 
 
 def cache() -> Path:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from picluster.core.texts.amounts import duration
 from picluster.jobs.slots import CONNECTING
 
-__all__ = ["Lines", "NodeState", "State", "View"]
+__all__ = ["LogView", "NodeState", "State", "View"]
 
 TENTHS = 10
 
@@ -61,7 +61,7 @@ class View:
         """Other output follows."""
 
 
-class Lines(View):
+class LogView(View):
     """A line for each tenth of the job, and when a node comes or goes."""
 
     def __init__(self, tell: Callable[[str], None]) -> None:

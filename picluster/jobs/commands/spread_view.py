@@ -17,7 +17,7 @@ from picluster.core.texts.amounts import duration
 from picluster.jobs.commands.spread_progress import NodeState, State, View
 from picluster.jobs.slots import CONNECTING
 
-__all__ = ["Picture", "rows"]
+__all__ = ["LiveView", "rows"]
 
 BAR_CELLS = 32
 
@@ -45,7 +45,7 @@ def _row(node: NodeState, frame: Frame, names: int) -> Line:
     return frame.row(sign, (f"{node.name:<{names}}  ", STRONG), (head, QUIET), words, (note, WARNING))
 
 
-class Picture(View):
+class LiveView(View):
     """Lines that are redrawn in place."""
 
     def __init__(self, console: Console | None = None) -> None:

@@ -65,7 +65,7 @@ class Executor:
         self._programs: dict[str, Program] = {}
         self._permits: dict[str, Permit] = {}
         self._rules = rules
-        self._tenancies = rules()
+        self._lifecycle = rules()
         self._frozen_until_ns = 0
         self._waiting: list[Request] = []
         self._due_ns = 0
@@ -89,7 +89,7 @@ class Executor:
         for name, program in self._programs.items():
             self._ended(name, program)
         self._programs, self._permits, self._waiting = {}, {}, []
-        self._tenancies, self._frozen_until_ns = self._rules(), NEVER_NS
+        self._lifecycle, self._frozen_until_ns = self._rules(), NEVER_NS
 
     def ask(self, request: Request | None) -> None:
         """Receive a request from the agent, after a short delay and in order."""
@@ -115,7 +115,7 @@ class Executor:
 
     def _begin_anew(self) -> None:
         if self._timeline.now_ns >= self._frozen_until_ns:
-            self._tenancies = self._rules({name: permit.life_end_ns for name, permit in self._permits.items()})
+            self._lifecycle = self._rules({name: permit.life_end_ns for name, permit in self._permits.items()})
             self._waiting.clear()
             self._look()
 
@@ -126,11 +126,11 @@ class Executor:
         for request in waiting:
             match request:
                 case Hold():
-                    self._obey(self._tenancies.hold(request.address, request.until_ns, request.tasks))
+                    self._obey(self._lifecycle.hold(request.address, request.until_ns, request.tasks))
                 case Extend():
-                    self._obey(self._tenancies.extend(request.address, request.until_ns))
+                    self._obey(self._lifecycle.extend(request.address, request.until_ns))
                 case Leave():
-                    self._obey(self._tenancies.leave(request.address, request.number, request.until_ns, request.tasks))
+                    self._obey(self._lifecycle.leave(request.address, request.number, request.until_ns, request.tasks))
         self._look()
 
     def _look(self) -> None:
@@ -139,8 +139,8 @@ class Executor:
         if now_ns < self._frozen_until_ns:
             return
         tasks = [task_of(address) for address in self._programs]
-        self._obey(self._tenancies.tick(self._clock.local_ns(now_ns), tasks, self._views()))
-        pause_ns = self._tenancies.pause_ns(self._clock.local_ns(now_ns), self._views())
+        self._obey(self._lifecycle.tick(self._clock.local_ns(now_ns), tasks, self._views()))
+        pause_ns = self._lifecycle.pause_ns(self._clock.local_ns(now_ns), self._views())
         self._due_ns = now_ns + pause_ns + NS_PER_MS // 100
         self._timeline.at(self._due_ns, self._look_if_due, self._due_ns)
 

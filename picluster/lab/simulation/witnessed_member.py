@@ -38,9 +38,9 @@ class Witnessed(Member):
             self._report_promise(now_ns, self.me, claim)
         return answer
 
-    def bury(self, now_ns: int, holder: Holder) -> None:
+    def forget_dead_holder(self, now_ns: int, holder: Holder) -> None:
         """The voter deletes all its grants to this run of a node."""
-        super().bury(now_ns, holder)
+        super().forget_dead_holder(now_ns, holder)
         for floating in self.configuration.addresses:
             self._report_release(holder, floating.name, NEVER_NS)
 

@@ -32,7 +32,7 @@ from picluster.inventory.commands.inventory_option import ENVIRONMENT, add_inven
 from picluster.inventory.files import read_inventory
 from picluster.monitoring.doctor import text
 from picluster.monitoring.doctor.checks import examine
-from picluster.monitoring.doctor.evidence import COPY, QUESTION, Evidence, ExaminedNode, Network, asked_about, read_patient
+from picluster.monitoring.doctor.evidence import COPY, QUESTION, Evidence, ExaminedNode, Network, asked_about, read_examined
 from picluster.provision.facts import read_facts
 from picluster.provision.remote import diagnostics, facts
 from picluster.provision.remote.node import Node
@@ -89,7 +89,7 @@ def of_this_machine(network: Network) -> Evidence:
     about = asked_about(inventory, network)
     signs = diagnostics.examine(node, told, **about, ranged=about["floating"])
     known = read_facts(told)
-    patients = [by_itself(read_patient(known.host_name, known, signs))]
+    patients = [by_itself(read_examined(known.host_name, known, signs))]
     return Evidence(patients, inventory, network=network, program=shlex.join(program()))
 
 

@@ -21,7 +21,7 @@ from picluster.monitoring.doctor.evidence import (
     Network,
     Unreached,
     asked_about,
-    read_patient,
+    read_examined,
 )
 from picluster.monitoring.doctor.secret_checks import NOTED, PASSING
 from picluster.provision.commands.chosen_nodes import chosen
@@ -70,7 +70,7 @@ def examined(
         # The first reached node asks the DHCP server, for all.
         facts, signs = ask_signs(shell, QUESTION, **about, ranged=next(ranged, ()))
         try:
-            return replace(read_patient(node.name, facts, signs), asked_s=asked_s)
+            return replace(read_examined(node.name, facts, signs), asked_s=asked_s)
         except (TypeError, ValueError) as error:
             raise ProvisionError(f"its answer cannot be read: {error}") from error
 

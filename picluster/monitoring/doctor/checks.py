@@ -126,7 +126,7 @@ class Diagnosis:
     findings: tuple[Finding, ...]
 
     def of(self, *verdicts: Verdict) -> tuple[Finding, ...]:
-        return tuple(one for one in self.findings if one.verdict in verdicts)
+        return tuple(finding for finding in self.findings if finding.verdict in verdicts)
 
 
 def examine(evidence: Evidence) -> tuple[Diagnosis, ...]:

@@ -48,7 +48,7 @@ __all__ = [
     "Unreached",
     "Wishes",
     "asked_about",
-    "read_patient",
+    "read_examined",
     "shared_folders",
 ]
 
@@ -166,7 +166,7 @@ class ExaminedNode:
     def own_view(self) -> NodeView | None:
         """What its agent reports about itself."""
         nodes = self.snapshot.nodes if self.snapshot is not None else ()
-        return next((one for one in nodes if self.facts.agent is not None and one.name == self.facts.agent.node), None)
+        return next((node for node in nodes if self.facts.agent is not None and node.name == self.facts.agent.node), None)
 
     @property
     def macs(self) -> frozenset[str]:
@@ -292,7 +292,7 @@ def shared_folders(inventory: Inventory) -> tuple[str, ...]:
     return tuple(dict.fromkeys(volume.path for service in serving for volume in service.volumes))
 
 
-def read_patient(node: str, facts: Facts, words: Mapping[str, Plain]) -> ExaminedNode:
+def read_examined(node: str, facts: Facts, words: Mapping[str, Plain]) -> ExaminedNode:
     """From what the node program reports besides the facts. Without a status no agent answers; an agent of another version
     may have no snapshot either. Raises TypeError or ValueError if `words` are no signs."""
     snapshot = None

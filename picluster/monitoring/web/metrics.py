@@ -84,9 +84,9 @@ def _service_families(
     services: Sequence[ServiceView], tally: MoveCounters, named: Callable[..., Labels]
 ) -> Iterator[Family]:
     up = [
-        (named(service=service.name, node=one.node), one.node in service.runs_on)
+        (named(service=service.name, node=node.node), node.node in service.runs_on)
         for service in services
-        for one in service.nodes
+        for node in service.nodes
     ]
     yield _gauge("service_up", "Whether this service runs on this node, and is healthy there.", up)
     copies = [(named(service=service.name), len(service.runs_on)) for service in services]

@@ -39,7 +39,7 @@ from picluster.power.drill.drill import BEFORE_NS, LOOK_S, WAYS, Drill, DrillPla
 from picluster.power.drill.outage import longest_outage
 from picluster.power.drill.past_drills import history_of, read, remember
 from picluster.power.drill.service_outage import ANSWER_S, ServiceOutage, parts_of, port_of, start_ms
-from picluster.provision.commands.console import Lines, Quiet
+from picluster.provision.commands.console import LogWatcher, Quiet
 from picluster.provision.commands.ssh_session import Session, alone, session
 
 CLIENT_NS = 10_000_000
@@ -84,9 +84,9 @@ def run(arguments: argparse.Namespace) -> int:
     service = None if name is None else chosen_service(inventory, name)
     floating = chosen_address(inventory, arguments.address if service is None else service.address)
     # Lines instead of a live display: drawing would delay the prober's requests.
-    watcher = Quiet(inventory.nodes) if arguments.json else Lines(inventory.nodes)
+    watcher = Quiet(inventory.nodes) if arguments.json else LogWatcher(inventory.nodes)
     with nullcontext() if arguments.dry_run else alone(path, "drill"), session(path, inventory, watcher) as opened:
-        return Work(opened, arguments, service).run(floating)
+        return DrillRun(opened, arguments, service).run(floating)
 
 
 def meant(given: Path | None, words: Sequence[str]) -> tuple[Path, str | None]:
@@ -139,7 +139,7 @@ def chosen_service(inventory: Inventory, name: str) -> Service:
     return service
 
 
-class Work:
+class DrillRun:
     """One run of the verb."""
 
     def __init__(self, opened: Session, arguments: argparse.Namespace, service: Service | None = None) -> None:

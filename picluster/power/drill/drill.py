@@ -22,7 +22,7 @@ from dataclasses import dataclass, replace
 from typing import Protocol
 
 from picluster.agent.clients.agent_client import ask_status
-from picluster.agent.clients.health import Standing, account_of, judge, spared
+from picluster.agent.clients.health import ClusterHealth, account_of, judge, spared
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.core.model.probe import Probe
 from picluster.core.model.snapshot import ClusterSnapshot, MoveView, NodeState
@@ -363,7 +363,7 @@ class Drill:
             self._pause(BETWEEN_CALLS_S)
 
 
-def _is_fit(name: str, standing: Standing, seen: Mapping[str, ClusterSnapshot]) -> bool:
+def _is_fit(name: str, standing: ClusterHealth, seen: Mapping[str, ClusterSnapshot]) -> bool:
     """Whether a majority receives its heartbeats, and it reports to be able to hold an address."""
     own = next((node for node in seen[name].nodes if node.name == name), None) if name in seen else None
     return name not in standing.unheard and own is not None and own.state in FIT

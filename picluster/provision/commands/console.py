@@ -46,7 +46,7 @@ class Telling(Quiet):
             tell(line)
 
 
-class Lines(Telling):
+class LogWatcher(Telling):
     """A line for each progress message, for logs."""
 
     def __init__(self, nodes: Sequence[Node]) -> None:
@@ -72,7 +72,7 @@ class Lines(Telling):
         return ""
 
 
-class Picture(Telling):
+class LiveWatcher(Telling):
     """A live display, for terminals."""
 
     def __init__(self, nodes: Sequence[Node]) -> None:
@@ -120,4 +120,4 @@ def watcher_for(nodes: Sequence[Node], *, quiet: bool = False) -> Quiet:
     if quiet:
         return Quiet(nodes)
     on_terminal = sys.stderr is not None and sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
-    return Picture(nodes) if on_terminal else Lines(nodes)
+    return LiveWatcher(nodes) if on_terminal else LogWatcher(nodes)

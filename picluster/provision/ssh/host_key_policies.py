@@ -11,7 +11,7 @@ from picluster.core.model.encoding import decode
 from picluster.errors import TrustError
 from picluster.provision.ssh.host_keys import Trust
 from picluster.provision.trust.host_key import HostKey
-from picluster.provision.trust.user_known_hosts import Standing, kinds_known, standing_of
+from picluster.provision.trust.user_known_hosts import KeyMatch, kinds_known, standing_of
 
 __all__ = ["NodePolicy", "UserPolicy", "host_key_of"]
 
@@ -46,12 +46,12 @@ class UserPolicy(paramiko.MissingHostKeyPolicy):
     def missing_host_key(self, client: paramiko.SSHClient, hostname: str, key: paramiko.PKey) -> None:  # noqa: ARG002 (its signature)
         offered = host_key_of(key)
         match standing_of(self._text, self._place, offered):
-            case Standing.KNOWN:
+            case KeyMatch.KNOWN:
                 return
-            case Standing.CHANGED:
+            case KeyMatch.CHANGED:
                 why = f"presents another host key than the one in {self._files}; nothing was sent to it"
                 raise TrustError(f"the jump host {self._jump_host} {why}. ssh {self._jump_host} explains what that may mean")
-            case Standing.REVOKED:
+            case KeyMatch.REVOKED:
                 why = f"presents a host key that is marked as revoked in {self._files}; nothing was sent to it"
                 raise TrustError(f"the jump host {self._jump_host} {why}. Ask its administrator for the new key")
         raise TrustError(

@@ -11,13 +11,13 @@ from picluster.provision.remote import payload
 from picluster.provision.ssh.command import Command
 from picluster.provision.steps import Blob
 
-__all__ = ["Lines", "Program"]
+__all__ = ["LineSplitter", "Program"]
 
 LONGEST_ANSWER_BYTES = 64 * 1024 * 1024
 LONGEST_LINE_BYTES = 64 * 1024
 
 
-class Lines:
+class LineSplitter:
     """Splits pieces of data into lines."""
 
     def __init__(self, longest_bytes: int) -> None:
@@ -43,7 +43,7 @@ class Program:
 
     def __init__(self, command: Command, said: bytes) -> None:
         self._command = command
-        self._lines = Lines(LONGEST_ANSWER_BYTES)
+        self._lines = LineSplitter(LONGEST_ANSWER_BYTES)
         self._waiting = list(self._lines.feed(said))
         text = payload()
         command.tell(b"%d\n" % len(text) + text)

@@ -27,7 +27,7 @@ from picluster.provision.ssh.host_key_policies import host_key_of
 from picluster.provision.ssh.host_keys import RefusedError, Trust
 from picluster.provision.ssh.login import Credentials
 from picluster.provision.ssh.login_errors import broke
-from picluster.provision.ssh.node_protocol import LONGEST_LINE_BYTES, Lines, Program
+from picluster.provision.ssh.node_protocol import LONGEST_LINE_BYTES, LineSplitter, Program
 from picluster.provision.ssh.transport import USUAL, Patience
 from picluster.provision.ssh.user_config import Configuration, Route, Target
 from picluster.provision.steps import Blob
@@ -144,7 +144,7 @@ class SshShell:
             raise
 
     def _lines(self, command: Command, said: tuple[bytes, bytes], deadline_s: float | None, late: str) -> Iterator[str]:
-        outputs = Lines(LONGEST_LINE_BYTES), Lines(LONGEST_LINE_BYTES)
+        outputs = LineSplitter(LONGEST_LINE_BYTES), LineSplitter(LONGEST_LINE_BYTES)
         with self._telling(late):
             for pieces in chain((said,), command.heard(deadline_s)):
                 for output, piece in zip(outputs, pieces, strict=True):

@@ -16,12 +16,12 @@ from fnmatch import translate
 
 from picluster.provision.trust.host_key import HostKey
 
-__all__ = ["Standing", "kinds_known", "standing_of"]
+__all__ = ["KeyMatch", "kinds_known", "standing_of"]
 
 REVOKED = "@revoked"
 
 
-class Standing(enum.Enum):
+class KeyMatch(enum.Enum):
     """What the files contain about a key that a host offers."""
 
     KNOWN = "known"
@@ -31,13 +31,13 @@ class Standing(enum.Enum):
     REVOKED = "revoked"
 
 
-def standing_of(text: str, name: str, offered: HostKey) -> Standing:
+def standing_of(text: str, name: str, offered: HostKey) -> KeyMatch:
     """`name` is the host's, or `[HOST]:PORT`."""
     lines = list(_about(text, name))
     if any(marker and key == offered for marker, key in lines):
-        return Standing.REVOKED
+        return KeyMatch.REVOKED
     own = [key for marker, key in lines if not marker]
-    return Standing.KNOWN if offered in own else Standing.CHANGED if own else Standing.UNKNOWN
+    return KeyMatch.KNOWN if offered in own else KeyMatch.CHANGED if own else KeyMatch.UNKNOWN
 
 
 def kinds_known(text: str, name: str) -> tuple[str, ...]:

@@ -32,7 +32,7 @@ from picluster.services.compose.inventory_text import written
 from picluster.services.compose.section import HOME_FOLDERS
 from picluster.services.compose.stack import Imported, convert, proposed_name
 from picluster.services.compose.variables import parse_environment_file
-from picluster.services.recipes.question import FREE_ADDRESS, NODE, Question, members
+from picluster.services.recipes.question import FREE_ADDRESS, NODE, RecipeQuestion, members
 from picluster.services.recipes.recipe import Filled, ServiceRecipe, with_service
 
 NAMES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
@@ -167,11 +167,11 @@ def read_compose(path: Path) -> Document:
     return parse_document(decode(data, str(path)).text, str(path))
 
 
-def asked_for(name: str, *, with_data: bool) -> Iterator[Question]:
-    yield Question("name", "Name for them in the inventory", "domain", name)
-    yield Question("address", "Floating address for them, a new one or one of the inventory", FREE_ADDRESS)
+def asked_for(name: str, *, with_data: bool) -> Iterator[RecipeQuestion]:
+    yield RecipeQuestion("name", "Name for them in the inventory", "domain", name)
+    yield RecipeQuestion("address", "Floating address for them, a new one or one of the inventory", FREE_ADDRESS)
     if with_data:
-        yield Question("node", "Pi that keeps their data", NODE)
+        yield RecipeQuestion("node", "Pi that keeps their data", NODE)
 
 
 def followed(inventory: Inventory, answers: Mapping[str, str], source: str) -> tuple[str, bool]:
@@ -179,7 +179,7 @@ def followed(inventory: Inventory, answers: Mapping[str, str], source: str) -> t
     it would have to be on two nodes at once."""
     for floating in inventory.configuration.addresses:
         if str(floating.address) == answers["address"]:
-            there = (one for one in inventory.services if one.address == floating.name)
+            there = (service for service in inventory.services if service.address == floating.name)
             nodes = {node for one in there for volume in one.volumes for node in volume.nodes}
             if "node" in answers and nodes and answers["node"] not in nodes:
                 wrong = f"the services of {floating.name} have their data on {', '.join(sorted(nodes))}"

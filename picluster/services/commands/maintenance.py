@@ -51,7 +51,7 @@ def _switch(cluster: Cluster, arguments: argparse.Namespace) -> int:
         print(json.dumps([{"node": one.name, "heard": _heard(one), "maintenance_s": one.maintenance_s} for one in nodes]))
     else:
         show_lines(*_lines(nodes, on=on))
-    return 0 if all((one.maintenance_s is not None) is on for one in nodes if _heard(one)) else 1
+    return 0 if all((node.maintenance_s is not None) is on for node in nodes if _heard(node)) else 1
 
 
 def _lines(nodes: Sequence[NodeView], *, on: bool) -> Iterator[str]:

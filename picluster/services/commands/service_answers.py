@@ -25,7 +25,7 @@ from picluster.services.recipes.question import (
     NODES,
     PASSWORD,
     ZONE,
-    Question,
+    RecipeQuestion,
     known_answer,
     members,
     roomiest,
@@ -81,7 +81,7 @@ def _check_names(recipe: ServiceRecipe, given: Mapping[str, str], secrets: Path)
             raise PiclusterError(f"--set {name}: {wrong}. Write it into {secrets / kinds[name].secret} (chmod 600)")
 
 
-def proposed(question: Question, inventory: Inventory) -> str:
+def proposed(question: RecipeQuestion, inventory: Inventory) -> str:
     """What Enter means; empty: nothing can be proposed."""
     if question.kind == FREE_ADDRESS:
         return free_address(inventory)
@@ -92,7 +92,7 @@ def proposed(question: Question, inventory: Inventory) -> str:
     return question.proposal
 
 
-def asked(question: Question, proposal: str, nodes: Sequence[str]) -> str:
+def asked(question: RecipeQuestion, proposal: str, nodes: Sequence[str]) -> str:
     """A person, until the answer is good."""
     problem = ""
     for _ in range(MOST_TRIES):
@@ -104,7 +104,7 @@ def asked(question: Question, proposal: str, nodes: Sequence[str]) -> str:
     raise PiclusterError(f"{question.words}: {problem}")
 
 
-def password(question: Question, path: Path, *, terminal: bool) -> str:
+def password(question: RecipeQuestion, path: Path, *, terminal: bool) -> str:
     """As the file has it already; typed without echo; or made up, unless it has to be that of another program."""
     if path.name in OWN_SECRETS:
         raise PiclusterError(f"{path.name} is a secret of picluster itself, which no recipe may read")

@@ -20,7 +20,7 @@ SHOWN = len("sha256:") + 12
 def update_images(arguments: argparse.Namespace) -> int:
     """All services, or the one that is named. Only notes the digests: `picluster up` brings the images."""
     path = find_inventory(arguments.inventory)
-    services = {one.name: one.container.image for one in read_inventory(path).services if one.container}
+    services = {service.name: service.container.image for service in read_inventory(path).services if service.container}
     if arguments.service is not None:
         if arguments.service not in services:
             mend = (

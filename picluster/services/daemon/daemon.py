@@ -95,7 +95,7 @@ class Executor:
         found = dict(world.permits.read())
         self._tasks = {task.name: task for task in found}
         """Every service that may not run twice, by name."""
-        self._tenancies = Tenancies({task.name: life_end_ns for task, life_end_ns in found.items()})
+        self._lifecycle = Tenancies({task.name: life_end_ns for task, life_end_ns in found.items()})
         self._draining: dict[str, Drain] = {}
         """By address, the requests that are under way."""
         self._told: tuple[ServiceReport, ...] = ()
@@ -118,7 +118,7 @@ class Executor:
         views = self._look()
         now_ns = world.now_ns()
         guarded = [task for task in self._tasks.values() if task.once]
-        effects = self._tenancies.tick(now_ns, guarded, views)
+        effects = self._lifecycle.tick(now_ns, guarded, views)
         self._obey(effects)
         for started in (effect.task for effect in effects if isinstance(effect, Start)):
             # After a kill it has been `failed`: that is not the result of this start.
@@ -129,7 +129,7 @@ class Executor:
         # systemd alone looks after services that run on every node, so they need no polling.
         watched = {task.name: views[task.name] for task in guarded}
         now_ns = world.now_ns()
-        pause_ns = min(self._tenancies.pause_ns(now_ns, watched), ASK_NS if self._draining else STATUS_NS)
+        pause_ns = min(self._lifecycle.pause_ns(now_ns, watched), ASK_NS if self._draining else STATUS_NS)
         self._due_ns, self.pause_s = now_ns + pause_ns, pause_ns / 1e9
 
     def _hear(self, request: Request) -> Collection[Effect]:
@@ -141,12 +141,12 @@ class Executor:
             case Hold():
                 self._maintain(on=request.maintenance)
                 self._guard(request.tasks)
-                return self._tenancies.hold(request.address, request.until_ns, request.tasks)
+                return self._lifecycle.hold(request.address, request.until_ns, request.tasks)
             case Extend():
-                return self._tenancies.extend(request.address, request.until_ns)
+                return self._lifecycle.extend(request.address, request.until_ns)
             case Leave():
                 self._guard(request.tasks)
-                return self._tenancies.leave(request.address, request.number, request.until_ns, request.tasks)
+                return self._lifecycle.leave(request.address, request.number, request.until_ns, request.tasks)
             case Drain():
                 self._world.tell(f"lets the requests to {request.address} end")
                 self._world.systemd.stop(request.unit)
@@ -162,7 +162,7 @@ class Executor:
         if on != self._maintenance:
             self._world.tell("maintenance began: no service is started or stopped" if on else "maintenance ended")
         self._maintenance = on
-        self._tenancies.maintain(on=on)
+        self._lifecycle.maintain(on=on)
 
     def _guard(self, tasks: Collection[Task]) -> None:
         """Add these services to the guarded ones. A service that has left the inventory stays guarded until the next boot,
@@ -186,7 +186,7 @@ class Executor:
         if task is None or task.stopped or self._maintenance:
             return ()
         if task.once:
-            return self._tenancies.restart(service, self._world.now_ns())
+            return self._lifecycle.restart(service, self._world.now_ns())
         self._world.tell(f"restarts {service} ({task.unit})")
         self._world.systemd.restart(task.unit)
         return ()
@@ -243,7 +243,7 @@ class Executor:
             self._world.tell(f"cannot record the lease of {permit.service}: {error}")
 
     def _report(self, now_ns: int, tasks: list[Task], views: dict[str, UnitView]) -> None:
-        reports = tuple(self._judged(report) for report in self._tenancies.reports(now_ns, tasks, views))
+        reports = tuple(self._judged(report) for report in self._lifecycle.reports(now_ns, tasks, views))
         changed = [(one.service, one.state, one.note) for one in reports] != [
             (one.service, one.state, one.note) for one in self._told
         ]
@@ -265,5 +265,5 @@ class Executor:
         if not missing:
             copies = "; ".join(dict.fromkeys(filter(None, map(self._world.volume_note, map(copies_note, task.volumes)))))
             return replace(report, note=copies) if copies and report.state is ServiceState.RUNNING else report
-        self._tenancies.forgive(report.service)
+        self._lifecycle.clear_failure(report.service)
         return replace(report, state=ServiceState.MISSING, note=missing[0])

@@ -58,7 +58,7 @@ def question(inventory: Inventory, node: Node) -> Question:
     services = services_of(inventory, node)
     devices = (path for service in services for path in service.devices)
     images = (image_marker(service.name) for service in services if service.container)
-    copies = (f"{COPIES}/{one.name}" for service in services for one in service.volumes if not one.is_copied)
+    copies = (f"{COPIES}/{volume.name}" for service in services for volume in service.volumes if not volume.is_copied)
     return Question(
         secrets=tuple(images),
         folders=tuple(dict.fromkeys(copies)),
@@ -101,7 +101,7 @@ def files(context: NodeContext) -> Iterator[Resource]:
         yield Packages(PART, packages(context))
     able = _able(context)
     yield from (volume_disks.VolumeDisk(PART, serial) for serial in volume_disks.serials(able, context.node.name))
-    yield from (DataDirectory(PART, path) for path in dict.fromkeys(one.path for some in able for one in some.volumes))
+    yield from (DataDirectory(PART, path) for path in dict.fromkeys(volume.path for some in able for volume in some.volumes))
     if any(service.container for service in able):
         yield TextFile(PART, STARTER, STARTER_TEXT.encode(), 0o755)
     yield from _images(context)

@@ -19,7 +19,7 @@ __all__ = [
     "NODES",
     "PASSWORD",
     "ZONE",
-    "Question",
+    "RecipeQuestion",
     "known_answer",
     "members",
     "roomiest",
@@ -53,7 +53,7 @@ KINDS = (FREE_ADDRESS, ADDRESSES, NODE, NODES, PASSWORD, *SHAPES)
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class RecipeQuestion:
     name: str
     words: str
     kind: str
@@ -88,7 +88,7 @@ class Question:
         return "" if wrong is None else f"{wrong!r} is no IP address"
 
 
-def known_answer(question: Question, inventory: Inventory) -> str:
+def known_answer(question: RecipeQuestion, inventory: Inventory) -> str:
     """What the inventory says already; empty: nothing, so somebody is asked."""
     if question.kind == ZONE:
         return inventory.system.time_zone or ""

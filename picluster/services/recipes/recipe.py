@@ -28,7 +28,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError, Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.services.recipes.answer_forms import FORMS
-from picluster.services.recipes.question import ADDRESSES, KINDS, PASSWORD, Question
+from picluster.services.recipes.question import ADDRESSES, KINDS, PASSWORD, RecipeQuestion
 
 __all__ = ["FACTS", "RANDOM_KEY", "Filled", "ServiceRecipe", "parse_service_recipe", "refuse_existing", "with_service"]
 
@@ -59,7 +59,7 @@ class ServiceRecipe:
     title: str
     inventory: str
     then: str
-    questions: tuple[Question, ...]
+    questions: tuple[RecipeQuestion, ...]
     files: Mapping[str, str]
     secrets: Mapping[str, str]
     untested: bool = False
@@ -81,7 +81,7 @@ def parse_service_recipe(text: str, source: str) -> ServiceRecipe:
     key = source.rpartition("/")[2].removesuffix(".toml")
     try:
         table = tomllib.loads(text)
-        questions = tuple(Question(name, **asked) for name, asked in table.get("questions", {}).items())
+        questions = tuple(RecipeQuestion(name, **asked) for name, asked in table.get("questions", {}).items())
         texts = (table["title"], table["inventory"], table["then"])
         files, secrets = ({**table.get(name, {})} for name in ("files", "secrets"))
     except (ValueError, LookupError, TypeError) as error:

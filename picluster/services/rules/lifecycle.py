@@ -135,7 +135,7 @@ Effect = Permit | Start | Stop | Kill | Reset | Left
 
 
 @dataclass(slots=True)
-class _Tenancy:
+class _HeldAddress:
     """One address that is held here, with its services."""
 
     tasks: tuple[Task, ...]
@@ -177,7 +177,7 @@ class Tenancies:
 
     def __init__(self, life_ends_ns: Mapping[str, int] | None = None) -> None:
         """`life_ends_ns`: when to kill each service, as recorded by an earlier run of the executor."""
-        self._addresses: dict[str, _Tenancy] = {}
+        self._addresses: dict[str, _HeldAddress] = {}
         self._life_ends_ns = dict(life_ends_ns or {})
         self._since: dict[str, tuple[ServiceState, int]] = {}
         self._failed_ns: dict[str, int] = {}
@@ -195,28 +195,28 @@ class Tenancies:
         it running services are adopted, and earlier failures are forgotten."""
         if self._maintenance and not on:
             self._failed_ns.clear()
-            for tenancy in self._addresses.values():
-                tenancy.asked.clear()
+            for held_address in self._addresses.values():
+                held_address.asked.clear()
         self._maintenance = on
 
     def hold(self, address: str, until_ns: int, tasks: Iterable[Task]) -> list[Effect]:
         """The address is held here until `until_ns`, and these services are to run with it."""
         ordered = in_order(tasks)
-        tenancy = self._addresses.setdefault(address, _Tenancy(ordered, until_ns))
-        if tenancy.leaving:
-            tenancy.leaving = NOBODY
-            tenancy.asked.clear()
+        held_address = self._addresses.setdefault(address, _HeldAddress(ordered, until_ns))
+        if held_address.leaving:
+            held_address.leaving = NOBODY
+            held_address.asked.clear()
         units = {task.name: task.unit for task in ordered}
-        elsewhere = {task.name for other in self._addresses.values() if other is not tenancy for task in other.tasks}
+        elsewhere = {task.name for other in self._addresses.values() if other is not held_address for task in other.tasks}
         # A service that has left the inventory is stopped with its own `stop_s`, and stays stopped here.
-        left = [replace(task, stopped=True) for task in tenancy.tasks if task.name not in elsewhere | units.keys()]
-        self._renamed += [task for task in tenancy.tasks if units.get(task.name, task.unit) != task.unit]
-        tenancy.tasks, tenancy.until_ns = (*ordered, *left), max(tenancy.until_ns, until_ns)
-        life_end_ns = self._life_end_ns(tenancy)
+        left = [replace(task, stopped=True) for task in held_address.tasks if task.name not in elsewhere | units.keys()]
+        self._renamed += [task for task in held_address.tasks if units.get(task.name, task.unit) != task.unit]
+        held_address.tasks, held_address.until_ns = (*ordered, *left), max(held_address.until_ns, until_ns)
+        life_end_ns = self._life_end_ns(held_address)
         allowed: list[Effect] = [
             # In maintenance users may start services that they have stopped.
             self._permit(task, 0 if task.stopped and not self._maintenance else life_end_ns, life_end_ns)
-            for task in tenancy.tasks
+            for task in held_address.tasks
         ]
         if self._maintenance:
             return allowed
@@ -225,31 +225,31 @@ class Tenancies:
 
     def extend(self, address: str, until_ns: int) -> list[Effect]:
         """The address is held until `until_ns`, while its services stop."""
-        tenancy = self._addresses.get(address)
-        if tenancy is None:
+        held_address = self._addresses.get(address)
+        if held_address is None:
             return []
-        tenancy.until_ns = max(tenancy.until_ns, until_ns)
-        return [self._permit(task, 0, self._life_end_ns(tenancy)) for task in tenancy.tasks]
+        held_address.until_ns = max(held_address.until_ns, until_ns)
+        return [self._permit(task, 0, self._life_end_ns(held_address)) for task in held_address.tasks]
 
     def leave(self, address: str, number: int, until_ns: int, tasks: Iterable[Task]) -> list[Effect]:
         """Stop the services of the address, in order and before the lease ends; then answer `Left`. The services are
         arguments, because an executor that has just started may not know the address, while its services run."""
-        tenancy = self._addresses.setdefault(address, _Tenancy(in_order(tasks), until_ns))
-        tenancy.leaving = number
-        return [self._permit(task, 0, self._life_end_ns(tenancy)) for task in tenancy.tasks]
+        held_address = self._addresses.setdefault(address, _HeldAddress(in_order(tasks), until_ns))
+        held_address.leaving = number
+        return [self._permit(task, 0, self._life_end_ns(held_address)) for task in held_address.tasks]
 
     def restart(self, service: str, now_ns: int) -> list[Effect]:
         """Restart the service as ordered by a user, and forget earlier failures. This only stops it: `tick` starts a stopped
         service as long as its address is held here."""
-        for tenancy in self._addresses.values():
-            for task in tenancy.tasks:
-                if task.name == service and not tenancy.leaving:
+        for held_address in self._addresses.values():
+            for task in held_address.tasks:
+                if task.name == service and not held_address.leaving:
                     self._failed_ns.pop(service, None)
-                    tenancy.asked[service] = (Stop, now_ns, 1)
+                    held_address.asked[service] = (Stop, now_ns, 1)
                     return [Stop(task)]
         return []
 
-    def forgive(self, service: str) -> None:
+    def clear_failure(self, service: str) -> None:
         """Forget that it failed: it lacked something here, and may run when it has that."""
         self._failed_ns.pop(service, None)
 
@@ -259,22 +259,24 @@ class Tenancies:
         """What has to be done now. `guarded` are all services of this node that may not run twice, `views` their present
         state."""
         effects: list[Effect] = []
-        for address, tenancy in list(self._addresses.items()):
-            if now_ns >= self._life_end_ns(tenancy):
-                effects += self._end(address, tenancy, now_ns, views)
-            elif tenancy.leaving:
-                effects += self._stop(address, tenancy, now_ns, views)
+        for address, held_address in list(self._addresses.items()):
+            if now_ns >= self._life_end_ns(held_address):
+                effects += self._end(address, held_address, now_ns, views)
+            elif held_address.leaving:
+                effects += self._stop(address, held_address, now_ns, views)
             elif not self._maintenance:
-                effects += _start(tenancy, now_ns, views)
-                stopped = [task for task in tenancy.tasks if task.stopped and views.get(task.name, GONE).lives]
-                effects += _end(tenancy, stopped, now_ns)
+                effects += _start(held_address, now_ns, views)
+                stopped = [task for task in held_address.tasks if task.stopped and views.get(task.name, GONE).lives]
+                effects += _end(held_address, stopped, now_ns)
         return [*effects, *self._sweep(now_ns, guarded, views)]
 
     def pause_ns(self, now_ns: int, views: Mapping[str, UnitView]) -> int:
         """How long the next `tick` can wait."""
-        ends_ns = [self._life_end_ns(tenancy) for tenancy in self._addresses.values()]
-        busy = any(tenancy.leaving or now_ns >= self._life_end_ns(tenancy) for tenancy in self._addresses.values())
-        tasks = [task for tenancy in self._addresses.values() for task in tenancy.tasks]
+        ends_ns = [self._life_end_ns(held_address) for held_address in self._addresses.values()]
+        busy = any(
+            held_address.leaving or now_ns >= self._life_end_ns(held_address) for held_address in self._addresses.values()
+        )
+        tasks = [task for held_address in self._addresses.values() for task in held_address.tasks]
         held = {task.name for task in tasks if self._maintenance or not task.stopped}
         changing = any(views.get(name, GONE).state not in ("active", "failed") for name in held)
         busy = busy or (changing and not self._maintenance)
@@ -283,11 +285,13 @@ class Tenancies:
 
     def reports(self, now_ns: int, tasks: Sequence[Task], views: Mapping[str, UnitView]) -> list[ServiceReport]:
         """The state of each service, and how long it has lasted."""
-        tenancies = {task.name: tenancy for tenancy in self._addresses.values() for task in tenancy.tasks}
+        tenancies = {task.name: held_address for held_address in self._addresses.values() for task in held_address.tasks}
         found = []
         for task in tasks:
-            view, tenancy = views.get(task.name, GONE), tenancies.get(task.name)
-            state = self._state(task, view, tenancy, now_ns) if task.once else STATES.get(view.state, ServiceState.STARTING)
+            view, held_address = views.get(task.name, GONE), tenancies.get(task.name)
+            state = (
+                self._state(task, view, held_address, now_ns) if task.once else STATES.get(view.state, ServiceState.STARTING)
+            )
             before, since_ns = self._since.get(task.name, (None, now_ns))
             if state is not before:
                 since_ns = now_ns
@@ -297,61 +301,63 @@ class Tenancies:
 
     # ── inside ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _state(self, task: Task, view: UnitView, tenancy: _Tenancy | None, now_ns: int) -> ServiceState:
+    def _state(self, task: Task, view: UnitView, held_address: _HeldAddress | None, now_ns: int) -> ServiceState:
         """A failure is reported for a while (`FORGET_NS`), so that the address does not return here at once."""
-        if self._maintenance and tenancy is not None and not tenancy.leaving:
+        if self._maintenance and held_address is not None and not held_address.leaving:
             return STATES.get(view.state, ServiceState.STARTING)
         if task.stopped:
             self._failed_ns.pop(task.name, None)
             return ServiceState.STOPPING if view.lives else ServiceState.STOPPED
-        if view.state in ("active", "reloading") and tenancy is not None and not tenancy.leaving:
+        if view.state in ("active", "reloading") and held_address is not None and not held_address.leaving:
             self._failed_ns.pop(task.name, None)
             return ServiceState.RUNNING
-        if tenancy is not None and tenancy.in_vain(task.name, view):
+        if held_address is not None and held_address.in_vain(task.name, view):
             self._failed_ns[task.name] = now_ns
         if now_ns < self._failed_ns.get(task.name, -FORGET_NS) + FORGET_NS:
             return ServiceState.FAILED
-        if tenancy is None or tenancy.leaving or view.state == "deactivating":
+        if held_address is None or held_address.leaving or view.state == "deactivating":
             return ServiceState.STOPPING if view.lives else ServiceState.STOPPED
         return ServiceState.STARTING
 
-    def _life_end_ns(self, tenancy: _Tenancy) -> int:
-        return tenancy.until_ns - self.kill_ns
+    def _life_end_ns(self, held_address: _HeldAddress) -> int:
+        return held_address.until_ns - self.kill_ns
 
     def _permit(self, task: Task, until_ns: int, life_end_ns: int) -> Permit:
         self._life_ends_ns[task.name] = life_end_ns
         return Permit(task.name, until_ns, life_end_ns)
 
-    def _end(self, address: str, tenancy: _Tenancy, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[Effect]:
+    def _end(self, address: str, held_address: _HeldAddress, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[Effect]:
         """The lease is about to end: kill the services that still run."""
-        alive = [task for task in tenancy.tasks if views.get(task.name, GONE).alive]
+        alive = [task for task in held_address.tasks if views.get(task.name, GONE).alive]
         if not alive:
             del self._addresses[address]
-            yield from (self._permit(task, 0, 0) for task in tenancy.tasks)
-            yield Left(address, tenancy.leaving)
+            yield from (self._permit(task, 0, 0) for task in held_address.tasks)
+            yield Left(address, held_address.leaving)
             return
-        yield from self._kill(alive, tenancy.until_ns - self.reset_ns, now_ns, views)
-        yield from _ask(tenancy, Stop, alive, now_ns)  # or systemd would start them again and again
+        yield from self._kill(alive, held_address.until_ns - self.reset_ns, now_ns, views)
+        yield from _ask(held_address, Stop, alive, now_ns)  # or systemd would start them again and again
 
-    def _stop(self, address: str, tenancy: _Tenancy, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[Effect]:
+    def _stop(
+        self, address: str, held_address: _HeldAddress, now_ns: int, views: Mapping[str, UnitView]
+    ) -> Iterable[Effect]:
         """Stop the services in reverse order of their start."""
-        running = [task for task in tenancy.tasks if views.get(task.name, GONE).lives]
-        if not running and not any(views.get(task.name, GONE).sending for task in tenancy.tasks):
+        running = [task for task in held_address.tasks if views.get(task.name, GONE).lives]
+        if not running and not any(views.get(task.name, GONE).sending for task in held_address.tasks):
             del self._addresses[address]
-            yield from (self._permit(task, 0, 0) for task in tenancy.tasks)
-            yield Left(address, tenancy.leaving)
-        yield from _end(tenancy, running, now_ns)
+            yield from (self._permit(task, 0, 0) for task in held_address.tasks)
+            yield Left(address, held_address.leaving)
+        yield from _end(held_address, running, now_ns)
         # systemd kills a service that exceeds its `stop_s`. A process that survives this is blocked by a disk that hangs,
         # and would keep the address here.
         lasting = [
-            task for task in running if tenancy.stops_for_ns(task.name, now_ns) > task.stop_s * 1_000_000_000 + GRACE_NS
+            task for task in running if held_address.stops_for_ns(task.name, now_ns) > task.stop_s * 1_000_000_000 + GRACE_NS
         ]
         yield from self._kill(lasting, now_ns, now_ns, views)
 
     def _sweep(self, now_ns: int, guarded: Sequence[Task], views: Mapping[str, UnitView]) -> Iterable[Effect]:
         """Kill services that run without a lease: the agent or an earlier executor has ended, or a user started them without
         systemd."""
-        held = {task.name for tenancy in self._addresses.values() for task in tenancy.tasks}
+        held = {task.name for held_address in self._addresses.values() for task in held_address.tasks}
         for task in guarded:
             life_end_ns = self._life_ends_ns.get(task.name, 0)
             if task.name in held or not views.get(task.name, GONE).alive or now_ns < life_end_ns:
@@ -376,29 +382,29 @@ class Tenancies:
         return self._seen[task.name].values()
 
 
-def _start(tenancy: _Tenancy, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[Effect]:
+def _start(held_address: _HeldAddress, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[Effect]:
     """Start each service as soon as those run that it comes after. A failed service is started at once, since its failure
     may be an earlier kill. If it fails again it is reported, and retried as long as no other node takes it."""
-    wanted = [task for task in tenancy.tasks if not task.stopped]
+    wanted = [task for task in held_address.tasks if not task.stopped]
     states = {task.name: views.get(task.name, GONE).state for task in wanted}
     ready = [task for task in wanted if all(states.get(name, "active") == "active" for name in task.after)]
-    tried = {service for service, (what, _, _) in tenancy.asked.items() if what is Start}
+    tried = {service for service, (what, _, _) in held_address.asked.items() if what is Start}
     failed = [task for task in ready if states[task.name] == "failed"]
-    fresh = [task for task in failed if task.name not in tried or tenancy.is_retry_due(task.name, now_ns)]
-    return _ask(tenancy, Start, [*(task for task in ready if states[task.name] == "inactive"), *fresh], now_ns)
+    fresh = [task for task in failed if task.name not in tried or held_address.is_retry_due(task.name, now_ns)]
+    return _ask(held_address, Start, [*(task for task in ready if states[task.name] == "inactive"), *fresh], now_ns)
 
 
-def _end(tenancy: _Tenancy, running: Sequence[Task], now_ns: int) -> Iterable[Effect]:
+def _end(held_address: _HeldAddress, running: Sequence[Task], now_ns: int) -> Iterable[Effect]:
     """Stop these services in reverse order of their start."""
     needed = {name for task in running for name in task.after}
-    return _ask(tenancy, Stop, [task for task in running if task.name not in needed], now_ns)
+    return _ask(held_address, Stop, [task for task in running if task.name not in needed], now_ns)
 
 
-def _ask(tenancy: _Tenancy, what: type[Start | Stop], tasks: Iterable[Task], now_ns: int) -> Iterable[Effect]:
+def _ask(held_address: _HeldAddress, what: type[Start | Stop], tasks: Iterable[Task], now_ns: int) -> Iterable[Effect]:
     for task in tasks:
-        before, asked_ns, times = tenancy.asked.get(task.name, (None, 0, 0))
+        before, asked_ns, times = held_address.asked.get(task.name, (None, 0, 0))
         if before is not what or now_ns >= asked_ns + AGAIN_NS:
-            tenancy.asked[task.name] = (what, now_ns, times + 1 if before is what else 1)
+            held_address.asked[task.name] = (what, now_ns, times + 1 if before is what else 1)
             yield what(task)
 
 

@@ -22,7 +22,7 @@ KEY = "/etc/picluster/volumes.pem"
 
 def copied_volumes(inventory: Inventory) -> tuple[Volume, ...]:
     """The volumes that are copied between nodes."""
-    return tuple(dict.fromkeys(one for service in inventory.services for one in service.volumes if one.is_copied))
+    return tuple(dict.fromkeys(volume for service in inventory.services for volume in service.volumes if volume.is_copied))
 
 
 def resources(context: NodeContext, needed: tuple[Dependency, ...]) -> Iterator[Resource]:

@@ -36,7 +36,7 @@ def test_the_executor_is_told_the_end_of_the_lease():
 
 def test_a_service_that_leaves_the_inventory_is_taken_from_the_executor():
     bench = holding()
-    bench.agent.services.live_by(Bench().agent.inventory)
+    bench.agent.services.use_inventory(Bench().agent.inventory)
     bench.run(1_000)
     assert requests(bench, Hold)[-1].tasks == ()
 

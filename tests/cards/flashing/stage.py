@@ -14,7 +14,7 @@ from typing import BinaryIO
 from picluster.cards.boot_files import NEEDED, boot_files
 from picluster.cards.card import Card, KeyPair
 from picluster.cards.first_boot_kind import detect
-from picluster.cards.flashing.card_progress import Standing
+from picluster.cards.flashing.card_progress import CardState
 from picluster.cards.flashing.card_writer import Job
 from picluster.cards.flashing.flash import OnProgress, Outcome, flash
 from picluster.cards.flashing.source import Source
@@ -132,9 +132,9 @@ def make(source: Source, cards: Sequence[tuple[Card, CardboardCard]], watch: OnP
     return flash(source, jobs, BootFat, detect, watch or (lambda _: None))
 
 
-def watched() -> tuple[list[Standing], OnProgress]:
+def watched() -> tuple[list[CardState], OnProgress]:
     """What was told, in its order."""
-    told: list[Standing] = []
+    told: list[CardState] = []
     return told, told.extend
 
 

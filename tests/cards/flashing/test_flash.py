@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from picluster.cards.first_boot_kind import detect
-from picluster.cards.flashing.card_progress import Pace, Stage, Standing
+from picluster.cards.flashing.card_progress import CardState, Pace, Stage
 from picluster.cards.flashing.card_writer import HEAD, Job
 from picluster.cards.flashing.flash import Interrupted, flash
 from picluster.cards.flashing.stream import BLOCK
@@ -248,10 +248,10 @@ def test_a_rate_is_that_of_the_last_seconds() -> None:
     pace = Pace()
     rates = [pace.note(now_s, done) for now_s, done in [(0.0, 0), (5.0, 50), (10.0, 100), (20.0, 100), (30.0, 300)]]
     assert rates == [0.0, 10.0, 10.0, 0.0, 20.0]
-    assert Standing("pi1", Stage.WRITING, 100, 300, 20.0).left_s == 10.0
-    assert Standing("pi1", Stage.WRITING, 100, None, 20.0).left_s is None
-    assert Standing("pi1", Stage.WRITING, 100, 300, 0.0).left_s is None
-    assert [Standing("pi1", Stage.WRITING, done, 300).percent for done in (0, 2, 3, 299, 300, 400)] == [
+    assert CardState("pi1", Stage.WRITING, 100, 300, 20.0).left_s == 10.0
+    assert CardState("pi1", Stage.WRITING, 100, None, 20.0).left_s is None
+    assert CardState("pi1", Stage.WRITING, 100, 300, 0.0).left_s is None
+    assert [CardState("pi1", Stage.WRITING, done, 300).percent for done in (0, 2, 3, 299, 300, 400)] == [
         0,
         0,
         1,
@@ -259,7 +259,7 @@ def test_a_rate_is_that_of_the_last_seconds() -> None:
         100,
         100,
     ]
-    assert Standing("pi1", Stage.WRITING, 100, None).percent is None
+    assert CardState("pi1", Stage.WRITING, 100, None).percent is None
 
 
 # ── on real devices ─────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from picluster.agent.clients.health import Standing
+from picluster.agent.clients.health import ClusterHealth
 from picluster.controller.plan.report import NodeReport, Report, State, lines
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.progress_table import ProgressTable
 
-WELL = Standing({}, {"web": "pi1"}, needed=2, accounts=3)
+WELL = ClusterHealth({}, {"web": "pi1"}, needed=2, accounts=3)
 NOTHING = NodeReport("pi1", State.NOTHING, 0.4)
 CHANGED = NodeReport("pi2", State.CHANGED, 11.24, changes=14, awaits_reboot=True)
 FAILED = NodeReport("pi10", State.FAILED, 3.0, changes=2, text="package nftables (step 3 of 20): E: none\n  apt said more")
@@ -27,7 +27,7 @@ def test_the_table_is_read_at_a_glance() -> None:
 
 def test_what_is_not_well_is_told() -> None:
     troubles = ("web is held by nobody",)
-    told = lines(Report((CHANGED,), 12.0, Standing({}, {"web": None}, 2, 3), troubles))
+    told = lines(Report((CHANGED,), 12.0, ClusterHealth({}, {"web": None}, 2, 3), troubles))
     assert told[1:] == ["✗ web is held by nobody", "done, but not all is well in 12.0 s"]
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from picluster.agent.clients.health import Standing
+from picluster.agent.clients.health import ClusterHealth
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.wait import GRACE_S, Arrivals, NodeWaiter, absent_plan, absent_report, expected, together
 from picluster.core.model.inventory import Node
@@ -142,7 +142,7 @@ def test_the_picture_moves_on_while_nothing_happens() -> None:
 
 
 def test_all_groups_are_one_result() -> None:
-    standing = Standing({}, {"web": "pi1"}, 2, 3)
+    standing = ClusterHealth({}, {"web": "pi1"}, 2, 3)
     first = Report((NodeReport("pi2", State.CHANGED, 1.0, 3),), 5.0, standing, ("pi1 reaches 0 of the 2 voters needed",))
     last = Report((NodeReport("pi1", State.NOTHING),), 2.0, standing)
     late = Report((absent_report("pi3", "no answer", 600.0),), 0.0)

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from picluster.controller.setup.draft import Draft, NewNode
-from picluster.controller.setup.questions import QUESTIONS, Question, complaints
+from picluster.controller.setup.questions import QUESTIONS, SetupQuestion, complaints
 
 
-def question(flag: str) -> Question:
+def question(flag: str) -> SetupQuestion:
     return next(one for one in QUESTIONS if one.flag == flag)
 
 

@@ -11,7 +11,7 @@ from picluster.controller.setup.proposal import fresh_pis
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.model.local_network import Neighbour, Service
 from picluster.discovery.fresh_card import FreshCard
-from picluster.discovery.scan.hosts import Standing, gathered, is_pi
+from picluster.discovery.scan.hosts import Affiliation, gathered, is_pi
 from picluster.discovery.scan.matching import Sign, found_among, offers
 from tests.discovery.scan.scene import INVENTORY, agent, card, found_of, heard, workstation
 
@@ -55,16 +55,18 @@ def test_an_agent_is_ours_or_theirs_and_an_observer_is_nobody() -> None:
         agent("office", "pi1", "192.168.1.31"),
         agent("home", "laptop", "192.168.1.41", Role.OBSERVER),
     ]
-    assert [one.standing for one in found_of(*services)] == [Standing.OURS, Standing.FOREIGN]
-    assert {one.standing for one in found_of(*services, inventory=None)} == {Standing.FOREIGN}
+    assert [one.standing for one in found_of(*services)] == [Affiliation.OURS, Affiliation.FOREIGN]
+    assert {one.standing for one in found_of(*services, inventory=None)} == {Affiliation.FOREIGN}
 
 
 def test_a_card_is_ours_until_an_agent_speaks_and_another_clusters_is_theirs() -> None:
     ours = card("pi4", "192.168.1.24", FreshCard("home", "pi4"))
-    assert [one.standing for one in found_of(ours)] == [Standing.CARD]
-    assert [one.standing for one in found_of(ours, agent("home", "pi4", "192.168.1.24"))] == [Standing.OURS]
-    assert [one.standing for one in found_of(card("pi4", "192.168.1.24", FreshCard("office", "pi4")))] == [Standing.FOREIGN]
-    assert [one.standing for one in found_of(heard("pi1", "192.168.1.21"))] == [Standing.FRESH]
+    assert [one.standing for one in found_of(ours)] == [Affiliation.CARD]
+    assert [one.standing for one in found_of(ours, agent("home", "pi4", "192.168.1.24"))] == [Affiliation.OURS]
+    assert [one.standing for one in found_of(card("pi4", "192.168.1.24", FreshCard("office", "pi4")))] == [
+        Affiliation.FOREIGN
+    ]
+    assert [one.standing for one in found_of(heard("pi1", "192.168.1.21"))] == [Affiliation.FRESH]
 
 
 def test_what_is_heard_of_one_machine_is_told_once() -> None:

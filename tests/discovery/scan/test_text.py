@@ -12,10 +12,10 @@ from picluster.core.model.local_network import Service
 from picluster.discovery.fresh_card import FreshCard
 from picluster.discovery.scan.changes import Change, Kind
 from picluster.discovery.scan.duplicates import doubts
-from picluster.discovery.scan.hosts import Host, Standing
+from picluster.discovery.scan.hosts import Affiliation, Host
 from picluster.discovery.scan.matching import Found, Offer, Sign
 from picluster.discovery.scan.next_commands import next_steps
-from picluster.discovery.scan.text import Picture, change_line, short_model
+from picluster.discovery.scan.text import ScanResult, change_line, short_model
 from tests.discovery.scan.scene import INVENTORY, agent, card, found_of, heard, workstation
 
 EVERYTHING = (
@@ -55,10 +55,10 @@ of other clusters
 """
 
 
-def picture(*services: Service, inventory: Inventory | None = INVENTORY) -> Picture:
+def picture(*services: Service, inventory: Inventory | None = INVENTORY) -> ScanResult:
     found = found_of(*services, inventory=inventory)
     place = "" if inventory is None else "home.toml"
-    return Picture(found, next_steps(found, inventory, place), cluster="home", place=place)
+    return ScanResult(found, next_steps(found, inventory, place), cluster="home", place=place)
 
 
 def test_everything_side_by_side_with_what_to_do_next() -> None:
@@ -128,7 +128,7 @@ def test_what_comes_and_goes_is_a_line_each() -> None:
     assert change_line(Change(Kind.CHANGED, member), "") == (
         "~ pi1 192.168.1.21 dc:a6:32:00:00:01 ours: pi1, member, version 0.1.0"
     )
-    nobody = Found(Host("attic", ("192.168.1.9",)), Standing.FRESH)
+    nobody = Found(Host("attic", ("192.168.1.9",)), Affiliation.FRESH)
     assert change_line(Change(Kind.APPEARED, nobody), "") == "+ attic 192.168.1.9 fresh"
 
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from picluster.inventory.toml.positions import KeyPath, Lines, statements
+from picluster.inventory.toml.positions import KeyLines, KeyPath, statements
 
 TEXT = (
     """# a comment with [brackets] and key = "value"
@@ -41,7 +41,7 @@ n = 2
 
 
 def place(path: KeyPath) -> int | None:
-    return Lines(TEXT).line_of(path)
+    return KeyLines(TEXT).line_of(path)
 
 
 @pytest.mark.parametrize(
@@ -78,7 +78,7 @@ def test_the_text_of_the_test_is_toml() -> None:
 
 
 def test_a_repetition_is_found_with_its_first() -> None:
-    lines = Lines("[a]\nb = 1\n[c]\n[a]\nb = 2\n")
+    lines = KeyLines("[a]\nb = 1\n[c]\n[a]\nb = 2\n")
     found = lines.repetition(4)
     assert found is not None
     assert [statement.line for statement in found] == [1, 4]

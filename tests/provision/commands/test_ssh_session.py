@@ -21,7 +21,7 @@ from picluster.errors import AccessError, PiclusterError
 from picluster.failover.wire import Keyring
 from picluster.lab.processes import environment
 from picluster.provision.commands.chosen_nodes import chosen, command_of, names, target
-from picluster.provision.commands.console import Lines, Prefixed
+from picluster.provision.commands.console import LogWatcher, Prefixed
 from picluster.provision.commands.run import as_json, failures, line_of
 from picluster.provision.commands.ssh_session import WayIn, outcome_lines, success
 from picluster.provision.nodes.pool import Outcome
@@ -127,7 +127,7 @@ def test_results_are_a_line_for_each_node_and_an_exit_code_for_all() -> None:
 
 
 def test_lines_for_logs_say_each_thing_once(capsys: pytest.CaptureFixture[str]) -> None:
-    lines = Lines(nodes_of("pi1"))
+    lines = LogWatcher(nodes_of("pi1"))
     for progress in (
         Progress("pi1", Kind.STAGE, "connecting"),
         Progress("pi1", Kind.STAGE, "connecting"),

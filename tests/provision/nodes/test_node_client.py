@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from picluster.errors import AccessError, ProvisionError
-from picluster.monitoring.doctor.evidence import Fixed, read_patient
+from picluster.monitoring.doctor.evidence import Fixed, read_examined
 from picluster.provision import steps
 from picluster.provision.facts import Question
 from picluster.provision.nodes.node_client import Applied, Labelled, ask_facts, ask_signs, labelled, obey, undo
@@ -49,7 +49,7 @@ def test_signs_come_with_the_facts_in_one_round_trip(shell: ChildShell, node: Pr
     node.put("/etc/dhcpcd.conf", "static ip_address=10.0.0.5\n")
     facts, signs = ask_signs(shell, Question(files=("/etc/motd",)), addresses=(), floating=("10.0.0.5",))
     assert facts.files["/etc/motd"].content == b"hello\n"
-    patient = read_patient("pi1", facts, signs)
+    patient = read_examined("pi1", facts, signs)
     assert patient.signs.fixed == (Fixed("/etc/dhcpcd.conf", "10.0.0.5"),)
     assert patient.snapshot is None
     assert patient.vitals.disk_percent is not None

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from picluster.provision.trust.user_known_hosts import Standing, kinds_known, standing_of
+from picluster.provision.trust.user_known_hosts import KeyMatch, kinds_known, standing_of
 from tests.provision.trust.keys import key
 
 TEXT = f"""\
@@ -27,21 +27,21 @@ lonely
 @pytest.mark.parametrize(
     ("name", "number", "standing"),
     [
-        ("door", 1, Standing.KNOWN),
-        ("192.168.1.9", 1, Standing.KNOWN),
-        ("door", 2, Standing.CHANGED),
-        ("door", 5, Standing.CHANGED),
-        ("door", 9, Standing.REVOKED),
-        ("pi7", 9, Standing.REVOKED),
-        ("cellar.lan", 2, Standing.KNOWN),
-        ("attic.lan", 2, Standing.UNKNOWN),
-        ("a.example.org", 8, Standing.UNKNOWN),
-        ("[door]:2222", 4, Standing.KNOWN),
-        ("pi1", 1, Standing.UNKNOWN),
-        ("lonely", 1, Standing.UNKNOWN),
+        ("door", 1, KeyMatch.KNOWN),
+        ("192.168.1.9", 1, KeyMatch.KNOWN),
+        ("door", 2, KeyMatch.CHANGED),
+        ("door", 5, KeyMatch.CHANGED),
+        ("door", 9, KeyMatch.REVOKED),
+        ("pi7", 9, KeyMatch.REVOKED),
+        ("cellar.lan", 2, KeyMatch.KNOWN),
+        ("attic.lan", 2, KeyMatch.UNKNOWN),
+        ("a.example.org", 8, KeyMatch.UNKNOWN),
+        ("[door]:2222", 4, KeyMatch.KNOWN),
+        ("pi1", 1, KeyMatch.UNKNOWN),
+        ("lonely", 1, KeyMatch.UNKNOWN),
     ],
 )
-def test_who_is_known(name: str, number: int, standing: Standing) -> None:
+def test_who_is_known(name: str, number: int, standing: KeyMatch) -> None:
     assert standing_of(TEXT, name, key(number)) is standing
 
 
@@ -57,6 +57,6 @@ def test_hashed_names_are_found(tmp_path: Path) -> None:
     subprocess.run(["ssh-keygen", "-q", "-H", "-f", str(file)], check=True, capture_output=True, timeout=60)
     text = file.read_text()
     assert "door" not in text
-    assert standing_of(text, "door", key(1)) is Standing.KNOWN
-    assert standing_of(text, "[door]:2222", key(2)) is Standing.KNOWN
-    assert standing_of(text, "attic", key(1)) is Standing.UNKNOWN
+    assert standing_of(text, "door", key(1)) is KeyMatch.KNOWN
+    assert standing_of(text, "[door]:2222", key(2)) is KeyMatch.KNOWN
+    assert standing_of(text, "attic", key(1)) is KeyMatch.UNKNOWN

@@ -4,7 +4,7 @@ import pytest
 
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
-from picluster.services.recipes.question import Question
+from picluster.services.recipes.question import RecipeQuestion
 from picluster.services.recipes.recipe import parse_service_recipe, refuse_existing, with_service
 
 TEXT = """
@@ -76,7 +76,7 @@ def test_what_does_not_fit_into_the_inventory_is_refused_with_its_line():
     ],
 )
 def test_an_answer_is_judged_by_its_kind(kind, answer, problem):
-    assert Question("it", "It", kind, "lan").problem(answer, ("pi1", "pi2")) == problem
+    assert RecipeQuestion("it", "It", kind, "lan").problem(answer, ("pi1", "pi2")) == problem
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import ssl
 import pytest
 
 from picluster.cli.main import main
-from picluster.controller.commands.up import Work
+from picluster.controller.commands.up import UpRun
 from picluster.core.system.files import create_file
 from picluster.errors import PiclusterError
 from picluster.failover.wire import Keyring
@@ -52,7 +52,7 @@ def material(path, text):
     """What `up` brings to nodes."""
     path.write_text(text)
     inventory = load(text, "home.toml")
-    work = Work(Session(path, inventory, open_secrets(path), None, Quiet(())), argparse.Namespace(json=False))
+    work = UpRun(Session(path, inventory, open_secrets(path), None, Quiet(())), argparse.Namespace(json=False))
     return work._material(inventory, text.encode())
 
 
