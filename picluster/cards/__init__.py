@@ -1,6 +1,6 @@
 """The content of a card, as values: which image, where its boot partition is, and the files for the first boot.
 
-Pure: no file, no device, no clock. Reading order:
+The modules here are pure; `flashing` writes cards, with the devices of `system`. Reading order:
 
     recipe, mechanism     which images exist
         first_boot_kind       how an image lets its first boot be customised

@@ -1,1 +1,3 @@
-"""Works on many nodes in parallel: plans, upgrades, reboots, drills, history. A failed node does not stop the others."""
+"""Creates and changes a cluster: a new inventory (`setup`), the plan of `up` and upgrades (`plan`), members and keys
+(`cluster`). It works on all nodes in parallel, and a failed node does not stop the others.
+"""

@@ -4,7 +4,7 @@
     sources      the inputs after `:::`, as in GNU parallel
     slots        how many pieces a node gets at once, and why
     speed        how much faster all nodes are than one alone
-    verbs        `picluster spread`
+    commands     `picluster spread`
 
 `picluster.jobs.system` starts GNU parallel and connects to nodes, `picluster.jobs.remote` runs there.
 docs/guides/batch-jobs.md is the page for users.

@@ -1,1 +1,1 @@
-"""Reboots, shutdowns and power outlets, in an order that keeps addresses available."""
+"""Switched outlets, fencing, reboots in an order that keeps addresses available, and drills."""

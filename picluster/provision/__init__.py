@@ -1,4 +1,4 @@
-"""Compares the wanted state of a node with its facts, and plans the changes. Pure: no socket, no file.
+"""Compares the wanted state of a node with its facts, plans the changes, and applies them over SSH.
 
     inventory ──────────▶ resources ─┐
                                      ├─ compare ──▶ changes, each with its reason, its diff and its steps ──▶ plan

@@ -1,1 +1,10 @@
-"""The rules by which services start and stop with the lease of their address: pure, for executor and simulation."""
+"""Services that run where their floating address is, or on every node.
+
+    inventory, placement   their keys, and where they can run
+    rules, daemon          when a service starts and has to end, and the executor that does it as root
+    install, containers    what `picluster up` brings for them
+    compose, recipes       two ways to add them to an inventory
+    worker, checks         health checks on the nodes, and findings for `picluster doctor`
+
+The agent's side, which holds the lease, is `picluster.agent.hosting`.
+"""
