@@ -56,7 +56,7 @@ class Findings:
         self.source = source
         self.schema = schema
         self._text = text
-        self._mistakes: list[Mistake] = []
+        self._mistakes: dict[Mistake, None] = {}
 
     @cached_property
     def _lines(self) -> KeyLines:
@@ -64,8 +64,8 @@ class Findings:
         return KeyLines(self._text)
 
     def add(self, path: KeyPath, wrong: str, mend: str) -> None:
-        """Note a mistake. Both sentences have no full stop at their end."""
-        self._mistakes.append(Mistake(self.source, self._lines.line_of(path), spelled_out(path), wrong, mend))
+        """Note a mistake, once even if several features read its section. Neither sentence ends with a full stop."""
+        self._mistakes[Mistake(self.source, self._lines.line_of(path), spelled_out(path), wrong, mend)] = None
 
     @property
     def mistakes(self) -> list[Mistake]:

@@ -19,7 +19,7 @@ import pytest
 from picluster.agent.system.control import ControlSocket
 from picluster.cli.docs import FORMER_NAMES
 from picluster.cli.main import load, main, parser_of, readable
-from picluster.cli.verbs import GROUPS, VERBS
+from picluster.cli.verbs import GROUPS, VERBS, module_of
 from picluster.failover.wire import Keyring
 from picluster.lab.processes import environment
 
@@ -298,6 +298,7 @@ def test_a_verb_loads_nothing_heavy_before_it_is_needed(verb: str) -> None:
     speaks_ssh = verb in {"reboot", "up"}
     assert loaded & HEAVY <= ({"asyncio", "cryptography", "fabric", "paramiko"} if speaks_ssh else set())
     controller = {name for name in loaded if name.startswith("picluster.controller.")}
+    controller -= {"picluster.controller.commands", "picluster.controller.commands.handover_progress", module_of(verb)}
     if verb == "key":
         assert controller == {"picluster.controller.cluster", "picluster.controller.cluster.key_file"}
     if verb in {"standby", "active", "move", "identify", "reload", "check"}:

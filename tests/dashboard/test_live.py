@@ -19,7 +19,7 @@ from picluster.lights.lamp_glyphs import at_moment
 from tests.dashboard.example import DEMO_KEYS, HEALTHY, SILENT
 from tests.support.pty_jobs import DEADLINE_S, ROOT, job
 
-LIVE = [sys.executable, "-m", "picluster.dashboard.live"]
+LIVE = [sys.executable, "-m", "tests.dashboard.preview", "live"]
 VIEW = View(keys=DEMO_KEYS)
 COLOURED = re.compile(r"\x1b\[[0-9;]*(3[0-7]|38|9[0-7])[;m]")
 

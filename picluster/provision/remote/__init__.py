@@ -51,6 +51,8 @@ searching for them takes a third of Python's start."""
 
 LEFT_OUT = re.compile(r'\A"""[^"]*"""|^__all__ = \[[^]]*\]', re.MULTILINE)
 """The text at the beginning of a module, and its `__all__`."""
+DOCSTRING = re.compile(r'^( *)"""[^"\n]*"""$', re.MULTILINE)
+"""A docstring of one line. An empty string replaces it, since it may be the whole body of a class."""
 
 
 @functools.cache
@@ -59,10 +61,12 @@ def payload() -> bytes:
     that line numbers stay the same."""
     here = Path(__file__).parent
     sources = {
-        ".".join((__name__, *path.relative_to(here).with_suffix("").parts)): LEFT_OUT.sub(
-            lambda found: "\n" * found[0].count("\n"), path.read_text(encoding="utf-8")
-        )
+        ".".join((__name__, *path.relative_to(here).with_suffix("").parts)): _shortened(path.read_text(encoding="utf-8"))
         for path in sorted(here.rglob("*.py"))
         if path.stem != "__init__"
     }
     return zlib.compress(json.dumps(sources).encode(), 9)
+
+
+def _shortened(source: str) -> str:
+    return DOCSTRING.sub(r'\1""', LEFT_OUT.sub(lambda found: "\n" * found[0].count("\n"), source))

@@ -9,8 +9,9 @@ from dataclasses import dataclass
 
 from picluster.lab.booted import disk
 from picluster.lab.booted.machines import CONTROLLER
+from picluster.provision.software.unit_files import unit_files
 from tests.machines.support.fresh import fresh, holding, new, put_cards_in
-from tests.machines.support.service_lab import INVENTORY, LISTENER, UNITS, ServicesWorld, services
+from tests.machines.support.service_lab import INVENTORY, LISTENER, ServicesWorld, services
 from tests.power.system.power_devices import LaterShelly, served
 from tests.scenarios.stage import Setting, both_ways
 
@@ -38,7 +39,7 @@ class FencedWorld(ServicesWorld):
     def _write_shared(self):
         super()._write_shared()
         units = self._shared / "etc/systemd/system"
-        disk.put(units / COMPANION, (UNITS / COMPANION).read_text(encoding="utf-8"))
+        disk.put(units / COMPANION, unit_files()[COMPANION])
         (units / "multi-user.target.wants" / COMPANION).symlink_to(f"/etc/systemd/system/{COMPANION}")
 
 

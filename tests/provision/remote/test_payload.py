@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import ast
+import importlib
+import inspect
 import json
 import sys
 import zlib
@@ -41,6 +43,18 @@ def test_the_oldest_python_reads_it_and_needs_nothing_but_itself(name: str) -> N
         elif isinstance(statement, ast.Import):
             assert all(alias.name.split(".")[0] in sys.stdlib_module_names for alias in statement.names)
     assert postponed, "annotations of today mean nothing to it"
+
+
+@pytest.mark.parametrize("name", SOURCES)
+def test_only_documentation_is_left_out(name: str) -> None:
+    def code(source):
+        tree = ast.parse(source)
+        for node in ast.walk(tree):
+            if isinstance(getattr(node, "body", None), list):
+                node.body = [line for line in node.body if not ast.unparse(line).startswith(("'", '"', "__all__"))]
+        return ast.dump(tree)
+
+    assert code(SOURCES[name]) == code(inspect.getsource(importlib.import_module(name)))
 
 
 def test_nothing_is_imported_from_where_the_session_happens_to_begin(node: Pretended) -> None:

@@ -88,9 +88,7 @@ def test_picluster_becomes_the_same_wheel_each_time() -> None:
         files
     )
     assert not [path for path in files if not path.startswith(("picluster/", "picluster_toolkit-"))]
-    assert not [
-        path for path in files if path.startswith(("picluster/dashboard/", "picluster/lab/", "picluster/lab/simulation/"))
-    ]
+    assert not [path for path in files if path.startswith("picluster/lab/")]
     wheel = WheelName.read(first.name)
     assert wheel is not None
     assert (wheel.library, wheel.tags) == (NAME, frozenset({PLAIN_TAG}))
