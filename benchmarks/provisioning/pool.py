@@ -28,12 +28,12 @@ from picluster.provision.nodes.progress import Progress
 from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
+from picluster.provision.plan_text import told
 from picluster.provision.resources import Resource
 from picluster.provision.ssh.host_keys import Trust
 from picluster.provision.ssh.login import Credentials
 from picluster.provision.ssh.shell import connect
 from picluster.provision.ssh.user_config import Configuration, Target
-from picluster.provision.text import told
 
 __all__ = ["JobNodes", "Onlooker", "main"]
 

@@ -1,6 +1,6 @@
 """Services that run where their floating address is, or on every node.
 
-    inventory, placement   their keys, and where they can run
+    inventory              their keys; `placement_checks` finds nodes that could not run them
     rules, daemon          when a service starts and has to end, and the executor that does it as root
     install, containers    what `picluster up` brings for them
     compose, recipes       two ways to add them to an inventory

@@ -16,7 +16,7 @@ from picluster.inventory.section import Section
 from picluster.inventory.system import PACKAGE
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.services.containers.inventory import read_container, read_data, read_ports
-from picluster.services.placement import check_places
+from picluster.services.placement_checks import check_places
 from picluster.volumes.inventory import read_volumes
 
 __all__ = ["PART", "read_services", "with_leases"]

@@ -53,11 +53,11 @@ from picluster.provision.node_context import BackupMaterial, Material
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.plan import Plan
+from picluster.provision.plan_text import told
 from picluster.provision.secrets import Secrets
 from picluster.provision.software.agent_wheels import wheels_for
 from picluster.provision.software.unit_files import unit_files
 from picluster.provision.steps import Blob
-from picluster.provision.text import told
 from picluster.services.commands.container_images import container_images
 from picluster.services.install.service_files import read_service_files
 from picluster.sites.commands.site_certificates import certificates_of, site_names

@@ -18,7 +18,7 @@ from picluster.errors import PiclusterError
 from picluster.sites.certificates.domains import PRIVATE_DOMAINS, domain_of
 from picluster.sites.certificates.page import PAGE, SERVED, install_page, root_file, served_files
 from picluster.sites.certificates.renewal import Certificate, Root, Store, renewal
-from picluster.sites.system.authority import issue, make_authority, read_certificate, read_root, root_certificate
+from picluster.sites.system.certificate_authority import issue, make_authority, read_certificate, read_root, root_certificate
 
 __all__ = ["SiteCertificates"]
 

@@ -20,7 +20,7 @@ from picluster.core.units import NS_PER_S
 from picluster.errors import DataElsewhereError, VolumeError, VolumeWaitsError
 from picluster.volumes.daemon.majority_record import MajorityRecord
 from picluster.volumes.daemon.node import LocalNode
-from picluster.volumes.daemon.sender import Sender
+from picluster.volumes.daemon.snapshot_sender import Sender
 from picluster.volumes.rules.messages import ListSnapshots, OfferSnapshot, Snapshots, TakeSnapshot
 from picluster.volumes.rules.record import Record, Writer
 from picluster.volumes.rules.snapshots import obsolete, sorted_names, turn_of

@@ -17,8 +17,8 @@ from picluster.lights.boards import wiring_of
 from picluster.provision.compare import question
 from picluster.provision.facts import AgentFact, Facts, InterfaceFact, UnitFact, covers
 from picluster.provision.plan import NodePlan, Plan
+from picluster.provision.plan_text import told
 from picluster.provision.steps import encoded
-from picluster.provision.text import told
 from tests.provision.example_nodes import (
     BOOKWORM,
     CABLE,

@@ -16,9 +16,9 @@ from picluster.inventory import load
 from picluster.provision.facts import Facts, UnitFact
 from picluster.provision.node_context import Source
 from picluster.provision.plan import NodePlan, Plan
+from picluster.provision.plan_text import told
 from picluster.provision.restarts import digest_of
 from picluster.provision.steps import encoded
-from picluster.provision.text import told
 from tests.controller.plan.test_desired_state import what, written
 from tests.provision.example_nodes import BOOKWORM, MATERIAL, RUNS, a_file, node, obey, plan
 

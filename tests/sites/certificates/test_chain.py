@@ -13,7 +13,7 @@ import pytest
 from picluster.core.system.files import create_file
 from picluster.errors import PiclusterError
 from picluster.sites.certificates.renewal import Origin
-from picluster.sites.system.authority import issue
+from picluster.sites.system.certificate_authority import issue
 from picluster.sites.system.site_certificates import SiteCertificates
 from tests.monitoring.web.browser import browser
 

@@ -12,7 +12,7 @@ import pytest
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import Space
 from picluster.errors import DiskMissingError, VolumeError
-from picluster.volumes.daemon import daemon, sender
+from picluster.volumes.daemon import daemon, snapshot_sender
 from picluster.volumes.daemon.daemon import Replicator
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules import messages
@@ -411,7 +411,7 @@ def test_a_copy_is_struck_out_while_a_snapshot_hangs(house):
 @pytest.mark.parametrize("seed", range(6))
 def test_no_walk_of_planned_moves_loses_a_write(seed, monkeypatch):
     """Transfers fail by chance. A move is cancelled then; but a node that shuts down lets go in any case."""
-    monkeypatch.setattr(sender, "WATCH_S", 0.01)
+    monkeypatch.setattr(snapshot_sender, "WATCH_S", 0.01)
     monkeypatch.setattr(daemon, "PATIENCE_S", 0)
     chance, house, written, moves = random.Random(seed), House(replace(DIARY, copy_s=600)), [], 0
     house.start("pi1")
@@ -559,7 +559,7 @@ def test_in_a_minority_nothing_is_opened(house):
 
 
 def test_a_voter_with_a_new_disk_learns_the_record(house, monkeypatch):
-    monkeypatch.setattr(sender, "REFRESH_S", 0)
+    monkeypatch.setattr(snapshot_sender, "REFRESH_S", 0)
     house.start("pi1")
     house.until_current("pi1", "pi2")
     house.records["pi3"].known.clear()

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from picluster.provision.plan import Change, NodePlan, Plan
+from picluster.provision.plan_text import told
 from picluster.provision.steps import Run
-from picluster.provision.text import told
 
 STEP = Run("true")
 NAME = Change("system", "host name", "is raspberrypi", (STEP,), "-raspberrypi\n+pi{}")
