@@ -58,6 +58,9 @@ def test_jobs_survive_the_pi_with_the_controller(stage):
     inventory.write_text(inventory.read_text().replace("size_mb = 500", "size_mb = 200"))
     # A test need not wait as long as a user who would lose work to a Pi that is only busy.
     settings.write_text(settings.read_text().replace("SlurmdTimeout=20", "SlurmdTimeout=5").replace("expire=20", "expire=5"))
+    # slurmd refuses to start if it sees both versions of control groups, as a virtual Pi does where this machine has both.
+    for name in PIS:
+        stage.pi(name).run("sh", "-c", "mkdir -p /etc/slurm && echo CgroupPlugin=disabled >/etc/slurm/cgroup.conf")
     stage.picluster("up", "--yes", most_s=200.0)
 
     idle = "sinfo --noheader --states=idle --format=%D"
