@@ -188,7 +188,7 @@ class Sender:
                 if self._judge() != judged and is_recorded:
                     continue
                 if self._closed_ns is not None and not self._ended:
-                    self._note_closing(judged[1] or self._judge() != judged)
+                    self._note_closing(judged[1] or self._judge() != judged or self._is_record_overdue(self._closed_ns))
                     if is_recorded and len(self.complete()) == len(self._copies):
                         self.end()
                         return
@@ -214,6 +214,11 @@ class Sender:
         has_failed = bool(copy.problem) and copy.finished_round_ns >= closed_ns
         was_reached = peer in self.writer.current or bool(copy.snapshot and not copy.problem)
         return was_reached and not has_failed and not self._has_stalled(copy, closed_ns)
+
+    def _is_record_overdue(self, closed_ns: int) -> bool:
+        """Whether the voters still count a copy as current that lacks the last changes, and may yet hear that it is not."""
+        lacking = (peer for peer, copy in self._copies.items() if copy.confirmed_ns < closed_ns)
+        return not set(self.writer.current).isdisjoint(lacking) and self._node.now_ns() < closed_ns + STALL_S * NS_PER_S
 
     def _has_stalled(self, copy: Copy, since_ns: int) -> bool:
         return self._node.now_ns() > max(copy.active_ns, since_ns) + STALL_S * NS_PER_S
@@ -265,17 +270,25 @@ class Sender:
             return not self._ended
 
     def _finish_round(self, copy: Copy, problem: str) -> None:
-        now_ns, keep_ns = self._node.now_ns(), self._volume.copy_s * NS_PER_S
+        now_ns = self._node.now_ns()
         with self._change:
             copy.took_ns, copy.sent_bytes = now_ns - copy.started_ns, copy.progress.sent_bytes if copy.progress else 0
             if problem:
                 longest_s = LONGEST_RETRY_S if copy.sent_bytes > LITTLE_BYTES else SILENT_RETRY_S
                 copy.due_ns = now_ns + min(RETRY_S << min(copy.failures, 10), longest_s) * NS_PER_S
             else:  # twice within `keep`, and earlier if rounds are slow
-                copy.due_ns = min(copy.confirmed_ns + keep_ns // 2, self._expiry_ns(copy) - 2 * copy.took_ns)
+                copy.due_ns = min(self._next_round_ns(copy), self._expiry_ns(copy) - 2 * copy.took_ns)
             copy.problem, copy.failures = problem, copy.failures + 1 if problem else 0
             copy.finished_round_ns, copy.progress, copy.in_transfer = copy.started_ns, None, ()
             self._change.notify_all()
+
+    def _next_round_ns(self, copy: Copy) -> int:
+        """Several copies are sent at the same moments, so that they get the same snapshots. After a takeover, the new holder
+        needs one that the other copy has too, or it must send everything."""
+        interval_ns = self._volume.copy_s * NS_PER_S // 2
+        if len(self._copies) == 1:
+            return copy.confirmed_ns + interval_ns
+        return (copy.started_ns // interval_ns + 1) * interval_ns
 
     def _round(self, peer: str, copy: Copy) -> None:
         """Raises VolumeError or OSError."""
@@ -283,7 +296,7 @@ class Sender:
         if copy.problem:  # no snapshots are taken for a node that is away
             node.call(peer, ListSnapshots(volume.name))
         with self._snapshots:
-            name, taken_ns = self._snapshot()
+            name, taken_ns = self._snapshot(copy.started_ns)
             copy.in_transfer = (name,)
         there = node.call(peer, OfferSnapshot(volume.name, turn, name)).have
         if name not in there:
@@ -295,13 +308,13 @@ class Sender:
                 node.call(peer, TakeSnapshot(volume.name, turn, name, parent or ""), pieces)
         copy.snapshot, copy.confirmed_ns = name, taken_ns
 
-    def _snapshot(self) -> tuple[str, int]:
+    def _snapshot(self, started_ns: int) -> tuple[str, int]:
         """The newest snapshot, and until when it has everything. Nodes whose rounds start at about the same time share
         one. Raises VolumeError."""
         now_ns = self._node.now_ns()
         if self._ended:
             raise VolumeError("it is not open here any more")
-        is_recent = len(self._copies) > 1 and now_ns - self._latest_ns < self._volume.copy_s * NS_PER_S // 8
+        is_recent = len(self._copies) > 1 and started_ns - self._latest_ns < self._volume.copy_s * NS_PER_S // 8
         if not is_recent or self._latest_ns < self._wanted_ns:
             self._latest, self._latest_ns = self._node.files.snapshot(self._volume, self.writer.turn), now_ns
         return self._latest, self._latest_ns

@@ -343,6 +343,23 @@ def test_a_copy_without_the_last_changes_of_an_orderly_stop_is_not_used(house, r
 
 
 @rarely_copied
+def test_an_orderly_stop_waits_until_the_voters_know_of_a_copy_without_the_last_changes(house):
+    house.start("pi1")
+    house.until_current("pi1", "pi2")
+    house.disks["pi1"].live.append("confirmed")
+    house.up = {"pi1"}
+    house.replicators["pi1"].close("diary")
+    with pytest.raises(VolumeError, match="pi2 does not answer"):
+        house.replicators["pi1"].send_to("diary", "pi2", print)
+    notes = set()
+    until(lambda: notes.add(house.other_notes["pi1", "diary.closing"]) or len(notes) > 3 or "" in notes)
+    assert "" not in notes, "the address would leave"
+    house.up = {"pi1", "pi3"}
+    until(lambda: not house.other_notes["pi1", "diary.closing"])
+    assert house.records["pi3"].read("diary").current == ("pi1",)
+
+
+@rarely_copied
 def test_the_last_changes_of_a_stopped_service_are_sent_when_the_other_node_returns(house):
     house.start("pi1")
     house.until_current("pi1", "pi2")
