@@ -26,8 +26,8 @@ set -eu
 helper=$1.first image=$2 user=$3
 shift 3
 while [ "$1" != -- ]; do
-    mkdir -p "$1"
-    if [ -n "$(find "$1/" -maxdepth 0 -empty -uid 0)" ]; then
+    [ -e "$1" ] || mkdir -p "$1"
+    if [ -d "$1" ] && [ -n "$(find "$1/" -maxdepth 0 -empty -uid 0)" ]; then
         # The helper never runs: `init` fills its volume, and only needs an entry point that exists.
         podman rm --force --ignore --volumes "$helper"
         podman create --name="$helper" --pull=never --network=none --cgroups=disabled --sdnotify=ignore \

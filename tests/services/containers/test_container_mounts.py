@@ -63,6 +63,12 @@ def test_a_new_volume_gets_the_files_and_the_owner_of_the_image(podman, image, t
     assert podman.run("podman", "volume", "list", "--quiet") == podman.run("podman", "ps", "--all", "--quiet") == ""
 
 
+def test_a_single_file_of_a_volume_can_be_mounted_too(podman, image, tmp_path):
+    (tmp_path / "app.db").write_text("rows\n")
+    text = service("cat /app.db", ((tmp_path, ":/data"),), volumes=["v0:/data", f"{tmp_path}/app.db:/app.db"])
+    assert podman.start(text, image) == "rows\n"
+
+
 def test_the_mount_point_that_an_unnamed_volume_left_becomes_writable(podman, image, tmp_path):
     (tmp_path / "db").mkdir()
     tmp_path.chmod(0o755)
