@@ -120,20 +120,23 @@ class Restic:
     def _unlock(self) -> str:
         """Remove the locks that nobody holds any more; returns the machines that hold the others."""
         self._run(("unlock",))
-        with self._started(("list", "locks")) as output:
-            names = re.findall(r"[0-9a-f]{64}", output.read().decode(errors="replace"))
-        hosts = set()
+        names, hosts = self._locks(), set()
         for name in names:
             try:
                 with self._started(("cat", "lock", name)) as output:
                     hosts.add(str(json.loads(output.read() or "{}").get("hostname")))
             except BackupError:  # it was given back or renewed meanwhile
                 hosts.add("another node")
-        if hosts and all(map(self._is_dead, hosts)):  # restic can only remove all of them
+        # restic can only remove all of them, and another node may have begun while the dead one was asked.
+        if hosts and all(map(self._is_dead, hosts)) and self._locks() <= names:
             self._tell(f"removing the lock of {' and '.join(sorted(hosts))}, which is off")
             self._run(("unlock", "--remove-all"))
             return ""
         return " and ".join(sorted(hosts))
+
+    def _locks(self) -> set[str]:
+        with self._started(("list", "locks")) as output:
+            return set(re.findall(r"[0-9a-f]{64}", output.read().decode(errors="replace")))
 
     def _run(
         self,
@@ -193,7 +196,7 @@ class Restic:
             listener.join()
         said = "".join(errors)
         if process.returncode == INCOMPLETE and words[0] == "backup":
-            if others := [*filter(None, map(_unreadable, errors))]:
+            if others := [*filter(None, (_unreadable(line, shown or {}) for line in errors))]:
                 raise BackupError(f"some files could not be read, and are not in the backup: {'; '.join(others[:3])}")
             raise FilesVanishedError("some files vanished while they were read")
         if process.returncode != 0 or broken:
@@ -215,13 +218,17 @@ class Restic:
                     process.kill()
 
 
-def _unreadable(line: str) -> str:
+def _unreadable(line: str, shown: Mapping[str, str]) -> str:
     """Why the file that this error is about cannot be read; empty where it has vanished, or is there again. restic 0.14
-    gives no reason, so the file itself is tried."""
+    gives no reason, so the file itself is tried; below a path of `shown`, the file that restic saw there."""
     message = _read(line.encode())
     if not isinstance(message, dict) or message.get("message_type") != "error":
         return ""
     path = Path(message.get("item", ""))
+    for target, source in shown.items():
+        if path.is_relative_to(target):
+            path = source / path.relative_to(target)
+            break
     try:
         if stat.S_ISDIR(mode := path.lstat().st_mode):
             list(path.iterdir())
