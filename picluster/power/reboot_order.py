@@ -10,6 +10,7 @@ from contextlib import nullcontext
 from picluster.agent.clients.health import spared
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import AccessError, ProvisionError, TrustError
+from picluster.power.last_copies import last_copies_made
 from picluster.power.outlets import together
 from picluster.power.rolling import ANSWER_S, Rolling, boot_id, in_order, reboot, reporter, request_reboot
 from picluster.power.vacate import vacated
@@ -34,7 +35,8 @@ def reboot_all(
         with vacated(shell, inventory, reporter(pool, node), going=going, pause=pause) if inventory else nullcontext():
             reboot(pool, node, shell, pause)
 
-    return pool.each(going.values(), task, math.inf)
+    with last_copies_made(pool, inventory, going, pause) if inventory else nullcontext():
+        return pool.each(going.values(), task, math.inf)
 
 
 def reboot_rolling(
@@ -66,8 +68,10 @@ def shut_down(
         with vacated(shell, inventory, reporter(pool, node), going=[other.name for other in nodes], pause=pause):
             _switch_off(pool, node, shell, pause)
 
-    for group in filter(None, groups):
-        outcomes |= pool.each(group, task, math.inf)
+    with last_copies_made(pool, inventory, [node.name for node in nodes], pause) as off:
+        for group in filter(None, groups):
+            outcomes |= pool.each(group, task, math.inf)
+        off |= {name for name, outcome in outcomes.items() if outcome.ok}
     return {node.name: outcomes[node.name] for node in nodes}
 
 

@@ -37,6 +37,7 @@ def vacated(
     `going` are the nodes that go down with it. If no other node could run the services, they wait for this one, and lose
     nothing; but with `patience_s` another node is waited for so long, and then that is an error too.
     """
+    is_needed = False
     try:
         is_needed = _can_hand_over(shell, inventory, going, patience_s, pause)
         if is_needed:
@@ -44,14 +45,20 @@ def vacated(
             ask_agent(shell, do="standby", until="restart")
             until_released(lambda: ask_status(shell), addresses, report, pause)
     except ControlError as error:
+        if is_needed:
+            _activate(shell)
         raise ProvisionError(f"left as it was: {error}") from error
     try:
         yield
     except PiclusterError:
         if is_needed:
-            with suppress(PiclusterError):  # the first error matters; a restart ends the standby too
-                ask_agent(shell, do="active")
+            _activate(shell)
         raise
+
+
+def _activate(shell: Shell) -> None:
+    with suppress(PiclusterError):  # the first error matters; a restart ends the standby too
+        ask_agent(shell, do="active")
 
 
 def _can_hand_over(

@@ -33,6 +33,8 @@ def vacated(bench, *steps, **options):
     def run(line, hear, **_options):
         if "standby" in line:
             bench.agent.set_standby(True)
+        if '"active"' in line:
+            bench.agent.set_standby(False)
         hear(json.dumps({"ok": True, "status": status_of(bench.agent)}))
         return 0
 
@@ -48,6 +50,13 @@ def test_it_goes_on_when_the_address_has_left(bench):
 def test_it_is_left_as_it_was_if_the_data_is_not_copied(bench):
     with pytest.raises(ProvisionError, match="pi2 is full"), vacated(bench, lambda _: sent(bench, "pi2 is full")):
         pytest.fail("it must not reboot")
+
+
+def test_it_is_active_again_if_the_address_does_not_leave(bench, monkeypatch):
+    monkeypatch.setattr(handover, "RELEASE_S", -1)
+    with pytest.raises(ProvisionError, match="still holds"), vacated(bench):
+        pytest.fail("it must not reboot")
+    assert not bench.agent.member.standby
 
 
 def test_without_a_successor_only_a_rolling_step_is_refused(bench):

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-__all__ = ["closing_note", "size_note"]
+__all__ = ["NOTES_DIR", "closing_note", "size_note"]
+
+NOTES_DIR = "/run/picluster-volumes"
 
 
 def closing_note(volume: str) -> str:

@@ -7,15 +7,13 @@ from dataclasses import dataclass
 
 from picluster.core.model.containers import VOLUME_CLIENT, Volume
 from picluster.core.model.readable_sizes import size
-from picluster.core.model.volume_notes import size_note
+from picluster.core.model.volume_notes import NOTES_DIR, size_note
 from picluster.core.units import MEGABYTE
 from picluster.provision import steps
 from picluster.provision.facts import Facts, Question
 from picluster.provision.plan import Change
 
 __all__ = ["VolumeSize", "size_notes"]
-
-NOTES = "/run/picluster-volumes"
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +47,7 @@ def size_notes(volumes: Iterable[Volume], facts: Facts) -> Iterator[str]:
 
 
 def _note(volume: Volume) -> str:
-    return f"{NOTES}/{size_note(volume.name)}.note"
+    return f"{NOTES_DIR}/{size_note(volume.name)}.note"
 
 
 def _present_mb(volume: Volume, facts: Facts) -> int:

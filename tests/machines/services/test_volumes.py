@@ -112,6 +112,16 @@ def follow(stage, ssd):
     assert now[: len(kept)] == kept
     assert longest_pause(now[len(kept) :]) < BUSY_S
 
+    # A reboot of all first stops the service, so that the other Pi has everything. It starts again by itself.
+    before = lines(stage, "pi1")[-1]
+    assert "copying the last changes" in stage.picluster("reboot", "--yes", most_s=120.0).text
+    stage.until(lambda: writes(stage, "pi1") or writes(stage, "pi2"), "it writes again", 60.0)
+    assert before in lines(stage, "pi1" if writes(stage, "pi1") else "pi2")
+    stage.until(lambda: "takes over" in stage.picluster("services", code=None).text, "both copies are current", 60.0)
+    if not writes(stage, "pi1"):
+        stage.picluster("move", "web", "--to", "pi1")
+        stage.until(lambda: writes(stage, "pi1"), "it is back on the first node", 40.0)
+
     # Who was away while others wrote waits for the newest data, and says so.
     stage.world.cut("pi2")
     stage.until(lambda: "no failover: no majority" in stage.picluster("services", code=None).text, "pi2 is missed")
