@@ -52,7 +52,7 @@ class Lease:
     def held(self, now_ns: int) -> Held:
         left_us = max(0, self.end_ns - now_ns) // 1_000
         held_us = (now_ns - self.taken_ns) // 1_000
-        return Held(self.floating.name, left_us, held_us, self._previous, self._last.cause, self._outage_ns // 1_000)
+        return Held(self.floating.name, left_us, held_us, self._previous, self._last.outage_cause, self._outage_ns // 1_000)
 
     def begin(self, now_ns: int, end_ns: int) -> None:
         """A majority has granted it: take the address."""
@@ -66,7 +66,7 @@ class Lease:
         self.announcements.begin(now_ns)
         member.do(Hold(self.floating.name, end_ns))
         self._announce(now_ns)
-        member.do(Tell(event_text.taken(self.floating, self._previous, last.cause, self._outage_ns)))
+        member.do(Tell(event_text.taken(self.floating, self._previous, last.outage_cause, self._outage_ns)))
         self._end_retries()
 
     def extend(self, now_ns: int, end_ns: int) -> None:

@@ -26,19 +26,29 @@ class PreviousHolder:
         """Why the address is vacant, or was before the last takeover."""
         self._before = ("", now_ns, now_ns)
         """The holder before another node claimed the address, the time of its last datagram, and the time of that claim."""
+        self._cause_before = Cause.FIRST
+        """Why that holder was gone."""
+        self._claim_failed = False
+
+    @property
+    def outage_cause(self) -> Cause:
+        """`cause` for reports: a claim that came to nothing does not explain why the last holder is gone."""
+        return self._cause_before if self._claim_failed and self.cause is Cause.EXPIRED else self.cause
 
     def renews(self, by: Holder, now_ns: int) -> None:
         """A node has claimed or renewed the lease; it may not hold the address yet."""
-        self.holder = by
         self.was_seen(by.node, now_ns)
+        self.holder = by
 
     def was_seen(self, node: str, seen_ns: int) -> None:
         if node != self.name:
             self._before = (self.name, self.heard_ns, seen_ns)
+            self._cause_before = self.outage_cause if self.holder is None else Cause.SILENCE
         self.name, self.heard_ns = node, seen_ns
 
     def is_gone(self, since_ns: int, cause: Cause) -> None:
         self.holder, self.heard_ns, self.cause = None, since_ns, cause
+        self._claim_failed = False
 
     def gives_up(self, node: str, now_ns: int, lease_ns: int) -> bool:
         """A node gives up because it lacks votes. If that is sooner than a lease after its first claim, it has never held
@@ -46,7 +56,7 @@ class PreviousHolder:
         name, heard_ns, began_ns = self._before
         has_held = node == self.name and now_ns - began_ns >= lease_ns
         if name and node == self.name and not has_held:
-            self.name, self.heard_ns = name, heard_ns
+            self.name, self.heard_ns, self._claim_failed = name, heard_ns, True
         return has_held
 
     def silenced(self, now_ns: int, within_ns: int) -> str:
