@@ -50,7 +50,6 @@ def copied_at(stage, name):
     return time.monotonic() - max(volumes["slurm"]["copies_s"].values())
 
 
-# The slurmd of Debian 13 does not start where this machine has both versions of control groups.
 @fresh(3, powered=False, hardware=Hardware(debian=12), most_s=480.0)
 def test_jobs_survive_the_pi_with_the_controller(stage):
     new(stage)
@@ -60,6 +59,9 @@ def test_jobs_survive_the_pi_with_the_controller(stage):
     inventory.write_text(inventory.read_text().replace("size_mb = 500", "size_mb = 200"))
     # A test need not wait as long as a user who would lose work to a Pi that is only busy.
     settings.write_text(settings.read_text().replace("SlurmdTimeout=20", "SlurmdTimeout=5").replace("expire=20", "expire=5"))
+    # The plugin for version 2 of control groups fails where this machine has both versions. The recipe uses neither.
+    for name in PIS:
+        stage.pi(name).run("sh", "-c", "mkdir -p /etc/slurm && echo CgroupPlugin=cgroup/v1 >/etc/slurm/cgroup.conf")
     stage.picluster("up", "--yes", most_s=200.0)
 
     idle = "sinfo --noheader --states=idle --format=%D"
