@@ -6,8 +6,7 @@ and `PartOf=`), whoever stops or restarts the service: `up`, a user, an upgrade 
 - A service behind the door waits until nobody uses it any more: the companion tells each HAProxy to send no more requests
   (`picluster.sites.readiness`).
 - The door waits until it has answered (`picluster.sites.system.front_door_drain`). The executor also stops this unit when
-the
-  door's address is about to move, and starts it again after that.
+  the door's address is about to move, and starts it again after that.
 """
 
 from __future__ import annotations

@@ -30,6 +30,8 @@ __all__ = ["MASTER", "drain"]
 MASTER = Path("/run/haproxy-master.sock")
 """The master process of Debian's HAProxy listens here (management guide of HAProxy, 9.4)."""
 LONGEST_S = 3.0
+QUIET_S = 0.8
+"""How long no request must be under way. A client that has just connected may not have sent its request yet."""
 AFTER_S = 4.0
 """How long new connections wait after that, so that the address can move meanwhile."""
 RELOAD_S, LOOK_S = 2.0, 0.05
@@ -48,10 +50,11 @@ def drain(address: IPAddress, master: Path = MASTER, admin: Path = Path(SOCKET),
         if known := _heard(admin, "show servers state"):
             state.write_text(known, encoding="utf-8")
         _reload(master, leaving)
-        end_s = time.monotonic() + LONGEST_S
-        while leaving & _workers(master, "old workers") and time.monotonic() < end_s:
-            if all(_is_idle(master, pid) for pid in leaving):
-                break
+        busy_s = time.monotonic()
+        end_s = busy_s + LONGEST_S
+        while leaving & _workers(master, "old workers") and time.monotonic() < min(end_s, busy_s + QUIET_S):
+            if not all(_is_idle(master, pid) for pid in leaving):
+                busy_s = time.monotonic()
             time.sleep(LOOK_S)
         for pid in leaving & _workers(master, "old workers"):
             with suppress(ProcessLookupError):

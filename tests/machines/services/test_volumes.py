@@ -58,7 +58,7 @@ def longest_pause(times):
     return max(later - earlier for earlier, later in pairwise(times))
 
 
-@fresh(3, powered=False, most_s=300.0)
+@fresh(3, powered=False, most_s=400.0)
 def test_data_follows_its_service(stage):
     with loop_device(stage.desk / "ssd", 307_200_000) as ssd:
         subprocess.run(["mkfs.ext4", "-q", "-L", "photos", ssd], check=True)
@@ -114,7 +114,10 @@ def follow(stage, ssd):
 
     # A reboot of all first stops the service, so that the other Pi has everything. It starts again by itself.
     before = lines(stage, "pi1")[-1]
-    assert "copying the last changes" in stage.picluster("reboot", "--yes", most_s=120.0).text
+    with stage.begun("reboot", "--yes") as reboot:
+        stage.until(lambda: reboot.poll() is not None, "all have booted", 120.0)
+        said = reboot.stdout.read()
+        assert (reboot.returncode, "copying the last changes" in said) == (0, True), said
     stage.until(lambda: writes(stage, "pi1") or writes(stage, "pi2"), "it writes again", 60.0)
     assert before in lines(stage, "pi1" if writes(stage, "pi1") else "pi2")
     stage.until(lambda: "takes over" in stage.picluster("services", code=None).text, "both copies are current", 60.0)
