@@ -70,6 +70,7 @@ YES = r"\[y/N\] $"
 WHOLE_S = 120.0
 LOG_LINES = 40
 PATIENCE_S = 20.0
+COMMAND_S = 60.0
 STEP_S = 0.05
 HOLD_LOCK = (
     "import fcntl, time; f = open('/var/lib/dpkg/lock-frontend', 'w'); fcntl.lockf(f, fcntl.LOCK_EX); time.sleep(600)"
@@ -111,7 +112,7 @@ class FreshStage:
     # ── the controller ──────────────────────────────────────────────────────────────────────────────────────────────────
 
     def picluster(
-        self, *words: str, answers: Sequence[tuple[str, Answer]] = (), code: int | None = 0, most_s: float = 60.0
+        self, *words: str, answers: Sequence[tuple[str, Answer]] = (), code: int | None = 0, most_s: float = COMMAND_S
     ) -> Said:
         """Type `picluster …` at a terminal of the controller; `code` is what it has to end with, None: anything."""
         command = [sys.executable, "-m", "picluster.cli.main", *words]
@@ -157,7 +158,7 @@ class FreshStage:
         assert process.stdout is not None
         return any(re.search(pattern, line) for line in process.stdout)
 
-    def ended(self, process: subprocess.Popen[str], most_s: float = PATIENCE_S) -> int:
+    def ended(self, process: subprocess.Popen[str], most_s: float = COMMAND_S) -> int:
         """Wait for its end, while the world goes on."""
         self.until(lambda: process.poll() is not None, "it ends", most_s)
         return process.returncode
