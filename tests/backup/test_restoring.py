@@ -95,13 +95,10 @@ def test_the_lock_of_a_dead_machine_is_removed(desk):
     restic = desk.job._node.restic
     restic._tell, restic._is_dead = told.append, lambda _host: False
     assert (restic._unlock(), any(locks.iterdir())) == ("pi9", True)
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as live:
-        until(lambda: sum(len(lock.name) == COMPLETE for lock in locks.iterdir()) == 2, "a living machine has a lock", 60)
-        [dead, new] = sorted(locks.iterdir(), key=lambda lock: lock.stat().st_mtime)
-        aside = new.rename(desk.place / new.name)
-        restic._is_dead = lambda _host: bool(aside.rename(new))
-        assert (restic._unlock(), dead.exists(), new.exists()) == ("pi9", True, True), "it came while pi9 was asked"
-        live.communicate(b"data")
+    new = locks / ("f" * COMPLETE)
+    restic._is_dead = lambda _host: new.write_bytes(b"a lock that comes while pi9 is asked") > 0
+    assert (restic._unlock(), new.exists()) == ("pi9", True)
+    new.unlink()
     restic._is_dead = "pi9".__eq__
     desk.job.forget()
     assert (told, any(locks.iterdir())) == (["removing the lock of pi9, which is off"], False)
