@@ -73,10 +73,11 @@ class VolumeFiles:
             unmount(top)
         try:
             top.mkdir(parents=True, exist_ok=True)
+            Path(volume.path).mkdir(parents=True, exist_ok=True)  # the card may be full at a takeover
             if not serial and not file.exists():
                 self._make(volume, file)
         except OSError as error:
-            raise VolumeError(f"{file} cannot be written: {error.strerror}") from error
+            raise VolumeError(f"{error.filename or file} cannot be written: {error.strerror}") from error
         if file.exists():
             run("mount", "-o", f"loop,{ON_CARD}", str(file), str(top))
         else:

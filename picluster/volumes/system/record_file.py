@@ -1,7 +1,12 @@
-"""Keeps a voter's records of volumes on its disk (`picluster.volumes.rules.record`)."""
+"""Keeps a voter's records of volumes on its disk (`picluster.volumes.rules.record`).
+
+A voter whose card is full must still vote, so a write needs no new block. There are two files of the same size, filled up
+with blanks. The spare one is overwritten in place and synced, and then the two exchange their names in one step.
+"""
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import threading
@@ -12,8 +17,12 @@ from picluster.core.model.file_format import newer_format
 from picluster.core.system.files import force_names
 from picluster.errors import VolumeError
 from picluster.volumes.rules.record import Record
+from picluster.volumes.system.reserved_files import exchange_names
 
 __all__ = ["RecordFile"]
+
+ROOM_BYTES = 32_768
+"""Reserved beyond the present records: enough for those of 200 more volumes."""
 
 
 class RecordFile:
@@ -22,7 +31,7 @@ class RecordFile:
     def __init__(self, path: Path) -> None:
         """Raises OSError or ValueError where the file exists and cannot be read: it must not look like a new one. Raises
         VolumeError where a later version wrote it."""
-        self._path = path
+        self._path, self._spare = path, path.with_suffix(".new")
         self._lock = threading.Lock()
         self._records: dict[str, Record] = {}
         with suppress(FileNotFoundError):
@@ -31,21 +40,41 @@ class RecordFile:
                 raise VolumeError(f"{path}: {newer}. Run picluster upgrade on your own machine")
             for name, (turn, count, writer, current) in found.items():
                 self._records[name] = Record(turn, count, writer, tuple(current))
+        with suppress(OSError):  # the card is full already, and each write tries again
+            for _ in (path, self._spare):
+                if not all(file.exists() and file.stat().st_size >= ROOM_BYTES for file in (path, self._spare)):
+                    self._store(self._records)
 
     def read(self, volume: str) -> Record:
         return self._records.get(volume, Record())
 
     def write(self, volume: str, record: Record) -> None:
-        """Nothing changes where there is a newer one. Raises OSError, and then nothing has changed either."""
+        """Nothing changes where there is a newer one. Raises OSError, and then the record does not count as written."""
         with self._lock:
             if record <= self.read(volume):
                 return
             changed = {**self._records, volume: record}
-            beside = self._path.with_suffix(".new")
-            with beside.open("w", encoding="utf-8") as file:
-                json.dump({name: [one.turn, one.count, one.writer, one.current] for name, one in changed.items()}, file)
-                file.flush()
-                os.fsync(file.fileno())
-            beside.replace(self._path)
-            force_names(self._path.parent)
+            self._store(changed)
             self._records = changed
+
+    def _store(self, records: dict[str, Record]) -> None:
+        content = json.dumps(
+            {name: [one.turn, one.count, one.writer, one.current] for name, one in records.items()}
+        ).encode()
+        force_names(self._path.parent)  # after an interrupted exchange, the spare may be the file that a power cut leaves
+        with os.fdopen(os.open(self._spare, os.O_RDWR | os.O_CREAT, 0o644), "r+b") as spare:
+            before = spare.read()
+            spare.seek(0)
+            spare.write(content.ljust(len(before.rstrip())))  # the blanks after it are not written again
+            spare.flush()
+            if len(before) < len(content) + ROOM_BYTES // 2:
+                with suppress(OSError):  # this record fits, and the next write tries again
+                    os.pwrite(spare.fileno(), b" " * ROOM_BYTES, spare.tell())
+            os.fsync(spare.fileno())
+        try:
+            exchange_names(self._spare, self._path)
+        except OSError as error:
+            if error.errno not in (errno.ENOENT, errno.EINVAL):  # the first write, or a file system such as NFS
+                raise
+            self._spare.replace(self._path)
+        force_names(self._path.parent)

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import ctypes
 import os
 from pathlib import Path
 
 from picluster.core.model.readable_sizes import size
 from picluster.errors import VolumeError
 
-__all__ = ["SPARE_BYTES", "megabytes_of", "reserve"]
+__all__ = ["SPARE_BYTES", "exchange_names", "megabytes_of", "reserve"]
 
 SPARE_BYTES = 20_000_000
-"""No volume takes the last space of a card: the voter's records are written there."""
+"""No volume takes the last space of a card: the system and the journal need some."""
 STAT_BLOCK = 512
+AT_FDCWD, RENAME_EXCHANGE = -100, 2
 
 
 def reserve(file: Path, size_bytes: int) -> None:
@@ -39,6 +41,13 @@ def megabytes_of(file: Path) -> int:
         return round(file.stat().st_size / 1_000_000)
     except OSError:
         return 0
+
+
+def exchange_names(first: Path, second: Path) -> None:
+    """In one step, which needs no space (man 2 renameat2). Raises OSError."""
+    library = ctypes.CDLL(None, use_errno=True)
+    if library.renameat2(AT_FDCWD, bytes(first), AT_FDCWD, bytes(second), RENAME_EXCHANGE):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(first))
 
 
 def _allocate(descriptor: int, size_bytes: int, before: os.stat_result) -> None:

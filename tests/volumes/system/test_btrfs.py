@@ -44,8 +44,12 @@ class Pi:
         self.volume = Volume("diary", str(home / "diary"), ("pi1", "pi2"), 4, 150)
         self.file = Path(self.volume.path, "file")
         self.files = VolumeFiles(self.place, "pi1", kept)
-        last.callback(self.files.release, self.volume)
-        last.callback(self.files.close, self.volume)
+        last.callback(lambda: self.files.release(self.volume))
+        last.callback(lambda: self.files.close(self.volume))
+
+    def move_path_to_card(self):
+        self.volume = replace(self.volume, path=str(self.place / "srv/diary"))
+        self.file = Path(self.volume.path, "file")
 
     def after_a_power_cut(self):
         return Pi(self._directory, self._last, self._image)
