@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from picluster.core.model.containers import Volume, unit_of
+from picluster.core.model.containers import Port, Volume, health_file, unit_of
 from picluster.core.model.inventory import FloatingAddress, Inventory, Role
 from picluster.core.model.services import Check, CheckKind, Run, Service
 from picluster.core.model.timing import LONGEST_LEASE_MS, Timing, own_timing
@@ -15,7 +15,7 @@ from picluster.inventory.failover import SHORTEST_LEASE_MS
 from picluster.inventory.section import Section
 from picluster.inventory.system import PACKAGE
 from picluster.inventory.value_reader import Table, quoted, suggestion
-from picluster.services.containers.inventory import read_container, read_data, read_ports
+from picluster.services.containers.inventory import is_argument, read_container, read_data, read_ports
 from picluster.services.inventory_warnings import warn_of_services
 from picluster.services.name_records import with_node_names
 from picluster.services.placement_checks import check_places
@@ -32,6 +32,8 @@ ONCE_LEASE_MS = 4_000
 """Lease of an address with a `once` service, if the inventory sets none: the time after a power cut until another node may
 start the service. The service must be stopped, if necessary killed, before the lease ends."""
 SHORTEST_ONCE_LEASE_MS = 3_000
+READ_HEALTH = ("sh", "-c", 'cat "$0" && test ! -s "$0"')
+"""Checks run without privileges, so they cannot enter a container. Its unit does that, and notes the result in a file."""
 
 
 def read_services(
@@ -43,8 +45,9 @@ def read_services(
     gateway_decides: bool,
 ) -> tuple[Service, ...]:
     """All valid services, in the order of the file. `members` are the nodes that can run services without an address."""
-    names = tuple(floating.name for floating in addresses)
-    found = [service for name, section in sections.items() if (service := _read_service(name, section, names, volumes))]
+    named = {floating.name: floating for floating in addresses}
+    found = [service for name, section in sections.items() if (service := _read_service(name, section, named, volumes))]
+    _check_networks(sections, found)
     _check_units(sections, found)
     _check_order(sections, found)
     candidates = {floating.name: floating.candidate_names for floating in addresses}
@@ -89,7 +92,10 @@ def _own_timing(floating: FloatingAddress, section: Table, alone: Collection[str
     return own_timing(timing, lease_ms) if lease_ms != timing.lease_ms else None
 
 
-def _read_service(name: str, section: Table, addresses: Sequence[str], volumes: Mapping[str, Volume]) -> Service | None:
+def _read_service(
+    name: str, section: Table, floating: Mapping[str, FloatingAddress], volumes: Mapping[str, Volume]
+) -> Service | None:
+    addresses = tuple(floating)
     unit = unit_of(name) if "image" in section else section.text("unit", f'"{name}.service"', required=True)
     if unit is not None:
         unit = _checked_unit(section, unit)
@@ -102,10 +108,18 @@ def _read_service(name: str, section: Table, addresses: Sequence[str], volumes: 
     if address is None and run is Run.ONCE and "address" not in section:
         wrong = "a service that runs once needs a floating address"
         section.add("address", wrong, 'Add a line such as address = "web", or write run = "everywhere"')
-    check = _read_check(section)
+    check, health = _read_check(section, name)
     paths = _read_files(section, "files"), _read_secrets(section)
     used, mounts = read_data(section, volumes)
     container = read_container(section, mounts, tuple(path for some in paths for path, _ in some), name)
+    if container is not None:
+        container = replace(container, health=health)
+    elif health and "image" not in section:
+        section.add("check", "only a container has an inside", "Write command instead")
+    held = floating[address].address if address and run is Run.ONCE else None
+    mapped = container is not None and not container.host_network
+    ports = read_ports(section, mapped=mapped, address=str(held) if held and held.version == 4 else "")
+    after = section.names("after", '["database"]') or ()
     service = Service(
         name,
         unit or "",
@@ -114,19 +128,39 @@ def _read_service(name: str, section: Table, addresses: Sequence[str], volumes: 
         packages=_read_packages(section),
         files=(*paths[0], *_read_node_files(section, [*paths[0], *paths[1]])),
         secrets=paths[1],
-        ports=read_ports(section, mapped=container is not None and not container.host_network),
+        ports=ports,
         volumes=used,
         container=container,
-        after=section.names("after", '["database"]') or (),
+        after=tuple(dict.fromkeys((*after, container.network_of))) if container and container.network_of else after,
         devices=_read_devices(section),
-        check=check,
+        check=check and _at_its_port(check, ports),
         memory_mb=section.whole("memory_mb", 0, 1 << 20, 0),
         start_s=section.whole("start_s", 1, 3_600, 60),
         stop_s=section.whole("stop_s", 1, 600, 20),
         watch_s=section.whole("watch_s", 0, 3_600, 15),
         dump=_read_dump(section, used),
+        app=section.text("app", '"immich"') or "",
     )
     return service if unit else None
+
+
+def _at_its_port(check: Check, ports: Sequence[Port]) -> Check:
+    """A check of the node's loopback goes to the address at which that port is open."""
+    number = check.target[0] if check.kind is CheckKind.TCP else ""
+    if check.kind is CheckKind.HTTP and check.target and _is_url(check.target[0]):
+        url = urlsplit(check.target[0])
+        if url.hostname in ("localhost", "127.0.0.1", "::1"):
+            number = str(url.port or (443 if url.scheme == "https" else 80))
+    return replace(check, at=next((port.at for port in ports if str(port) == number), ""))
+
+
+def _check_networks(sections: Mapping[str, Table], services: Sequence[Service]) -> None:
+    containers = {(one.name, one.address, one.run) for one in services if one.container}
+    for service in services:
+        other = service.container.network_of if service.container else ""
+        if other and (service.run is not Run.ONCE or (other, service.address, Run.ONCE) not in containers):
+            wrong = f"{quoted(other)} is not a container that moves with {service.name}"
+            sections[service.name].add("network", wrong, "Name one with the same address; both have to run once")
 
 
 def _read_dump(section: Table, volumes: Sequence[Volume]) -> str:
@@ -203,27 +237,30 @@ def _read_devices(section: Table) -> tuple[str, ...]:
     return named
 
 
-def _read_check(section: Table) -> Check | None:
+def _read_check(section: Table, service: str) -> tuple[Check | None, tuple[str, ...]]:
+    """The check, and the command that the container's unit repeats for it."""
     table = section.table("check")
     if table is None:
-        return None
-    kinds = [kind for kind in CheckKind if kind.value in table]
+        return None, ()
+    kinds = [key for key in (*(kind.value for kind in CheckKind), "inside") if key in table]
     if len(kinds) != 1:
-        wrong = "it names no kind of check" if not kinds else f"it has {' and '.join(kind.value for kind in kinds)}"
+        wrong = "it names no kind of check" if not kinds else f"it has {' and '.join(kinds)}"
         section.add(
             "check", wrong, 'Write one of tcp, http, dns and command, such as check = { http = "http://localhost/" }'
         )
-        return None
-    (kind,) = kinds
-    target = _read_target(table, kind)
+        return None, ()
+    inside = table.words("inside", '["pg_isready", "-q"]', is_argument) if "inside" in table else ()
+    kind = CheckKind.COMMAND if "inside" in table else CheckKind(kinds[0])
+    target = (*READ_HEALTH, health_file(service)) if "inside" in table else _read_target(table, kind)
     defaults = Check(kind, target)
-    return Check(
+    check = Check(
         kind,
         target,
         table.whole("every_s", 1, 3_600, defaults.every_s),
         table.whole("timeout_s", 1, 60, defaults.timeout_s),
         table.whole("failures", 1, 100, defaults.failures),
     )
+    return check, inside
 
 
 def _read_target(table: Table, kind: CheckKind) -> tuple[str, ...]:
@@ -299,8 +336,9 @@ PART = Section(
             *("unit", "run", "address", "packages", "files", "secrets", "after", "devices", "check"),
             *("node_files", "local_domain", "memory_mb", "start_s", "stop_s", "watch_s"),
             *("image", "command", "network", "ports", "environment", "volumes", "options", "ready", "oneshot", "dump"),
+            *("ports_at", "shares", "app"),
         ),
-        "services.*.check": ("tcp", "http", "dns", "command", "every_s", "timeout_s", "failures"),
+        "services.*.check": ("tcp", "http", "dns", "command", "inside", "every_s", "timeout_s", "failures"),
     },
     complete=complete,
 )

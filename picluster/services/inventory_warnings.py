@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 
 from picluster.core.model.inventory import Inventory
@@ -25,6 +26,11 @@ def warn_of_services(root: Table, sections: Mapping[str, Table], services: Seque
             wrong = "port 22 is that of the node's SSH server, which picluster needs"
             section.warn("ports", wrong, 'Choose another, such as "2222:22"')
         _warn_of_options(section, service.container.options if service.container else ())
+        for key, words in (
+            (("ready", service.container.ready), ("check", service.container.health)) if service.container else ()
+        ):
+            if len(words) == 1 and " " in words[0]:
+                section.warn(key, f"no program has the name {quoted(words[0])}", "Write each word in its own quotes")
         _warn_of_order(section, service, [by_name[name] for name in service.after if name in by_name])
     _warn_of_number(root, services, inventory)
 
@@ -33,6 +39,12 @@ def _warn_of_options(section: Table, options: Sequence[str]) -> None:
     for name in limits_of(options).ignored:
         mend = "Limits that work look like --memory=512m, --cpus=1.5 and --pids-limit=200"
         section.warn("options", f"{quoted(name)} has no effect, or its value is not valid", mend)
+    for option in options:
+        if found := re.fullmatch(r"(--?[a-z-]+) +(.*)", option):
+            section.warn("options", f"Podman gets {quoted(option)} as one word", f"Write {quoted(f'{found[1]}={found[2]}')}")
+    for value in option_values(options, "--memory", "-m"):
+        if value.isdecimal() and 0 < len(value.lstrip("0")) < 7:
+            section.warn("options", f"a memory limit without a unit means {value} bytes", f"Write --memory={value}m")
     if "host" in option_values(options, "--pid"):
         section.warn("options", "Podman refuses --pid=host for a container in the control group of its unit", "Delete it")
 

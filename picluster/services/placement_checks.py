@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from picluster.core.model.containers import Port
 from picluster.core.model.services import Run, Service
 from picluster.inventory.value_reader import Table
 
@@ -15,8 +16,14 @@ def check_places(sections: Mapping[str, Table], candidates: Mapping[Service, Seq
     for service, nodes in candidates.items():
         _check_data(sections[service.name], service, nodes)
     _check_copied(sections, tuple(candidates))
-    places = {service: [node for node in nodes if not service.data_elsewhere(node)] for service, nodes in candidates.items()}
+    places = {service: _places(service, nodes, tuple(candidates)) for service, nodes in candidates.items()}
     _check_ports(sections, places)
+
+
+def _places(service: Service, candidates: Sequence[str], services: Sequence[Service]) -> list[str]:
+    """A service that runs once goes only where its address goes, which needs the data of all of its services."""
+    together = [other for other in services if other.address == service.address] if service.run is Run.ONCE else [service]
+    return [node for node in candidates if not any(other.data_elsewhere(node) for other in together)]
 
 
 def _check_data(section: Table, service: Service, candidates: Sequence[str]) -> None:
@@ -47,13 +54,18 @@ def _check_copied(sections: Mapping[str, Table], services: Sequence[Service]) ->
 
 
 def _check_ports(sections: Mapping[str, Table], places: Mapping[Service, Sequence[str]]) -> None:
-    """Services that may run on the same node need different ports."""
-    owners: dict[tuple[str, str], Service] = {}
+    """Services that may run on the same node need different ports, unless each has them at its own address."""
+    owners: dict[str, list[tuple[Service, Port]]] = {}
     for service, nodes in places.items():
         for port in service.ports:
-            other = next((owners[str(port), node] for node in nodes if (str(port), node) in owners), None)
-            if other is not None and other is not service:
-                node = next(node for node in nodes if (str(port), node) in owners)
-                wrong = f"{service.name} and {other.name} both want port {port} on {node}"
-                sections[service.name].add("ports", wrong, "Choose another port, or candidates that the two do not share")
-            owners.update({(str(port), node): service for node in nodes if (str(port), node) not in owners})
+            rivals = [
+                (other, taken) for other, taken in owners.get(str(port), ()) if other is not service and port.collides(taken)
+            ]
+            shared = [(other, taken, node) for other, taken in rivals for node in nodes if node in places[other]]
+            for other, taken, node in shared[:1]:
+                mend = "Choose another port, or candidates that the two do not share"
+                if port.at != taken.at:
+                    everywhere = other if port.at else service
+                    mend = f'Choose another port, or add ports_at = "address" to [services.{everywhere.name}]'
+                sections[service.name].add("ports", f"{service.name} and {other.name} both want port {port} on {node}", mend)
+            owners.setdefault(str(port), []).append((service, port))

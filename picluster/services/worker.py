@@ -9,13 +9,14 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.companion.workers import Part, Worker
 from picluster.agent.configuration import Place
-from picluster.core.model.services import Check, CheckKind, Service, ServiceState
+from picluster.core.model.containers import Port
+from picluster.core.model.services import Check, Service, ServiceState
 from picluster.core.model.snapshot import ServiceNodeView
 from picluster.errors import ControlError
 
@@ -50,7 +51,7 @@ def check_services(
     services: Sequence[Service],
     problem_of: Callable[[Check], str],
     watch: AgentClient,
-    leads_nowhere: Callable[[int], bool] = lambda _port: False,
+    leads_nowhere: Callable[[Port], bool] = lambda _port: False,
 ) -> None:
     """Check until the companion stops. A service is checked only while it starts or runs on this node; the agent reports
     when that changes."""
@@ -64,7 +65,7 @@ def _turn(
     checking: _Checking,
     here: ServiceNodeView | None,
     problem_of: Callable[[Check], str],
-    leads_nowhere: Callable[[int], bool],
+    leads_nowhere: Callable[[Port], bool],
     watch: AgentClient,
 ) -> float:
     """Returns when the next turn is due."""
@@ -96,18 +97,18 @@ def _check(
         problem = problem_of(service.check)
         checking.failures = checking.failures + is_due if problem else 0
         told = problem if checking.failures >= service.check.failures else ""
-    elif here.passed_s is None or here.state is not ServiceState.RUNNING:
-        problem = problem_of(Check(CheckKind.TCP, (str(service.tcp_port),), timeout_s=1))
+    elif service.port_check and (here.passed_s is None or here.state is not ServiceState.RUNNING):
+        problem = problem_of(replace(service.port_check, timeout_s=1))
     else:
         return
     watch.ask({"do": "checked", "service": service.name, "problem": told, "passed": "no" if problem else "yes"})
 
 
-def _mend_ports(checking: _Checking, leads_nowhere: Callable[[int], bool], watch: AgentClient) -> bool:
+def _mend_ports(checking: _Checking, leads_nowhere: Callable[[Port], bool], watch: AgentClient) -> bool:
     """Whether a published port leads nowhere. A restart makes Podman write its firewall rules again."""
     service = checking.service
     published = service.ports if service.container and not service.container.host_network else ()
-    lost = next((port for port in published if port.protocol == "tcp" and leads_nowhere(port.number)), None)
+    lost = next((port for port in published if port.protocol == "tcp" and leads_nowhere(port)), None)
     checking.lost_s = (checking.lost_s or time.monotonic()) if lost else None
     if checking.lost_s is not None and time.monotonic() >= checking.lost_s + LOST_S:
         problem = f"its port {lost} leads nowhere, since Podman's firewall rules are gone"

@@ -79,8 +79,8 @@ DOOR = """
 frontend door
     mode http
     no log
-    bind {any}:{http}{both}
-    bind {any}:{https}{both} ssl strict-sni crt {certificates}/ alpn h2,http/1.1
+    bind {http}
+    bind {https} ssl strict-sni crt {certificates}/ alpn h2,http/1.1
     http-request set-var(txn.site) req.hdr(host),host_only,lower
     http-request del-header {claims} -m reg
     http-request set-header X-Forwarded-Proto %[ssl_fc,iif(https,http)]
@@ -144,15 +144,23 @@ def configuration(
     if any(_is_named(server) for found in behind.values() for server in found):
         text += RESOLVERS.format(port=NAMES_PORT)
     by_name = [site for site in sites.sites if site.listen is None]
-    any_address, both = ("[::]", " v4v6") if address.version == 6 else ("", "")
-    text += DOOR.format(
-        any=any_address, both=both, http=HTTP, https=HTTPS, certificates=CERTIFICATES, many=MANY_S, claims=f"'{CLAIMS}'"
-    )
+    http, https = (_bind(inventory, address, port) for port in (HTTP, HTTPS))
+    text += DOOR.format(http=http, https=https, certificates=CERTIFICATES, many=MANY_S, claims=f"'{CLAIMS}'")
     text += "".join(f"    use_backend {site.name} if {{ var(txn.site) -m str {site.name} }}\n" for site in by_name)
     text += "".join(f"{line}\n" for line in _first_page(address, handed_out or {}))
     for site in sites.sites:
-        text += "\n" + "".join(f"{line}\n" for line in _site(site, behind[site.name], f"{any_address}:{site.listen}{both}"))
+        text += "\n" + "".join(
+            f"{line}\n" for line in _site(site, behind[site.name], _bind(inventory, address, site.listen or 0))
+        )
     return text
+
+
+def _bind(inventory: Inventory, address: IPAddress, number: int) -> str:
+    """All addresses of the node, unless a container has this port at its own. `transparent` binds an address that another
+    node holds."""
+    if any(port.at and str(port) == str(number) for service in inventory.services for port in service.ports):
+        return f"{f'[{address}]' if address.version == 6 else address}:{number},127.0.0.1:{number} transparent"
+    return f"[::]:{number} v4v6" if address.version == 6 else f":{number}"
 
 
 def _first_page(address: IPAddress, handed_out: Mapping[str, str]) -> Iterator[str]:

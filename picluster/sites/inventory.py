@@ -213,7 +213,7 @@ def _check_ports(
             wanted[site.listen] = sections[site.name]
     for service in inventory.services:
         shared = [node.name for node in candidates(inventory, service) if node.name in floating.candidate_names]
-        for port in sorted(set(_ports(service, sites)) & wanted.keys()):
+        for port in sorted(set(_ports(service, sites, floating)) & wanted.keys()):
             if shared:
                 wrong = f"the front door and {service.name} both want port {port} on {shared[0]}"
                 table, mend = (
@@ -226,10 +226,12 @@ def _check_ports(
                     table.add("listen", wrong, f"Choose another one, such as listen = {10_000 + port % 10_000}")
 
 
-def _ports(service: Service, sites: Sites) -> Iterator[int]:
-    """Ports that the service uses, as far as the inventory tells."""
-    yield from (port.number for port in service.ports if port.protocol == "tcp")
-    yield from (site.port for site in sites.sites if site.service == service.name)
+def _ports(service: Service, sites: Sites, door: FloatingAddress) -> Iterator[int]:
+    """Ports that the service uses at the door's address, as far as the inventory tells."""
+    tcp = [port for port in service.ports if port.protocol == "tcp"]
+    elsewhere = {port.number for port in tcp if port.at not in ("", str(door.address))}
+    used = (*(port.number for port in tcp), *(site.port for site in sites.sites if site.service == service.name))
+    return (number for number in used if number not in elsewhere)
 
 
 PART = Section(

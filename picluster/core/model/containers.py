@@ -16,6 +16,7 @@ __all__ = [
     "Volume",
     "copies_note",
     "disk_label",
+    "health_file",
     "is_within",
     "mirror_number",
     "place_of",
@@ -43,6 +44,12 @@ class Port:
     """In the container; elsewhere the same."""
     protocol: str = "tcp"
     """`tcp` or `udp`."""
+    at: str = ""
+    """The only IP address at which it is open; empty: all addresses of the node."""
+
+    def collides(self, other: Port) -> bool:
+        """Whether one node cannot open both."""
+        return str(self) == str(other) and (self.at == other.at or not self.at or not other.at)
 
     def __str__(self) -> str:
         return f"{self.number}{'' if self.protocol == 'tcp' else f'/{self.protocol}'}"
@@ -105,6 +112,12 @@ class Container:
     """A command in the container. The start is complete when it has exited with 0."""
     oneshot: bool = False
     """Whether it prepares something and exits. The start is complete when it has exited with 0."""
+    health: tuple[str, ...] = ()
+    """A command in the container that its unit repeats, for the service's check."""
+    network_of: str = ""
+    """The service whose container's network it uses."""
+    shares: tuple[str, ...] = ()
+    """Paths of the node that must be on a mounted file system, such as a share of a NAS, before it starts."""
 
 
 def is_within(path: str, folder: str) -> bool:
@@ -137,6 +150,11 @@ def copies_note(volume: str) -> str:
     """The name of the replicator's note how many copies there are. One with the name of the volume tells why services cannot
     use it here."""
     return f"{volume}.copies"
+
+
+def health_file(service: str) -> str:
+    """Where the unit of a container notes why its `health` command fails; it is empty while that passes."""
+    return f"/run/picluster-health.{service}"
 
 
 def place_of(service: str, path: str) -> str:

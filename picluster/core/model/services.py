@@ -60,6 +60,8 @@ class Check:
     timeout_s: int = 3
     failures: int = 3
     """So many failed checks in a row count as a failure of the service."""
+    at: str = ""
+    """The address to connect to, where the port is not open on the loopback."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +111,14 @@ class Service:
     enough."""
     watch_s: int = 15
     """How long a new version has to keep answering before its update counts as done."""
+    app: str = ""
+    """The name of the app that it is a part of."""
+
+    @property
+    def port_check(self) -> Check | None:
+        """Whether its first TCP port accepts a connection."""
+        port = next((port for port in self.ports if port.protocol == "tcp"), None)
+        return None if port is None else Check(CheckKind.TCP, (str(port.number),), at=port.at)
 
     @property
     def tcp_port(self) -> int | None:

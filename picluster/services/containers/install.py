@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from picluster.core.model.containers import IMAGES, Container
+from picluster.core.model.containers import IMAGES, Container, health_file, unit_of
 from picluster.core.model.services import Run, Service
 from picluster.provision import steps
 from picluster.provision.facts import Facts, Question
@@ -44,6 +44,7 @@ PODMAN = "/usr/bin/podman"
 UNKNOWN = NodeImage("", "", b"", "", ())
 """Stands for an image that has not been looked up yet, in questions to the node."""
 PLAIN_WORD = re.compile(r"[A-Za-z0-9_@+=:,./-]+")
+IPV4 = re.compile(r"[0-9]{1,3}(?:\.[0-9]{1,3}){3}")
 STOPPED = "129 130 141 143"
 """The exit codes of a program that SIGHUP, SIGINT, SIGPIPE or SIGTERM has ended. For units without a container systemd
 counts these signals as success (man 5 systemd.service, SuccessExitStatus=)."""
@@ -60,6 +61,28 @@ UNTIL_READY = (
     '[ "$said" = "${before-.}" ] || echo "not ready yet: $said"; before=$said; sleep 1; '
     "done"
 )
+PROCESS = "import json, sys; print(json.dumps(json.load(sys.stdin)['process'] | dict(args=sys.argv[1:], terminal=False)))"
+"""From the container's config.json: a process with its user, variables and folder (OCI runtime specification)."""
+WATCH_HEALTH = (
+    "unset NOTIFY_SOCKET; file=$1 every=$2 most=$3 pause=1; shift 3; "
+    'echo "its health check has not run yet" >"$file"; chmod 644 "$file"; '
+    f"found=$({PODMAN} container inspect --format='{{{{.Id}}}} {{{{.OCIConfigPath}}}}' \"$0\"); "
+    f'process=$(/usr/bin/python3 -I -c "{PROCESS}" "$@" <"${{found#* }}"); '
+    "while :; do "
+    'if said=$(printf %s "$process" | timeout -k 1 "$most" crun exec --process=/dev/stdin "${found%% *}" 2>&1); '
+    'then : >"$file"; pause=$every before=; '
+    'else echo "its health check exits with $?" >"$file"; '
+    '[ ".$said" = "${before-}" ] || echo "not healthy: $said"; before=.$said; fi; '
+    'sleep "$pause"; '
+    "done </dev/null &"
+)
+"""The loop stays in the unit's control group, and ends with it. `podman exec` would write its database to the card each
+time. Every user may read the file, so the command's output goes to the journal only."""
+IS_MOUNTED = (
+    'for path; do [ "$(findmnt --noheadings --output=TARGET --target "$path/." || echo /)" != / ] || '
+    '{ echo "$path is not on a mounted share or disk. Mount it on this node, in /etc/fstab"; exit 1; }; done'
+)
+"""Without its share, the folder would be an empty one on the card."""
 BESIDE_DOCKER = (
     "exec 2>/dev/null; iptables -w 2 -C DOCKER-USER -o podman+ -j ACCEPT || { iptables -w 2 -N DOCKER-USER; "
     "for way in -i -o; do iptables -w 2 -I DOCKER-USER $way podman+ -j ACCEPT; done; }"
@@ -153,15 +176,19 @@ def unit_text(
         f"Description={service.name} ({container.image})",
         # Podman copies resolv.conf only at the start. Services that run once start on a node that holds an address.
         *(["Wants=network-online.target", "After=network-online.target"] if everywhere else []),
+        *(f"{key}={unit_of(container.network_of)}" for key in ("BindsTo", "After") if container.network_of),
+        *(f"RequiresMountsFor={_line(path).replace('$$', '$')}" for path in container.shares),
         "",
         "[Service]",
         "Type=notify",
         "NotifyAccess=all",
         "Environment=PODMAN_SYSTEMD_UNIT=%n",
         *([] if container.host_network else [f"ExecStartPre=-{_line(*SHELL, BESIDE_DOCKER)}"]),
+        *([f"ExecStartPre={_line(*SHELL, IS_MOUNTED, service.name, *container.shares)}"] if container.shares else []),
         f"ExecStartPre=-{_line(*SHELL, AFTER_A_KILL, service.name)}",
         f"ExecStart={_line(*((*SHELL, ONESHOT, service.name) if container.oneshot else ()), *run)}",
         *([f"ExecStartPost={_line(*SHELL, UNTIL_READY, service.name, *ready)}"] if ready else []),
+        *_health_lines(service, health if container.health == IMAGE_CHECK else container.health),
         f"ExecStop={PODMAN} stop --ignore --time={stop_s} {service.name}",
         f"ExecStopPost=-{_line(*SHELL, AFTER_A_STOP, service.name)}",
         f"Restart={'no' if container.oneshot else 'always'}",
@@ -172,6 +199,28 @@ def unit_text(
         *(["", "[Install]", "WantedBy=multi-user.target"] if everywhere else []),
     ]
     return HEADING + "".join(f"{line}\n" for line in lines)
+
+
+def _health_lines(service: Service, command: Sequence[str]) -> Iterator[str]:
+    if service.check and service.container and service.container.health:
+        file, times = health_file(service.name), (str(service.check.every_s), str(service.check.timeout_s))
+        watch = (*SHELL, WATCH_HEALTH, service.name, file, *times, *command) if command else ("/usr/bin/touch", file)
+        yield f"ExecStartPost={_line(*watch)}"
+        yield f"ExecStopPost=-{_line('/bin/rm', '-f', file)}"
+
+
+def _network_options(service: Service, container: Container) -> Iterator[str]:
+    if container.host_network or container.network_of:
+        yield "--network=host" if container.host_network else f"--network=container:{container.network_of}"
+        return
+    yield f"--hostname={service.name}"
+    yield from (
+        f"--publish={f'{port.at}:' * bool(port.at)}{port.number}:{port.inside}/{port.protocol}" for port in service.ports
+    )
+    fixed = ["", *option_values(container.options, "--ip")][-1]
+    if IPV4.fullmatch(fixed) and not option_values(container.options, "--mac-address"):
+        # With a new MAC address at each start, the others would use the old one until their ARP entry expires.
+        yield f"--mac-address=02:70:{':'.join(f'{int(number):02x}' for number in fixed.split('.'))}"
 
 
 def _run_command(service: Service, container: Container, number: str, declared: Sequence[str]) -> tuple[str, ...]:
@@ -185,8 +234,7 @@ def _run_command(service: Service, container: Container, number: str, declared: 
         *([STARTER, service.name, number, user, *folders, "--"] if folders else []),
         *(PODMAN, "run", f"--name={service.name}", "--replace", "--rm", *waiting, "--cgroups=disabled"),
         *("--pull=never", f"--log-driver={log}", "--image-volume=ignore"),
-        "--network=host" if container.host_network else f"--hostname={service.name}",
-        *(f"--publish={port.number}:{port.inside}/{port.protocol}" for port in service.ports if not container.host_network),
+        *_network_options(service, container),
         *(f"--volume={mount.source}:{mount.target}{':ro' * mount.read_only}" for mount in mounts.bound),
         *map(device_option, service.devices),
         *(f"--env={name}={value}" for name, value in container.environment),

@@ -10,9 +10,9 @@ from picluster.core.model.containers import Container, Mount, Port, Volume, plac
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.volumes.inventory import is_path
 
-__all__ = ["CONTAINER_KEYS", "IMAGE_CHECK", "Data", "is_argument", "read_container", "read_data", "read_ports"]
+__all__ = ["CONTAINER_KEYS", "IMAGE_CHECK", "JOINED", "Data", "is_argument", "read_container", "read_data", "read_ports"]
 
-CONTAINER_KEYS = ("command", "network", "environment", "options", "ready", "oneshot")
+CONTAINER_KEYS = ("command", "network", "environment", "options", "ready", "oneshot", "ports_at", "shares")
 """Keys that need an `image`."""
 IMAGE = re.compile(
     r"(?:[A-Za-z0-9-]+(?:\.[A-Za-z0-9-]+)*(?::\d{1,5})?/)?"
@@ -26,6 +26,8 @@ PORT = re.compile(r"(?:(\d{1,5}):)?(\d{1,5})(?:/(tcp|udp))?")
 VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_.]*")
 IMAGE_CHECK = ("HEALTHCHECK",)
 """As `ready`, it stands for the health check of the image."""
+JOINED = "container:"
+"""As `network`, it is followed by the name of a service."""
 EXAMPLE = '"eclipse-mosquitto:2"'
 
 Data = tuple[tuple[Volume, ...], tuple[Mount, ...]]
@@ -46,16 +48,23 @@ def read_container(section: Table, mounts: tuple[Mount, ...], files: tuple[str, 
     for key in ("ready", "check", "ports", "dump"):
         if oneshot and key in section:
             section.add(key, "the container has exited by then", f"Delete {key}, or oneshot")
+    network = section.text("network", '"host"') or "bridge"
+    if not network.startswith(JOINED):
+        network = section.choice("network", ("bridge", "host"), "bridge")
+    elif "ports" in section:
+        section.add("ports", "it has no network of its own", f"Move them to [services.{network.removeprefix(JOINED)}]")
     added = tuple(Mount(place_of(service, path), path, read_only=True) for path in files)
     return Container(
         _checked_image(section, image),
         section.words("command", '["--verbose"]', is_argument) if "command" in section else (),
-        section.choice("network", ("bridge", "host"), "bridge") == "host",
+        network == "host",
         _read_environment(section),
         (*mounts, *added),
         section.words("options", '["--cap-add=NET_ADMIN"]') if "options" in section else (),
         section.words("ready", '["pg_isready", "-h", "localhost"]', is_argument) if "ready" in section else (),
         oneshot,
+        network_of=network.removeprefix(JOINED) if network.startswith(JOINED) else "",
+        shares=section.words("shares", '["/mnt/nas"]', is_path) if "shares" in section else (),
     )
 
 
@@ -86,8 +95,12 @@ def _read_environment(section: Table) -> tuple[tuple[str, str], ...]:
     return tuple(found.items())
 
 
-def read_ports(section: Table, *, mapped: bool) -> tuple[Port, ...]:
-    """`mapped`: whether the port in the container may differ."""
+def read_ports(section: Table, *, mapped: bool, address: str = "") -> tuple[Port, ...]:
+    """`mapped`: whether the port in the container may differ. `address` is the IP address that the service holds."""
+    wants_address = section.choice("ports_at", ("node", "address"), "node") == "address"
+    if wants_address and not (mapped and address):
+        wrong = "only a container that runs once, with a network of its own and an IPv4 address, can choose this"
+        section.add("ports_at", wrong, "Delete the line")
     ports = []
     for text in section.names("ports", '["8080:80"]') or ():
         found = PORT.fullmatch(text)
@@ -99,7 +112,7 @@ def read_ports(section: Table, *, mapped: bool) -> tuple[Port, ...]:
             wrong = f"{quoted(text)} names two ports, but the service uses the node's network"
             section.add("ports", wrong, f'Write "{numbers[1]}"')
         else:
-            ports.append(Port(*numbers, found[3] or "tcp"))
+            ports.append(Port(*numbers, found[3] or "tcp", address if wants_address else ""))
     return tuple(ports)
 
 

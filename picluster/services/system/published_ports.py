@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from picluster.core.model.containers import Port
+
 __all__ = ["leads_nowhere"]
 
 TABLES = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
@@ -18,12 +20,13 @@ LISTENING = "0A"
 CONNECT_S = 1.0
 
 
-def leads_nowhere(port: int) -> bool:
+def leads_nowhere(published: Port) -> bool:
     """Whether connections to this port end on the node, where nobody accepts them. It connects only if some wait there."""
+    port = published.number
     if not any(local == port and state == LISTENING and waiting for local, _, state, waiting in _sockets()):
         return False
     try:
-        with socket.create_connection(("127.0.0.1", port), CONNECT_S) as connection:
+        with socket.create_connection((published.at or "127.0.0.1", port), CONNECT_S) as connection:
             own = connection.getsockname()[1]
             return any((local, remote) == (port, own) for local, remote, _, _ in _sockets())
     except TimeoutError:

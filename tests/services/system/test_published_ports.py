@@ -2,13 +2,14 @@
 
 import socket
 
+from picluster.core.model.containers import Port
 from picluster.services.system.published_ports import leads_nowhere
 
 
 def test_a_port_leads_nowhere_once_a_connection_waits_there_in_vain():
     with socket.create_server(("127.0.0.1", 0)) as reserved:
         address = reserved.getsockname()
-        assert not leads_nowhere(address[1])
+        assert not leads_nowhere(Port(address[1], 80))
         with socket.create_connection(address):
-            assert leads_nowhere(address[1])
-    assert not leads_nowhere(address[1])
+            assert leads_nowhere(Port(address[1], 80))
+    assert not leads_nowhere(Port(address[1], 80))
