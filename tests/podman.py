@@ -63,7 +63,7 @@ class Podman:
             "CONTAINERS_STORAGE_CONF": str(place / "storage.conf"),
         }
         self.starter = place / "starter"
-        self.starter.write_text(STARTER_TEXT)
+        self.starter.write_text(STARTER_TEXT.replace("/run/picluster-mounts", str(place / "mounts")))
         self.starter.chmod(0o755)
 
     def run(self, *command, content=None):
@@ -77,10 +77,12 @@ class Podman:
         options = [f"--change={change}" for change in (f"ENTRYPOINT={json.dumps(['/busybox'])}", *changes)]
         return self.run("podman", "import", "--quiet", *options, "-", content=layer()).strip().removeprefix("sha256:")
 
-    def start(self, text, number, declared=()):
+    def start(self, text, number, declared=(), before_podman=()):
         """Runs the unit's command for the last service of this part of an inventory, in the foreground, and without the
-        network and the journal. Returns its output."""
+        network and the journal. Returns its output. `before_podman` is a command that runs Podman's."""
         command = words(unit_of(text, number, declared), "ExecStart")
+        at = command.index("/usr/bin/podman")
+        command[at:at] = before_podman
         here = {
             STARTER: str(self.starter),
             "--detach": "--network=none",

@@ -9,7 +9,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from picluster.core.model.containers import LOCAL_DATA, Container, Mount, is_within
 from picluster.core.model.services import Service
@@ -21,34 +21,97 @@ STARTER_TEXT = r"""#!/bin/sh
 # Written by picluster. Usage: picluster-start-container NAME IMAGE USER [FOLDER PATH]... -- COMMAND...
 #
 # A FOLDER that is empty and belongs to root gets what a new volume at PATH would get from the image: files, owner and
-# mode. Every other folder stays as it is, and so does one with an empty PATH. Then COMMAND runs in place of this program.
+# mode. Every other folder stays as it is, and so does one with an empty PATH. Then COMMAND runs.
+#
+# Containers can change the part of a path after /./, even at this moment, so no symbolic link in it is followed. Podman
+# would follow one. Its --volume therefore gets a mount point that only root can reach, until COMMAND has ended.
 set -eu
-helper=$1.first image=$2 user=$3
+helper=$1.first image=$2 user=$3 pins=/run/picluster-mounts/$1
 shift 3
+
+enter() { # FOLDER, which is created if it is missing
+    top=${1%%/./*}
+    [ -e "$top" ] || mkdir -p "$top"
+    [ -d "$top" ] && cd -P "$top" || return
+    rest=${1#"$top"}/ && rest=${rest#/./}
+    while part=${rest%%/*} && rest=${rest#*/} && [ -n "$part" ]; do
+        [ ! -L "./$part" ] && { [ -e "./$part" ] || mkdir -p "./$part"; } || return
+        expected=${PWD%/}/$part
+        [ -d "./$part" ] && cd -P "./$part" && [ "$PWD" = "$expected" ] || return
+    done
+}
+
+fill() { # PATH; the helper never runs: `init` fills its volume, and only needs an entry point that exists.
+    podman rm --force --ignore --volumes "$helper"
+    podman create --name="$helper" --pull=never --network=none --cgroups=disabled --sdnotify=ignore \
+        --image-volume=ignore ${user:+"--user=$user"} --volume="$1" \
+        --volume=/usr/bin/true:/.true:ro --entrypoint=/.true "$image"
+    podman init "$helper"
+    filled=$(podman inspect --format='{{range .Mounts}}{{if .Name}}{{.Source}}{{end}}{{end}}' "$helper")
+    (umask 077 && mkdir -p "$pins")
+    unshare --mount sh -ec 'mount --no-canonicalize --bind . "$1"; mount -o remount,bind,nosymfollow "$1"
+        cp --archive "$0/." "$1/"' "${filled:?}" "$pins"
+    podman rm --force --volumes "$helper"
+}
+
+pin() { # SOURCE MOUNT-POINT; stat follows no link, so it shows whether mount has followed one.
+    name=./${1##*/}
+    enter "${1%/*}/" && [ ! -L "$name" ] && [ -e "$name" ] || return
+    if [ -d "$name" ]; then mkdir "$2"; else : >"$2"; fi
+    mount --no-canonicalize --rbind "$name" "$2" && [ "$(stat -c %d:%i "$name")" = "$(stat -c %d:%i "$2")" ]
+}
+
+unpin() { # Private, or the disks that are mounted inside the folder would be unmounted there too.
+    for point in "$pins"/*; do
+        [ -e "$point" ] || continue
+        ! mountpoint -q "$point" || { mount --make-rprivate "$point" && umount --lazy "$point"; }
+        rm --dir "$point"
+    done
+}
+
 while [ "$1" != -- ]; do
-    [ -e "$1" ] || mkdir -p "$1"
-    if [ -n "$2" ] && [ -d "$1" ] && [ -n "$(find "$1/" -maxdepth 0 -empty -uid 0)" ]; then
-        # The helper never runs: `init` fills its volume, and only needs an entry point that exists.
-        podman rm --force --ignore --volumes "$helper"
-        podman create --name="$helper" --pull=never --network=none --cgroups=disabled --sdnotify=ignore \
-            --image-volume=ignore ${user:+"--user=$user"} --volume="$2" \
-            --volume=/usr/bin/true:/.true:ro --entrypoint=/.true "$image"
-        podman init "$helper"
-        filled=$(podman inspect --format='{{range .Mounts}}{{if .Name}}{{.Source}}{{end}}{{end}}' "$helper")
-        cp --archive "${filled:?}/." "$1/"
-        podman rm --force --volumes "$helper"
-    fi >/dev/null
+    if enter "$1" && [ -n "$2" ] && [ -n "$(find . -maxdepth 0 -empty -uid 0)" ]; then
+        fill "$2" >/dev/null
+    fi
     shift 2
 done
 shift
-exec "$@"
+count=0 is_option=yes
+for word; do
+    shift
+    [ "$word" != "$image" ] || is_option=no
+    source=${word%%:*}
+    case $is_option$source in yes--volume=/*/./*)
+        if [ $((count += 1)) = 1 ]; then
+            (umask 077 && mkdir -p "$pins")
+            unpin # after a kill
+            trap 'cd /; unpin' EXIT
+            trap 'exit 143' TERM
+        fi
+        source=${source#*=}
+        pin "$source" "$pins/$count" || {
+            echo "${source%%/./*}/${source#*/./} is not mounted, since its path has a symbolic link or cannot be created." \
+                "Replace the link by a folder, or write its target into the service's volumes" >&2
+            exit 1
+        }
+        word=--volume=$pins/$count:${word#*:}
+    esac
+    set -- "$@" "$word"
+done
+cd /
+[ "$count" != 0 ] || exec "$@"
+"$@"
 """
+INSIDE = "/./"
+"""For the starter, it separates a volume from a path in it."""
 TARGET = re.compile(r"(?:^|,)(?:target|dst|destination)=([^,]*)")
 """In the value of `--mount`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Mounts:
+    """Sources within a volume are written with `INSIDE`."""
+
     bound: tuple[Mount, ...]
     """All that the container sees."""
     filled: tuple[Mount, ...]
@@ -75,13 +138,15 @@ def mounts_of(service: Service, container: Container, declared: Sequence[str]) -
             filled.append(Mount(f"{outer.source}/{posixpath.relpath(path, outer.target)}", path))
     whole = {volume.path for volume in service.volumes}
     read = [mount for mount in container.mounts if mount.read_only and mount.source not in whole]
-    parts = tuple(mount for mount in read if _is_data(mount.source, service))
-    return Mounts((*container.mounts, *local), tuple(sorted(filled, key=lambda mount: mount.source)), tuple(local), parts)
+    parts = [mount for mount in read if _is_data(mount.source, service)]
+    tops = sorted((*whole, *(mount.source for mount in local)), key=len)
+    groups = ((*container.mounts, *local), sorted(filled, key=lambda mount: mount.source), local, parts)
+    return Mounts(*(tuple(_marked(mount, tops) for mount in group) for group in groups))
 
 
 def paths_without_volume(service: str, unit: str) -> list[str]:
     """The targets of `Mounts.local`, from the text of the service's unit: a node does not keep what the image declares."""
-    return re.findall(rf"--volume={re.escape(f'{LOCAL_DATA}/{service}')}(/[^:]*):", unit)
+    return re.findall(rf"--volume={re.escape(f'{LOCAL_DATA}/{service}')}(/[^:]*):", unit.replace(INSIDE, "/"))
 
 
 def device_option(path: str) -> str:
@@ -96,6 +161,14 @@ def option_values(options: Sequence[str], *names: str) -> list[str]:
     """The values of an option of Podman, written as one word or as two."""
     joined = (f"{word}={after}" if word in names else word for word, after in zip(options, (*options[1:], ""), strict=False))
     return [word.partition("=")[2] for word in joined if word.partition("=")[0] in names]
+
+
+def _marked(mount: Mount, tops: Sequence[str]) -> Mount:
+    """`tops` are the folders in which containers write, outer ones first."""
+    source = posixpath.normpath(mount.source)
+    top = next((top for top in tops if is_within(source, top)), source)
+    inner = posixpath.relpath(source, top)
+    return mount if inner == "." else replace(mount, source=f"{top.rstrip('/')}{INSIDE}{inner}")
 
 
 def _is_data(path: str, service: Service) -> bool:

@@ -102,3 +102,64 @@ def test_folders_in_a_volume_are_created_and_stay_inside_it(podman, image, tmp_p
     text = service(line, ((tmp_path, ":/all"),), volumes=["v0:/all", "v0/new:/new", "v0/a/old:/old:ro"])
     assert podman.start(text, image) == "film\n"
     assert (tmp_path / "a/old").is_dir()
+
+
+@pytest.fixture
+def places(tmp_path):
+    """A volume, and an empty folder of root outside of it."""
+    for name in ("volume", "outside"):
+        (tmp_path / name).mkdir()
+    return tmp_path / "volume", tmp_path / "outside"
+
+
+@pytest.mark.parametrize("mount", ["v0/new:/data", "v0/new:/data:ro", "v0/new/deeper:/data", "{volume}/new:/data"])
+def test_a_link_that_the_container_has_made_is_not_mounted(podman, image, places, mount):
+    volume, outside = places
+    podman.start(service(f"ln -s {outside} /all/new", ((volume, ":/all"),)), image)
+    text = service("touch /data/written", ((volume, ":/all"),), volumes=["v0:/all", mount.format(volume=volume)])
+    with pytest.raises(AssertionError, match=f"{volume}/new.* is not mounted, since its path has a symbolic link"):
+        podman.start(text, image)
+    assert not any(outside.iterdir())
+
+
+def test_a_link_to_a_file_is_not_mounted(podman, image, places):
+    volume, outside = places
+    (outside / "key").write_text("private\n")
+    (volume / "app.db").symlink_to(outside / "key")
+    with pytest.raises(AssertionError, match="symbolic link"):
+        podman.start(service("cat /app.db", ((volume, "/app.db:/app.db:ro"),)), image)
+
+
+def test_the_files_of_the_image_are_not_copied_through_a_link(podman, image, places):
+    volume, outside = places
+    (volume / "db").symlink_to(outside)
+    assert podman.start(service("echo runs", ((volume, ":/data"),)), image, ["/data/db"]) == "runs\n"
+    assert (list(outside.iterdir()), outside.stat().st_uid) == ([], 0)
+
+
+def test_a_folder_that_becomes_a_link_after_the_check_is_still_the_one_mounted(podman, image, places):
+    volume, outside = places
+    (volume / "new").mkdir()
+    (volume / "new/name").write_text("inside\n")
+    (outside / "name").write_text("outside\n")
+    swap = ("sh", "-c", f'mv {volume}/new {volume}/old && ln -s {outside} {volume}/new && exec "$@"', "-")
+    assert podman.start(service("cat /new/name", ((volume, "/new:/new"),)), image, before_podman=swap) == "inside\n"
+
+
+def test_the_volume_itself_may_be_a_link_and_no_mount_is_left(podman, image, places):
+    volume, outside = places
+    (link := volume / "link").symlink_to(outside)
+    text = service("cat /data/db/version", ((link, "/my app/data:/data"),))
+    assert podman.start(text, image, ["/data/db"]) == "1"
+    assert rights(outside / "my app/data") == (OWNER, OWNER, 0o750)
+    assert not any((podman.place / "mounts/app").iterdir())
+
+
+def test_a_disk_inside_a_mounted_folder_is_seen_and_stays_mounted(podman, places):
+    volume, _ = places
+    script = f"""set -e
+        mount -t tmpfs volume {volume}; mount --make-shared {volume}; mkdir -p {volume}/media/disk
+        mount -t tmpfs disk {volume}/media/disk; echo film >{volume}/media/disk/file
+        {podman.starter} app image '' -- sh -c 'word=${{0#*=}}; cat "${{word%:*}}/disk/file"' --volume={volume}/./media:/m
+        cat {volume}/media/disk/file"""
+    assert podman.run("sh", "-c", script) == "film\nfilm\n"
