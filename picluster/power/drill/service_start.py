@@ -27,7 +27,7 @@ ANSWER_S = 10.0
 NS_PER_US = 1_000
 CLOCK = "import time; [(print(time.monotonic_ns(), flush=True), time.sleep(0.05)) for _ in range(4)]"
 SHOW = "systemctl show --property=ActiveState,InactiveExitTimestampMonotonic,ActiveEnterTimestampMonotonic"
-COMMANDS = ("ExecStartPre", "ExecStart", "ExecStartPost")
+COMMANDS = ("ExecCondition", "ExecStartPre", "ExecStart", "ExecStartPost")
 """`systemctl show` has their times in whole seconds only; the bus has microseconds (man 5 org.freedesktop.systemd1)."""
 
 
@@ -69,7 +69,7 @@ def ask_start(shell: Shell, service: Service, others: Sequence[Service], cut: st
     start = Start(_offset_ns(shell, now_ns), _took_ns(shell, service.address or "", cut))
     if began_ns is None:
         return start
-    before, main, after = (
+    conditions, before, main, after = (
         [command for command in commands if command.began_ns >= began_ns] for commands in _commands(shell, service.unit)
     )
     if service.container is None or service.container.oneshot:
@@ -78,14 +78,16 @@ def ask_start(shell: Shell, service: Service, others: Sequence[Service], cut: st
         program_ns = after[0].began_ns  # it waits until the program is `ready`
     else:
         program_ns = active_ns if main or not service.container.ready else None  # conmon reports that the container runs
-    # The program that opens a volume differs between releases; its arguments do not.
+    # The program that opens a volume, and its kind of command, differ between releases; its arguments do not.
     openings = {("open", volume.name, service.name) for volume in service.volumes}
     others_ns = [_unit_times(shell, other.unit)[1] for other in others]
     return replace(
         start,
         others_ns=max((at_ns for at_ns in others_ns if at_ns is not None and at_ns <= began_ns), default=None),
         began_ns=began_ns,
-        volumes=tuple((one.began_ns, one.ended_ns) for one in before if one.words[-3:] in openings and one.ended_ns),
+        volumes=tuple(
+            (one.began_ns, one.ended_ns) for one in conditions + before if one.words[-3:] in openings and one.ended_ns
+        ),
         program_ns=program_ns,
         active_ns=active_ns,
     )

@@ -12,12 +12,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from picluster.core.model.containers import service_of
-from picluster.core.model.services import ORDERS_FILE_NAME
+from picluster.core.model import services as model
+from picluster.core.model.containers import VOLUME_CLIENT, service_of
 from picluster.provision import steps
 from picluster.provision.facts import Facts, Question, UnitFact
 from picluster.provision.plan import Change
-from picluster.provision.resources import Dependency, TextFile
+from picluster.provision.resources import HEADING, Dependency, TextFile
 from picluster.provision.restarts import RUNNING, Service, digest_of, is_due
 from picluster.provision.steps import Step
 
@@ -29,6 +29,7 @@ __all__ = [
     "Once",
     "ServiceFile",
     "drop_in_path",
+    "drop_in_text",
     "file_entry",
     "listed",
     "unit_entry",
@@ -36,11 +37,30 @@ __all__ = [
 
 LIST = "services"
 UNITS = "/etc/systemd/system"
-ORDERS = f"/run/picluster/{ORDERS_FILE_NAME}"
+ORDERS = f"/run/picluster/{model.ORDERS_FILE_NAME}"
+OR_FAIL = """/bin/sh -c '"$$@" || exit 255' -"""
+"""From a start condition, lower exit codes would only skip the start (man 5 systemd.service)."""
 
 
 def drop_in_path(unit: str) -> str:
     return f"{UNITS}/{unit}.d/picluster.conf"
+
+
+def drop_in_text(service: model.Service) -> str:
+    """Volumes are opened by start conditions, since a drop-in's ExecStartPre runs after those of the unit, which may need
+    the data. The commands run as root, outside the service's sandbox (the plus sign, man 5 systemd.service): otherwise a
+    service without access to /run could never start."""
+    copied = [volume.name for volume in service.volumes if volume.is_copied]
+    lines = (
+        "[Service]",
+        f"ExecCondition=+{model.start_condition(service.name)}",
+        f"Slice={model.slice_of(service.name)}",
+        f"TimeoutStartSec={service.start_s}",
+        f"TimeoutStopSec={service.stop_s}",
+        *(f"ExecCondition=+{OR_FAIL} {VOLUME_CLIENT} open {volume} {service.name}" for volume in copied),
+        *(f"ExecStopPost=+{VOLUME_CLIENT} close {volume} {service.name}" for volume in copied),
+    )
+    return HEADING + "".join(f"{line}\n" for line in lines)
 
 
 def unit_entry(unit: str) -> str:

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from picluster.core.model.containers import MOUNTS, VOLUME_CLIENT, is_within, place_of
-from picluster.core.model.services import Run, Service
+from picluster.core.model.services import Run, Service, start_condition
 from picluster.provision.facts import Facts
 from picluster.provision.plan import Change
 from picluster.provision.steps import ChangeUnit, LoadImage, RefreshUnit, Restore, Stamp, Step, Write
@@ -136,7 +136,9 @@ def _changes_its_place(service: Service, changes: Sequence[Change]) -> bool:
     for change in changes:
         if change.what == drop_in_path(service.unit):
             lines = [line for line in change.diff.splitlines() if line.startswith(("+", "-"))]
-            return not lines or any(VOLUME_CLIENT in line or "ExecCondition" in line for line in lines)
+            # A line that differs between releases is both removed and added.
+            opened = Counter(line.partition(VOLUME_CLIENT)[2] for line in lines if VOLUME_CLIENT in line)
+            return not lines or 1 in opened.values() or any(start_condition(service.name) in line for line in lines)
     return False
 
 

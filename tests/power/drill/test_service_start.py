@@ -31,14 +31,14 @@ def events(*takings):
     return [json.dumps({"ok": True, "past": past})]
 
 
-BEFORE, MAIN = commands((["/bin/mkdir"], 110, 120), (OPEN, 130, 400)), commands((["/usr/bin/home"], 450, 0))
+BEFORE, MAIN = commands((["/bin/mkdir"], 410, 420)), commands((["/usr/bin/home"], 450, 0))
 ANSWERS = {
     "monotonic_ns": ["1000", "a warning", "2000", "3000"],
     "agent.sock": events((5, "home", "pi3"), (90, "home", "pi1"), (95, "web", "pi1")),
     "home.service": times(100, 500),
-    "unit/home_2eservice": [BEFORE, MAIN, commands()],
+    "unit/home_2eservice": [commands((OPEN, 130, 400)), BEFORE, MAIN, commands()],
     "container-box.service": times(510, 900),
-    "unit/container_2dbox_2eservice": [commands(), commands((["/usr/bin/podman"], 520, 800)), commands()],
+    "unit/container_2dbox_2eservice": [commands(), commands(), commands((["/usr/bin/podman"], 520, 800)), commands()],
 }
 
 
@@ -59,16 +59,21 @@ def test_a_unit_with_a_volume():
     assert asked().started_ms == 0.4
 
 
+def test_a_volume_that_an_earlier_release_opens():
+    earlier = {"unit/home_2eservice": [commands(), commands((OPEN, 130, 400)), MAIN, commands()]}
+    assert asked(**earlier) == asked()
+
+
 def test_a_container_after_another_service():
     assert asked(BOX, [UNIT]) == Start(50, 90_000, 500_000, 510_000, (), 900_000, 900_000)
 
 
 def test_a_container_runs_before_it_is_ready():
-    waiting = {"unit/container_2dbox_2eservice": [commands(), commands(), commands((["/bin/sh"], 810, 890))]}
+    waiting = {"unit/container_2dbox_2eservice": [*[commands()] * 3, commands((["/bin/sh"], 810, 890))]}
     assert asked(replace(BOX, container=replace(BOX.container, ready=("true",))), **waiting).program_ns == 810_000
 
 
-@pytest.mark.parametrize("lines", [None, ["x"], ["x", "y", "z"], ['{"data": [[1]]}'] * 3])
+@pytest.mark.parametrize("lines", [None, ["x"], ["x"] * 4, ['{"data": [[1]]}'] * 4])
 def test_without_the_bus_only_the_whole_start_is_known(lines):
     assert asked(**{"unit/home_2eservice": lines}) == Start(50, 90_000, began_ns=100_000, active_ns=500_000)
 
