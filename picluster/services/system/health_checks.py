@@ -34,7 +34,7 @@ def problem_of(check: Check) -> str:
 
 
 def _tcp(check: Check) -> str:
-    socket.create_connection((HERE, int(check.target[0])), check.timeout_s).close()
+    socket.create_connection((check.at or HERE, int(check.target[0])), check.timeout_s).close()
     return ""
 
 
@@ -43,7 +43,7 @@ def _http(check: Check) -> str:
     import ssl  # noqa: PLC0415  as above
 
     url = urlsplit(check.target[0])
-    host = url.hostname or HERE
+    host = check.at or url.hostname or HERE
     if url.scheme == "https":
         # The request goes to this machine, under any name, so the certificate is not checked.
         unchecked = ssl.create_default_context()
@@ -53,10 +53,11 @@ def _http(check: Check) -> str:
         )
     else:
         connection = http.client.HTTPConnection(host, url.port, timeout=check.timeout_s)
+    headers = {"Connection": "close", **({"Host": url.netloc.rpartition("@")[2]} if check.at else {})}
     with closing(connection):
         page = f"{url.path or '/'}{'?' if url.query else ''}{url.query}"
         try:
-            connection.request("GET", quote(page, safe=string.punctuation), headers={"Connection": "close"})
+            connection.request("GET", quote(page, safe=string.punctuation), headers=headers)
             status = connection.getresponse().status
         except http.client.HTTPException as error:
             raise OSError(str(error)) from error

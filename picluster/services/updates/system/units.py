@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 
-from picluster.core.model.services import Check, CheckKind, Service
+from picluster.core.model.services import Check, Service
 from picluster.core.system.programs import run
 from picluster.errors import ProvisionError
 from picluster.services.answering import program_lines
@@ -35,9 +35,8 @@ def state_of(unit: str) -> UnitState:
 
 def check_of(service: Service) -> Check | None:
     """Its own; otherwise its port, if the version that runs now answers there."""
-    if service.check is not None or service.tcp_port is None:
+    if service.check is not None or (check := service.port_check) is None:
         return service.check
-    check = Check(CheckKind.TCP, (str(service.tcp_port),))
     return None if problem_of(check) else check
 
 
