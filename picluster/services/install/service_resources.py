@@ -38,8 +38,6 @@ __all__ = [
 LIST = "services"
 UNITS = "/etc/systemd/system"
 ORDERS = f"/run/picluster/{model.ORDERS_FILE_NAME}"
-OR_FAIL = """/bin/sh -c '"$$@" || exit 255' -"""
-"""From a start condition, lower exit codes would only skip the start (man 5 systemd.service)."""
 
 
 def drop_in_path(unit: str) -> str:
@@ -48,8 +46,8 @@ def drop_in_path(unit: str) -> str:
 
 def drop_in_text(service: model.Service) -> str:
     """Volumes are opened by start conditions, since a drop-in's ExecStartPre runs after those of the unit, which may need
-    the data. The commands run as root, outside the service's sandbox (the plus sign, man 5 systemd.service): otherwise a
-    service without access to /run could never start."""
+    the data. A refusal then skips the start. The commands run as root, outside the service's sandbox (the plus sign, man 5
+    systemd.service): otherwise a service without access to /run could never start."""
     copied = [volume.name for volume in service.volumes if volume.is_copied]
     lines = (
         "[Service]",
@@ -57,7 +55,7 @@ def drop_in_text(service: model.Service) -> str:
         f"Slice={model.slice_of(service.name)}",
         f"TimeoutStartSec={service.start_s}",
         f"TimeoutStopSec={service.stop_s}",
-        *(f"ExecCondition=+{OR_FAIL} {VOLUME_CLIENT} open {volume} {service.name}" for volume in copied),
+        *(f"ExecCondition=+{VOLUME_CLIENT} open {volume} {service.name}" for volume in copied),
         *(f"ExecStopPost=+{VOLUME_CLIENT} close {volume} {service.name}" for volume in copied),
     )
     return HEADING + "".join(f"{line}\n" for line in lines)

@@ -63,6 +63,8 @@ class Trial:
             self.crashes_allowed -= 1
             self._active_s = self._answers_s = self._silent_s = None
         if self.crashes_allowed < 0 or unit.active == "failed" or (has_ended and not self.crashes_allowed):
+            if unit.result == "exec-condition":
+                return "was not started, since its volume or its address is not available"
             return ("" if has_restarted else told_result(unit.result, unit.status)) or "ended by itself"
         if self._began_s is None or has_restarted:
             self._began_s = now_s

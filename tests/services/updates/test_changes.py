@@ -1,6 +1,7 @@
 """Which changes of a plan wait for an update's trial."""
 
 import hashlib
+import re
 from dataclasses import replace
 
 from picluster.controller.plan.node_plan import plan_for
@@ -78,3 +79,18 @@ def test_services_that_share_a_volume_are_one_update():
     assert {name: one.changed for name, one in split(text, installed(text), "2")[1].items()} == {
         "database": ("database", "notes")
     }
+
+
+COPIED = NOTES.replace('nodes = ["pi1"]', 'nodes = ["pi1", "pi2"]\nkeep = "10 s"')
+
+
+def test_a_volume_that_is_copied_from_now_on_is_no_update():
+    assert split(COPIED, installed(NOTES), "2")[1] == {}
+
+
+def test_the_drop_in_of_an_earlier_release_does_not_prevent_the_trial():
+    facts, path = installed(COPIED), "/etc/systemd/system/container-notes.service.d/picluster.conf"
+    earlier = re.sub(rb"ExecCondition=.* - ", b"ExecStartPre=+", facts.files[path].content)
+    assert earlier != facts.files[path].content
+    files = {**facts.files, path: replace(facts.files[path], digest="earlier", content=earlier)}
+    assert list(split(COPIED, replace(facts, files=files), "2")[1]) == ["notes"]
