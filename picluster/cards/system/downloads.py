@@ -4,8 +4,8 @@ Received data is kept, with the server's mark for the file (ETag, or else its mo
 the rest, provided that the file still has that mark (RFC 9110, sections 13.1.5 and 14.2). The server then sends the rest, or
 all of it if the file has changed or the server does not support ranges. Without a mark, a download starts again.
 
-Proxies and certificates come from the user's environment (`urllib`: https_proxy, SSL_CERT_FILE). An https address is never
-redirected to http, so the file comes from the named server.
+Proxies and certificates come from the user's environment (`urllib`: https_proxy, SSL_CERT_FILE). This machine itself is
+asked without a proxy. An https address is never redirected to http, so the file comes from the named server.
 """
 
 from __future__ import annotations
@@ -150,7 +150,6 @@ class Web:
     @contextmanager
     def _answer(self, url: str, headers: Mapping[str, str]) -> Iterator[http.client.HTTPResponse]:
         """The answer after redirections. Raises _BrokenError for temporary errors, and ImageError for others."""
-        opener = urllib.request.build_opener(_AsItIs)
         sent = {"User-Agent": f"picluster/{__version__}", "Accept-Encoding": "identity", **self.headers, **headers}
         place = url
         with _told(url):
@@ -159,7 +158,8 @@ class Web:
                 if urlsplit(place).netloc != urlsplit(url).netloc:
                     sent.pop("Authorization", None)
                 request = urllib.request.Request(place, headers=sent)  # noqa: S310  checked above
-                with opener.open(request, timeout=self.patience_s) as answer:
+                proxies = urllib.request.ProxyHandler({} if _is_own(place) else None)
+                with urllib.request.build_opener(proxies, _AsItIs).open(request, timeout=self.patience_s) as answer:
                     target = _redirection(answer, place)
                     if target is None:
                         _refuse(answer, url, ranged="Range" in headers)
@@ -188,6 +188,11 @@ class Web:
                     raise _BrokenError(f"only {come} bytes arrived in {self.patience_s:g} s")
                 since_s, come = now_s, 0
             yield piece
+
+
+def _is_own(url: str) -> bool:
+    """Whether it names this machine: a proxy would ask itself, and read the login of a registry without TLS."""
+    return bool(re.fullmatch(r"localhost|127(\.\d+){3}|::1", urlsplit(url).hostname or ""))
 
 
 class _AsItIs(urllib.request.HTTPErrorProcessor):

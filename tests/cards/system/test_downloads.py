@@ -65,6 +65,19 @@ def begun(cache: ImageCache, server: Server, data: bytes, mark: str) -> None:
 # ── what breaks on the way ──────────────────────────────────────────────────────────────────────────────────────────────
 
 
+def test_a_proxy_is_asked_for_other_machines_only(
+    server: Server, cache: ImageCache, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with serving({}) as proxy:
+        monkeypatch.setenv("http_proxy", proxy.base)
+        assert fetched(server, cache, Page(DATA)) == DATA
+        url = "http://images.invalid/os.img"
+        proxy.pages[url] = Page(b"by proxy")
+        with cache.part("os.img", url, nobody) as part:
+            web().fetch(url, part, 8, lambda _: None)
+            assert part.path.read_bytes() == b"by proxy"
+
+
 def test_all_of_it_comes_in_one_piece(server: Server, cache: ImageCache) -> None:
     assert fetched(server, cache, Page(DATA)) == DATA
     assert server.ranges() == [None]
