@@ -5,7 +5,6 @@ import re
 import signal
 import struct
 import subprocess
-import sys
 import zlib
 from pathlib import Path
 
@@ -15,6 +14,7 @@ from picluster.core.model.vitals import JOB_FILES
 from tests.jobs.cluster import cluster
 from tests.needs import need
 from tests.patience import until
+from tests.support.python import PYTHON_WORD
 
 MANUAL = Path(__file__).parents[2] / "docs/guides/batch-jobs.md"
 pytestmark = pytest.mark.scenario
@@ -49,7 +49,7 @@ def test_the_examples_of_the_manual_work(pis, line):
         **{"a.mov": "a", "b.mov": "b", "c.txt": "2\n1\n2\n", "render.py": "print()", "simulate": "#!/bin/sh\necho $1 $2\n"}
     )
     (pis.desk / "simulate").chmod(0o755)
-    words = f'set -e; picluster() {{ {sys.executable} -m picluster.cli.main "$@"; }}; {line.replace("seq 500", "seq 3")}'
+    words = f'set -e; picluster() {{ {PYTHON_WORD} -m picluster.cli.main "$@"; }}; {line.replace("seq 500", "seq 3")}'
     done = subprocess.run(
         ["bash", "-c", words], check=False, cwd=pis.desk, env=pis.environment, capture_output=True, text=True, timeout=60
     )

@@ -217,5 +217,5 @@ def test_nobody_there_says_how_to_find_out(run_dir: Path) -> None:
 
 def test_a_socket_of_somebody_else_is_explained(served: ServedAgent) -> None:
     (served.run_dir / SOCKET_NAME).chmod(0)
-    with file_modes_bind(), pytest.raises(ControlError, match=r"no permission to open .*\. Run: sudo /"):
+    with file_modes_bind(), pytest.raises(ControlError, match=r"no permission to open .*\. Run: sudo '?/"):
         ask(served.run_dir, {"do": "status"})

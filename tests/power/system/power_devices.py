@@ -19,6 +19,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
+from tests.support.python import SHEBANG
+
 __all__ = ["FirstShelly", "LaterShelly", "Played", "PlayedTasmota", "Reply", "fence_agent", "listening", "served"]
 
 Reply = tuple[int, dict[str, str], bytes]
@@ -221,7 +223,7 @@ def listening(drip: bytes = b"") -> Iterator[int]:
 
 
 FENCE_AGENT = """\
-#!{python}
+{shebang}
 import pathlib, sys, time
 given = dict(line.strip().partition("=")[::2] for line in sys.stdin if line.strip() and not line.startswith("#"))
 with open("{place}/told", "a") as file:
@@ -240,10 +242,10 @@ print("Success: Powered", given["action"].upper())
 """
 
 
-def fence_agent(place: Path, python: str) -> Path:
+def fence_agent(place: Path) -> Path:
     """A program that speaks the FenceAgentAPI; outlet 3 is on. Its password is sesame."""
     (place / "3").write_text("on")
     program = place / "fence_played"
-    program.write_text(FENCE_AGENT.format(python=python, place=place))
+    program.write_text(FENCE_AGENT.format(shebang=SHEBANG, place=place))
     program.chmod(program.stat().st_mode | stat.S_IXUSR)
     return program

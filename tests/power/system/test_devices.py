@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import socket
-import sys
 import time
 from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping
@@ -209,7 +208,7 @@ def test_a_challenge_of_another_kind_is_told(challenge: str, said: str) -> None:
 
 
 def fencing(place: Path, *secrets: str) -> FenceOutlet:
-    program = fence_agent(place, sys.executable)
+    program = fence_agent(place)
     return FenceOutlet(
         FenceAgent(str(program), (("ip", "192.0.2.1"), ("plug", "3")), "secret"), "\n".join(secrets or ["password=sesame"])
     )

@@ -25,6 +25,7 @@ from picluster.provision.remote.node import STATE, Node
 from picluster.provision.remote.step_context import Work
 from picluster.provision.remote.steps.units import settle
 from picluster.provision.steps import Blob, Step, encoded
+from tests.support.python import SHEBANG
 
 __all__ = ["OWN", "Pretended", "Session", "everything", "make_wheel"]
 
@@ -187,7 +188,7 @@ class Pretended:
         """A program of that name does this from now on."""
         program = self.programs / name
         program.unlink(missing_ok=True)
-        program.write_text(f"#!{sys.executable} -IS\nHOME, ROOT = {str(self.home)!r}, {str(self.root)!r}\n{text}")
+        program.write_text(f"{SHEBANG}\nHOME, ROOT = {str(self.home)!r}, {str(self.root)!r}\n{text}")
         program.chmod(0o755)
 
     def unit(self, name: str, *, enabled: str = "disabled", active: str = "inactive", stale: bool = False) -> None:

@@ -1,9 +1,9 @@
 """A real sshd on loopback, with its own configuration, host keys and accounts; ended by its pid.
 
-Where the tests are root's, it runs in a mount namespace of its own, in which there is one more account, `pi`. Otherwise
-it is the tests' own account that logs in. What a login finds in its PATH is a directory of this module's, with a stand-in
-for sudo, which takes a password on its standard input as `sudo -S` does, and one for python3, which is the other end of
-the protocol.
+It runs in a mount namespace of its own, in which there is an account `pi`: one more where the tests are root's, otherwise
+another name for their own. Where the system forbids an ordinary user that, the tests' own account logs in as it is.
+What a login finds in its PATH is a directory of this module's, with a stand-in for sudo, which takes a password on its
+standard input as `sudo -S` does, and one for python3, which is the other end of the protocol.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ from __future__ import annotations
 import functools
 import getpass
 import os
+import pwd
 import shutil
 import signal
 import socket
 import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -23,20 +23,23 @@ from pathlib import Path
 from typing import Self
 
 import paramiko
+import pytest
 
 from picluster.provision.ssh.keys import make_key_pair
 from picluster.provision.trust.host_key import HostKey
-from tests.needs import lack, need, program
+from tests.needs import lack, program
 from tests.patience import until
+from tests.support.python import PYTHON_WORD
 
 __all__ = ["PI", "Sshd", "free_port", "reason_to_skip", "running"]
 
 ROOTED = os.getuid() == 0
-PI = "pi" if ROOTED else getpass.getuser()
 PI_NUMBER = 31_415
-PYTHON = next(path for path in ("/usr/bin/python3", sys.executable) if Path(path).exists())
+PYTHON = "/usr/bin/python3" if Path("/usr/bin/python3").exists() else PYTHON_WORD
 """The tests' own may lie where only root may look."""
 TOOLS = ("sh", "sleep", "cat", "head", "seq", "tr", "kill", "id", "false", "true")
+
+OWN_MOUNTS = ("unshare", "--mount", *(() if ROOTED else ("--map-current-user", "--keep-caps")))
 
 CONFIGURATION = """\
 ListenAddress 127.0.0.1:{port}
@@ -113,12 +116,26 @@ for line in heard:
 
 
 @functools.cache
+def has_own_accounts() -> bool:
+    """Whether a server can be shown another list of accounts than the machine's."""
+    trial = [*OWN_MOUNTS, "mount", "--bind", "/etc/passwd", "/etc/passwd"]
+    return not lack("unshare") and subprocess.run(trial, capture_output=True, check=False).returncode == 0
+
+
+PI = "pi" if ROOTED or has_own_accounts() else getpass.getuser()
+
+
+@functools.cache
 def reason_to_skip() -> str:
     """Why there can be no sshd here; empty where there can."""
     if lack("sshd"):
         return lack("sshd")
-    if ROOTED and subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False, timeout=10).returncode:
+    if has_own_accounts():
+        return ""
+    if ROOTED:
         return "root may not make mount namespaces here"
+    if Path(pwd.getpwuid(os.getuid()).pw_shell).name in {"nologin", "false"}:
+        return "this account may not log in, and the system forbids user namespaces"
     return ""
 
 
@@ -194,9 +211,13 @@ class Sshd:
 
     def _command(self) -> list[str]:
         sshd = [program("sshd"), "-D", "-e", "-f", str(self.file)]
-        if not ROOTED:
+        if not has_own_accounts():
             return sshd
-        # The first line of a name counts: nothing of root's own shell and home is in the way.
+        # The first line of a name counts: nothing of the account's own shell and home is in the way.
+        if not ROOTED:
+            (self.place / "passwd").write_text(f"{PI}:x:{os.getuid()}:{os.getgid()}::{self.place}:/bin/sh\n")
+            script = 'mount --bind "$0" /etc/passwd && exec setpriv --inh-caps=-all "$@"'
+            return [*OWN_MOUNTS, "sh", "-c", script, str(self.place / "passwd"), *sshd]
         for name, lines in (
             ("passwd", f"root:x:0:0::{self.place}:/bin/sh\npi:x:{PI_NUMBER}:{PI_NUMBER}::{self.place}:/bin/sh\n"),
             ("shadow", "pi:*:19000::::::\n"),
@@ -206,7 +227,7 @@ class Sshd:
             'mount --bind "$1/passwd" /etc/passwd && mount --bind "$1/shadow" /etc/shadow && mount -t tmpfs none /run && '
             'mkdir /run/sshd && shift && exec "$@"'
         )
-        return ["unshare", "--mount", "--propagation", "private", "sh", "-c", script, "sh", str(self.place), *sshd]
+        return [*OWN_MOUNTS, "sh", "-c", script, "sh", str(self.place), *sshd]
 
     def _answers(self) -> bool:
         with suppress(OSError), socket.create_connection(("127.0.0.1", self.port), timeout=1):
@@ -217,7 +238,8 @@ class Sshd:
 @contextmanager
 def running(*authorized: str, kinds: Sequence[str] = ("ssh-ed25519",), more: str = "") -> Iterator[Sshd]:
     """One in a place of its own. `more` are lines of its configuration."""
-    need("sshd")
+    if reason_to_skip():
+        pytest.skip(reason_to_skip())
     with tempfile.TemporaryDirectory() as name:
         Path(name).chmod(0o755)
         sshd = Sshd(Path(name), authorized, kinds)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import socket
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -17,6 +16,7 @@ from picluster.provision.ssh.user_config import Configuration
 from picluster.provision.steps import Blob
 from tests.provision.ssh.scene import ALONE, HASTE, IMPATIENCE, Controller, admitted, within
 from tests.provision.ssh.sshd import PI, Sshd, free_port, reason_to_skip, running
+from tests.support.python import PYTHON_WORD
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(reason_to_skip()), reason=reason_to_skip())]
 
@@ -171,7 +171,7 @@ def test_a_jump_host_that_is_known_by_another_name_in_another_file(tmp_path: Pat
 
 def test_a_proxy_command_of_the_users(tmp_path: Path, sshd: Sshd) -> None:
     (tmp_path / "relay.py").write_text(RELAY)
-    text = f"Host pi1\n  ProxyCommand {sys.executable} {tmp_path}/relay.py %h %p\n{ALONE}"
+    text = f"Host pi1\n  ProxyCommand {PYTHON_WORD} {tmp_path}/relay.py %h %p\n{ALONE}"
     controller = admitted(Controller(tmp_path, configuration=Configuration(text)), sshd)
     shell = controller.connect(sshd.port, hosts=["192.0.2.7"], patience=HASTE)
     said: list[str] = []

@@ -1,7 +1,6 @@
 """`picluster edit`: the real node program on a directory, and a real editor."""
 
 import shutil
-import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,6 +15,7 @@ from picluster.services.commands.edit import edit
 from picluster.services.volume_files import VolumeFiles, locate
 from tests.controller.shells import Answering, ChildShell, Heard
 from tests.provision.remote.stage import Pretended
+from tests.support.python import PYTHON_WORD
 
 INVENTORY = load(
     """
@@ -74,7 +74,7 @@ def test_the_editor_changes_a_file_which_keeps_its_mode(node, files, monkeypatch
 def test_a_change_by_the_service_is_not_overwritten_and_the_owner_keeps_theirs(node, files, monkeypatch):
     file = node.put("/srv/app/a.yaml", "old")
     both = f"import sys; open(sys.argv[1], 'w').write('mine'); open('{file}', 'w').write('theirs')"
-    monkeypatch.setenv("VISUAL", f'{sys.executable} -c "{both}"')
+    monkeypatch.setenv("VISUAL", f'{PYTHON_WORD} -c "{both}"')
     with pytest.raises(PiclusterError, match=r"changed on the node meanwhile\. Your version is in ") as refusal:
         edit(files, locate(APP, "a.yaml"), None)
     kept = Path(str(refusal.value).split()[-1])
