@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
 
 import pytest
+from hypothesis import HealthCheck, settings
 
-from tests import own_network
+from tests import own_network, surroundings
 
 pytest_plugins = ["tests.needs", "tests.started_programs"]
 
@@ -23,6 +25,14 @@ def pytest_configure() -> None:
     for number in (signal.SIGHUP, signal.SIGQUIT):
         if signal.getsignal(number) is signal.SIG_IGN:
             signal.signal(number, lambda *_: None)
+
+
+def pytest_sessionstart() -> None:
+    """By now pytest has set up its own output by the person's settings."""
+    surroundings.tidy(os.environ)
+    # By default an example fails if it takes 200 ms, as any may on a busy machine.
+    settings.register_profile("patient", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+    settings.load_profile("patient")
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

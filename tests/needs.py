@@ -6,9 +6,11 @@ import shutil
 
 import pytest
 
+from picluster.core.portable.host import drop_closed_folders
 from tests import programs
 
 REASON = re.compile(r"needs (?P<root>root)?(?: and )?(?:the packages (?P<packages>.+))?$")
+NO_HISTORY = "needs the project's history"
 
 
 def lack(*names):
@@ -31,21 +33,20 @@ def program(name):
     return shutil.which(name, path=programs.PATH)
 
 
-def closing_line(reasons, *, has_apt):
-    """How many tests were left out, by the reason of each, and what to do about it."""
+def closing_line(reasons, *, has_apt, without_long=False):
+    """How many tests were left out, by the reason of each, and how to get them; empty if none was."""
     found = [match for match in map(REASON.search, reasons) if match and any(match.groups())]
     packages = sorted({package for match in found for package in (match["packages"] or "").split()})
-    without_program = sum(bool(match["packages"]) for match in found)
-    without_root = sum(bool(match["root"]) and not match["packages"] for match in found)
-    counts = {"for missing programs": without_program, "for lack of root": without_root}
-    counts["that this machine cannot run (ARGS=-rs says why)"] = len(reasons) - without_program - without_root
-    line = f"{len(reasons)} {'test was' if len(reasons) == 1 else 'tests were'} left out: "
-    line += ", ".join(f"{count} {why}" for why, count in counts.items() if count)
-    if not packages:
-        return line
-    if has_apt:
-        return f"{line}. To install the programs, without starting a daemon: sudo make programs"
-    return f"{line}. On Debian, the programs come with: apt install {' '.join(packages)}"
+    install = "sudo make programs, which starts no daemon" if has_apt else f"on Debian: apt install {' '.join(packages)}"
+    counts = {
+        f"for missing programs ({install})": sum(bool(match["packages"]) for match in found),
+        "for lack of root (sudo make test)": sum(bool(match["root"]) and not match["packages"] for match in found),
+        "for lack of history (a whole git clone)": sum(reason.endswith(NO_HISTORY) for reason in reasons),
+    }
+    counts["that this machine cannot run (ARGS=-rs says why)"] = len(reasons) - sum(counts.values())
+    parts = [f"{count} {why}" for why, count in counts.items() if count]
+    parts += ["the long ones (make scenarios; sudo make machines)"] if without_long else []
+    return f"Tests left out: {', '.join(parts)}" if parts else ""
 
 
 def pytest_addoption(parser):
@@ -54,6 +55,7 @@ def pytest_addoption(parser):
 
 def pytest_configure():
     os.environ["PATH"] = programs.PATH
+    drop_closed_folders()  # as the command does at its start
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -74,5 +76,8 @@ def pytest_unconfigure(config):
     reporter = config.pluginmanager.get_plugin("terminalreporter")
     if reporter is None or hasattr(config, "workerinput"):
         return
-    if reasons := [report.longrepr[2] for report in reporter.stats.get("skipped", ())]:
-        reporter.write_line(closing_line(reasons, has_apt=programs.has_apt()))
+    reasons = [report.longrepr[2] for report in reporter.stats.get("skipped", ())]
+    whole = config.args_source is config.ArgsSource.TESTPATHS and "passed" in reporter.stats
+    without_long = whole and "not scenario" in config.getoption("markexpr")
+    if line := closing_line(reasons, has_apt=programs.has_apt(), without_long=without_long):
+        reporter.write_line(line)

@@ -6,10 +6,11 @@ The first process of a run enters it, and all others inherit it. What has to be 
 """
 
 import os
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace, leave_network
+from tests.surroundings import proxied
 
 OUTSIDE = "PICLUSTER_TESTS_OUTSIDE"
 """The path of the network in which the run was started, for the processes that inherit the other one."""
@@ -33,8 +34,8 @@ def enter():
 @contextmanager
 def outside():
     """Within the block this thread is in the network in which the run was started: for fetching packages."""
-    if OUTSIDE not in os.environ:
-        yield
-        return
-    with NetworkNamespace(os.open(os.environ[OUTSIDE], os.O_RDONLY | os.O_CLOEXEC)) as home, home.entered():
+    with proxied(), ExitStack() as stack:
+        if OUTSIDE in os.environ:
+            home = stack.enter_context(NetworkNamespace(os.open(os.environ[OUTSIDE], os.O_RDONLY | os.O_CLOEXEC)))
+            stack.enter_context(home.entered())
         yield

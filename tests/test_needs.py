@@ -13,10 +13,16 @@ def test_the_reason_names_root_and_the_packages(monkeypatch):
     monkeypatch.setattr(os, "geteuid", lambda: 1_000)
     assert needs.lack("git") == ""
     reasons = [needs.lack("git", "root"), needs.lack("root", "btrfs"), needs.lack("sshd"), "no VLANs"]
-    line = needs.closing_line(reasons, has_apt=True)
-    assert line.startswith("4 tests were left out: 2 for missing programs, 1 for lack of root, 1 that this machine")
-    assert line.endswith("sudo make programs")
-    assert needs.closing_line(reasons, has_apt=False).endswith("apt install btrfs-progs openssh-server")
+    assert needs.closing_line([*reasons, needs.NO_HISTORY], has_apt=True) == (
+        "Tests left out: 2 for missing programs (sudo make programs, which starts no daemon), 1 for lack of root (sudo make "
+        "test), 1 for lack of history (a whole git clone), 1 that this machine cannot run (ARGS=-rs says why)"
+    )
+    assert "(on Debian: apt install btrfs-progs openssh-server)" in needs.closing_line(reasons, has_apt=False)
+
+
+def test_a_run_without_skips_names_the_long_tests_if_it_has_left_them_out():
+    assert needs.closing_line([], has_apt=True) == ""
+    assert "(make scenarios; sudo make machines)" in needs.closing_line([], has_apt=True, without_long=True)
 
 
 def test_a_program_has_to_be_in_the_list():

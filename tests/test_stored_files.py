@@ -6,8 +6,6 @@ import json
 import os
 import subprocess
 import sys
-import tarfile
-from pathlib import Path
 
 import pytest
 
@@ -27,11 +25,10 @@ from picluster.provision.remote.undo import undo
 from picluster.provision.secrets import open_secrets
 from picluster.services.containers.image_choice import read_notes
 from picluster.volumes.system.record_file import RecordFile
-from tests.needs import need
+from tests.support.releases import unpack_release
 
 RELEASED = "afcb0a0"
 """0.1.0."""
-HERE = Path(__file__).parents[1]
 INVENTORY = """\
 [cluster]
 name = "home"
@@ -70,15 +67,7 @@ boot.remember_standby(True)
 def released(tmp_path_factory):
     """A directory in which that release has worked: a controller's, with a node's root in `node`."""
     program, place = tmp_path_factory.mktemp("program"), tmp_path_factory.mktemp("desk")
-    packed = program / "picluster.tar"
-    need("git")
-    git = ["git", "-c", "safe.directory=*"]
-    if subprocess.run([*git, "cat-file", "-e", RELEASED], cwd=HERE, capture_output=True, check=False).returncode:
-        pytest.skip("this copy of the project has no history")
-    command = [*git, "archive", f"--output={packed}", RELEASED, "picluster"]
-    subprocess.run(command, cwd=HERE, check=True)
-    with tarfile.open(packed) as archive:
-        archive.extractall(program, filter="data")
+    unpack_release(RELEASED, program)
 
     def run(*words):
         environment = {**os.environ, "PYTHONPATH": str(program)}

@@ -8,7 +8,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path, PureWindowsPath
 
-__all__ = ["LINUX", "NAME", "WINDOWS", "is_wsl2", "on_desktop"]
+__all__ = ["LINUX", "NAME", "WINDOWS", "drop_closed_folders", "is_wsl2", "on_desktop"]
 
 LINUX: bool = sys.platform == "linux"
 WINDOWS: bool = sys.platform == "win32"
@@ -22,6 +22,23 @@ def is_wsl2() -> bool:
         if "microsoft-standard" in Path("/proc/sys/kernel/osrelease").read_text(encoding="ascii", errors="replace"):
             return True
     return LINUX and "WSL_INTEROP" in os.environ
+
+
+def drop_closed_folders() -> None:
+    """Remove from PATH the folders that this user may not search, such as root's after `su`. With one of them, a program
+    that is not installed is reported as "Permission denied" (man 3 execvp)."""
+    folders = os.get_exec_path()
+    usable = [folder for folder in folders if not _is_closed(folder)]
+    if usable != folders:
+        os.environ["PATH"] = os.pathsep.join(usable) or os.defpath
+
+
+def _is_closed(folder: str) -> bool:
+    try:
+        os.stat(os.path.join(folder, os.curdir))  # noqa: PTH116, PTH118  pathlib would drop the dot
+    except OSError as error:
+        return isinstance(error, PermissionError)
+    return False
 
 
 def on_desktop(path: Path) -> str:

@@ -2,20 +2,16 @@
 
 import shutil
 import signal
-import subprocess
-import tarfile
-import tempfile
 from functools import partial
-from pathlib import Path
 
 from picluster.agent.system.control import ask
 from picluster.lab.booted import disk
 from picluster.lab.booted.machines import MachineWorld
 from tests.machines.support.stage import machines
+from tests.support.releases import unpack_release
 
 RELEASED = "afcb0a0"
 """0.1.0."""
-HERE = Path(__file__).parents[3]
 LIBRARY = "/opt/picluster/lib/picluster"
 
 
@@ -26,12 +22,7 @@ class ReleasedWorld(MachineWorld):
         super()._write_shared()
         library = self._shared / LIBRARY.lstrip("/")
         shutil.rmtree(library)
-        with tempfile.TemporaryFile() as archive:
-            command = ["git", "-c", "safe.directory=*", "archive", RELEASED, "picluster"]
-            subprocess.run(command, cwd=HERE, stdout=archive, check=True)
-            archive.seek(0)
-            with tarfile.open(fileobj=archive) as packed:
-                packed.extractall(library.parent, filter="data")
+        unpack_release(RELEASED, library.parent)
 
 
 def upgrade(stage, name):
