@@ -20,7 +20,7 @@ from picluster import __version__
 from picluster.cli.systems import NODE_LIBRARIES, refusal
 from picluster.cli.verbs import ANOTHER_WORD, GROUPS, VERBS, module_of
 from picluster.core.portable.console import prepare_output
-from picluster.core.portable.host import WINDOWS
+from picluster.core.portable.host import WINDOWS, drop_closed_folders
 from picluster.errors import PiclusterError
 
 PAGE = re.compile(r"docs/(?:[a-z]+/)?([a-z-]+)\.md|(hardware)\.md")
@@ -66,6 +66,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     words = list(sys.argv[1:] if arguments is None else arguments)
     program = " ".join(["picluster", *[word for word in words[:1] if word in VERBS]])
     prepare_output()
+    drop_closed_folders()
     try:
         code = obey(words)
         if sys.stdout is not None:
