@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from picluster.core.model.containers import VOLUME_CLIENT, Container, place_of
+from picluster.core.model.containers import Container, place_of
 from picluster.core.model.inventory import Inventory, Node
-from picluster.core.model.services import Run, Service, drain_unit, slice_of, start_condition
+from picluster.core.model.services import Run, Service, drain_unit, slice_of
 from picluster.core.units import MEGABYTE
 from picluster.provision.facts import Question
 from picluster.provision.node_context import NodeContext, NodeImage, services_of
-from picluster.provision.resources import HEADING, Resource, TextFile
+from picluster.provision.resources import Resource, TextFile
 from picluster.provision.settings import Packages
 from picluster.services.containers.container_mounts import STARTER, STARTER_TEXT, mounts_of
 from picluster.services.containers.install import (
@@ -39,6 +39,7 @@ from picluster.services.install.service_resources import (
     Once,
     ServiceFile,
     drop_in_path,
+    drop_in_text,
     file_entry,
     listed,
     unit_entry,
@@ -247,27 +248,7 @@ def _path(service: Service, path: str) -> str:
 
 
 def _drop_in(service: Service) -> DropIn:
-    """The condition runs as root, outside the service's sandbox (the plus sign, man 5 systemd.service): otherwise a service
-    without access to /run could never start."""
-    lines = (
-        "[Service]",
-        f"ExecCondition=+{start_condition(service.name)}",
-        f"Slice={slice_of(service.name)}",
-        f"TimeoutStartSec={service.start_s}",
-        f"TimeoutStopSec={service.stop_s}",
-        *(
-            f"ExecStartPre=+{VOLUME_CLIENT} open {volume.name} {service.name}"
-            for volume in service.volumes
-            if volume.is_copied
-        ),
-        *(
-            f"ExecStopPost=+{VOLUME_CLIENT} close {volume.name} {service.name}"
-            for volume in service.volumes
-            if volume.is_copied
-        ),
-    )
-    text = "".join(f"{line}\n" for line in lines)
-    return DropIn(PART, drop_in_path(service.unit), f"{HEADING}{text}".encode(), unit=service.unit)
+    return DropIn(PART, drop_in_path(service.unit), drop_in_text(service).encode(), unit=service.unit)
 
 
 def _is_of_another_unit(file: ServiceFile) -> bool:
