@@ -209,7 +209,10 @@ def addressed(draft: Draft, around: Around) -> Draft:
         return draft
     if around.way is None or str(around.way.address.network) != draft.subnet:
         return with_address(draft, candidates[0], "not checked whether it is in use")
-    found, by_arp = occupied(around.way.interface, candidates, ASK_S)
+    found, by_arp = occupied(around.way.interface, [*candidates, around.way.gateway], ASK_S)
+    if not by_arp and around.way.gateway not in found:  # macOS hides the network from a program without the permission
+        tell(f"cannot tell whether {candidates[0]} is in use: this machine's neighbour table lacks even the router")
+        return with_address(draft, candidates[0], "not checked whether it is in use")
     free = next((one for one in candidates if one not in found), None)
     how = "asked by ARP" if by_arp else f"by this machine's neighbour table{'; root can ask by ARP' if LINUX else ''}"
     tell(f"{free} is free ({how})" if free else "found no free address at the end of the subnet")

@@ -9,11 +9,13 @@ Text from the server is quoted without control characters, since it is not trust
 
 from __future__ import annotations
 
+import errno
 import socket
 
 import paramiko
 from paramiko.ssh_exception import IncompatiblePeer
 
+from picluster.core.portable.host import LOCAL_NETWORK, NAME
 from picluster.provision.ssh.transport import Patience, WatchedTransport
 from picluster.provision.ssh.user_config import Route
 
@@ -33,7 +35,7 @@ HANGS = (
 LOOK = "see journalctl -u ssh there"
 
 
-def no_answer(route: Route, error: OSError, patience: Patience) -> str:
+def no_answer(route: Route, error: OSError, patience: Patience, system: str = NAME) -> str:
     """TCP did not connect."""
     where = _place(route)
     if isinstance(error, TimeoutError):
@@ -42,7 +44,8 @@ def no_answer(route: Route, error: OSError, patience: Patience) -> str:
         return f"{where} refused the connection: the machine runs, but no SSH server; enable SSH on it"
     if isinstance(error, socket.gaierror):
         return f"found no address for {route.host} ({error.strerror}); check that it is switched on, and in this network"
-    return f"no route to {where}: {error.strerror or error}"
+    hint = f". If it is switched on, {LOCAL_NETWORK}" if system == "macOS" and error.errno == errno.EHOSTUNREACH else ""
+    return f"no route to {where}: {error.strerror or error}{hint}"
 
 
 def no_way_through(route: Route, gateway: WatchedTransport, error: Exception, patience: Patience) -> str:
