@@ -114,4 +114,6 @@ class ClientFeed:
         """The node that answers the client now; empty: none. All waiting records are read first, since old ones would show
         an outage that does not exist."""
         self.pump(timeout_s)
-        return self.ledger.answering(time.monotonic_ns())
+        now_ns = time.monotonic_ns()
+        self.pump()  # this process may have waited for a CPU since the last read
+        return self.ledger.answering(now_ns)

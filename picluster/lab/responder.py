@@ -14,6 +14,8 @@ import socket
 import sys
 from collections.abc import Sequence
 
+from picluster.core.system.realtime import take_priority
+
 __all__ = ["main"]
 
 IP_FREEBIND, IPV6_FREEBIND = 15, 78
@@ -47,6 +49,7 @@ def main(arguments: Sequence[str]) -> None:
     with selectors.DefaultSelector() as selector:
         for address in addresses:
             selector.register(listen(address, int(port)), selectors.EVENT_READ)
+        take_priority()  # as the client does: an answer that waits for a CPU would count as an outage
         print("ready", flush=True)
         while True:
             for key, _ in selector.select():

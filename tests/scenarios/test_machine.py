@@ -12,7 +12,7 @@ import pytest
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import limit_memory, read_only
 from picluster.errors import LabError
-from tests.scenarios.stage import WEB, Stage, scenario
+from tests.scenarios.stage import PATIENCE_S, WEB, Stage, scenario
 
 FOREIGN = ("foreign", "02:00:00:00:00:66")
 
@@ -56,7 +56,7 @@ def test_an_agent_cannot_start_where_it_cannot_write_and_says_so(stage: Stage) -
     with read_only(stage.world.directory / other):
         stage.world.start_agent(other)
         with pytest.raises(LabError, match="has ended by itself"):
-            stage.go_on(5.0)
+            stage.go_on(PATIENCE_S)
     assert stage.said(other, "Read-only file system")
     stage.world.end_agent(other)
     stage.play("an agent starts once its /run can be written", lambda: stage.world.start_agent(other), moves=False)
