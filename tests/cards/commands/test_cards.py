@@ -137,7 +137,7 @@ def test_who_is_not_root_goes_on_by_sudo(home: Path, image: Path, card: Path, tm
         [*nobody, *PICLUSTER, *words], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60, check=False
     )
     assert alone.returncode == 2
-    assert "only root may write cards. Run: sudo /" in alone.stderr
+    assert "only root may write cards. Run: sudo /" in alone.stderr.replace("'", "")
     done = typing(words, card.name, nobody)
     assert done.returncode == 0, done.stderr
     assert f"✓ {card} is ready for pi1" in done.stdout

@@ -17,6 +17,7 @@ from picluster.cards.system.downloads import TRIES, Web
 from picluster.cards.system.image_cache import ImageCache
 from picluster.errors import ImageError
 from picluster.lab.processes import environment
+from tests.patience import PATIENCE_S
 from tests.support.web_server import CERTIFICATE, Page, Server, serving
 
 DATA = random.Random(5).randbytes(300_000)
@@ -245,6 +246,7 @@ def test_who_does_not_speak_http_is_given_up(said: bytes, cache: ImageCache) -> 
                 connection.sendall(said)
 
     with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(PATIENCE_S)
         thread = threading.Thread(target=speak, args=(listener,), daemon=True)
         thread.start()
         url = f"http://127.0.0.1:{listener.getsockname()[1]}/{NAME}"

@@ -20,7 +20,7 @@ def test_who_is_not_root_is_told_the_whole_command_and_never_to_end_a_lab_that_i
     monkeypatch.setattr("sys.argv", ["/home/me/venv/bin/picluster", "lab", *words])
     assert main(["lab", *words]) == 2
     told = capsys.readouterr().err
-    assert "a lab needs root. Run: sudo /" in told
+    assert "a lab needs root. Run: sudo /" in told.replace("'", "")
     assert told.rstrip().endswith(" ".join(["lab", *words]))
 
 

@@ -75,7 +75,7 @@ def test_whoever_waits_is_told_when_the_shell_is_closed(shell: SshShell) -> None
 
     threading.Thread(target=hang_up, daemon=True).start()
     with pytest.raises(AccessError, match="broke: it was closed from this side"):
-        within(20, lambda: shell.run("echo; sleep 600", lambda _: began.set()))
+        within(20, lambda: shell.run("echo; while sleep 1; do printf .; done", lambda _: began.set()))
 
 
 def test_a_server_that_says_goodbye_is_quoted(tmp_path: Path) -> None:
