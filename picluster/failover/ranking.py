@@ -40,7 +40,7 @@ def order(
 ) -> dict[str, list[str]]:
     """The candidates of each vacant address in their rank: first by healthy services, then by the data of these, then by a
     link without loss, then by higher priority, then by fewer addresses, then by name. So where the services are well
-    nowhere, such as right after a boot, the address waits for them at their data.
+    nowhere, such as right after the first `up`, the address waits for them at their first data.
 
     `load` is how many addresses each node holds now. Vacant addresses are assigned in the order of their names, and each one
     counts for the next: so the addresses of a failed node are spread over the others.
@@ -54,6 +54,7 @@ def order(
             key=lambda name: (
                 floating.name in peers[name].unable,
                 not floating.is_home(name),
+                floating.name in peers[name].unable and name != floating.first_home,
                 peers[name].lossy,
                 -(floating.priority_of(name) or 0),
                 counts.get(name, 0),

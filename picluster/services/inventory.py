@@ -66,9 +66,11 @@ def with_leases(
     """The addresses with what their services require: timers of their own, and the nodes that keep the data."""
     alone = {service.address for service in services if service.run is Run.ONCE}
     copied = {service.address for service in services if service.moving_volumes}
+    firsts = {service.address: volume.nodes[0] for service in services for volume in service.volumes if volume.is_copied}
     return tuple(
         replace(
             floating,
+            first_home=firsts.get(floating.name, ""),
             once=floating.name in alone,
             copied=floating.name in copied,
             timing=_own_timing(floating, sections[floating.name], alone, timing),

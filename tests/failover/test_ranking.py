@@ -71,3 +71,11 @@ def test_a_node_with_a_lossy_link_goes_last_unless_only_it_can_run_the_services(
     assert ranking.preferred(web, "pi2", peers, 10) is None
     peers["pi2"] = replace(WELL, unable=frozenset({"web"}))
     assert ranking.order([web], peers, {}, {})["web"] == ["pi1", "pi2"]
+
+
+def test_an_address_whose_services_have_never_run_waits_at_their_first_data() -> None:
+    """Another node with a copy would get the lease, and refuse the start."""
+    new = replace(floating(), homes=("pi2", "pi3"), first_home="pi3")
+    unable = replace(WELL, unable=frozenset({"web"}))
+    assert ranking.order([new], dict.fromkeys(EVERYBODY, unable), {"pi3": 2}, {})["web"] == ["pi3", "pi2", "pi1"]
+    assert ranking.order([new], EVERYBODY, {"pi3": 2}, {})["web"] == ["pi2", "pi3", "pi1"]

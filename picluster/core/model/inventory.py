@@ -73,6 +73,8 @@ class FloatingAddress:
     """Whether the power of a silent holder is switched off, so that the takeover need not wait for the end of its lease."""
     copied: bool = False
     """Whether its services have data that other nodes get: the next holder has to have all of it before a planned move."""
+    first_home: str = ""
+    """The candidate on which that data begins."""
 
     @cached_property
     def candidate_names(self) -> tuple[str, ...]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-__all__ = ["NOTES_DIR", "closing_note", "size_note"]
+__all__ = ["NOTES_DIR", "closing_note", "opening_note", "opening_text", "read_opening", "size_note"]
 
 NOTES_DIR = "/run/picluster-volumes"
 
@@ -10,6 +10,23 @@ NOTES_DIR = "/run/picluster-volumes"
 def closing_note(volume: str) -> str:
     """While the last changes of a closed volume are being sent: until when that is to be believed (CLOCK_BOOTTIME, ns)."""
     return f"{volume}.closing"
+
+
+def opening_note(volume: str) -> str:
+    """From a service's request for the volume until it has got it, so while the service's own program has not been started.
+    Its text is `opening_text`."""
+    return f"{volume}.opening"
+
+
+def opening_text(since_ns: int, cause: str = "", *, refused: bool = False) -> str:
+    """`since_ns` is CLOCK_BOOTTIME; `cause` is why it waits, or was refused."""
+    return f"{since_ns} {'refused' if refused else 'waiting'} {cause}"
+
+
+def read_opening(text: str) -> tuple[int, str, bool] | None:
+    """The arguments of `opening_text`; None for any other text."""
+    since, kind, cause = (*text.split(" ", 2), "", "")[:3]
+    return (int(since), cause, kind == "refused") if since.isdecimal() else None
 
 
 def size_note(volume: str) -> str:

@@ -8,7 +8,7 @@ the kernel has to work.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, replace
 from typing import Protocol
 
@@ -29,10 +29,11 @@ from picluster.core.model.executor_messages import (
     Task,
 )
 from picluster.core.model.services import NEEDED_SIGKILL, ServiceReport, ServiceState
-from picluster.core.model.volume_notes import closing_note
+from picluster.core.model.volume_notes import closing_note, opening_note
 from picluster.services.daemon.start_permits import Permits
 from picluster.services.rules.endings import Endings, told_result
 from picluster.services.rules.lifecycle import GONE, Effect, Kill, Permit, Reset, Start, Stop, Tenancies, UnitView
+from picluster.services.rules.obstacles import Obstacles
 
 __all__ = ["Executor", "World"]
 
@@ -43,6 +44,7 @@ STATUS_NS = 2_000_000_000
 PODMAN_S = 2
 """Podman kills a container so long before its `stop_s` is over."""
 UNCHECKED = "its copy was not checked yet"
+FULL_CARD = "its card is full"
 UNKNOWN = "unknown"
 """The state of a unit until systemd has answered."""
 
@@ -93,6 +95,7 @@ class World:
     """A property of a unit; None until systemd has answered."""
     own_note: Callable[[str], str] = lambda _service: ""
     """What a service that runs notes about itself."""
+    is_card_full: Callable[[], bool] = lambda: False
 
 
 class Executor:
@@ -107,6 +110,7 @@ class Executor:
         self._draining: dict[str, Drain] = {}
         """By address, the requests that are under way."""
         self._endings: dict[str, Endings] = defaultdict(Endings)
+        self._obstacles: dict[str, Obstacles] = defaultdict(Obstacles)
         self._reasons: dict[str, str] = {}
         """By service, why it last failed."""
         self._full: dict[str, str] = {}
@@ -156,6 +160,8 @@ class Executor:
             case Hold():
                 self._maintain(on=request.maintenance)
                 self._guard(request.tasks)
+                for task in () if self._lifecycle.holds(request.address) else request.tasks:
+                    self._forget_failures(task.name)
                 return self._lifecycle.hold(request.address, request.until_ns, request.tasks)
             case Extend():
                 return self._lifecycle.extend(request.address, request.until_ns)
@@ -200,12 +206,16 @@ class Executor:
         task = self._tasks.get(service)
         if task is None or task.stopped or self._maintenance:
             return ()
-        self._endings[service].forget_crashes()
+        self._forget_failures(service)
         if task.once:
             return self._lifecycle.restart(service, self._world.now_ns())
         self._world.tell(f"restarts {service} ({task.unit})")
         self._world.systemd.restart(task.unit)
         return ()
+
+    def _forget_failures(self, service: str) -> None:
+        self._endings[service].forget_crashes()
+        self._obstacles[service].dismiss_refusal(self._world.now_ns())
 
     def _look(self) -> dict[str, UnitView]:
         systemd = self._world.systemd
@@ -228,17 +238,46 @@ class Executor:
     def _view(self, task: Task, now_ns: int) -> UnitView:
         world, endings = self._world, self._endings[task.name]
         state = world.systemd.state(task.unit) or UNKNOWN
+        obstacles = self._find_obstacles(task, now_ns, state)
         restarts = world.detail(task.unit, "NRestarts") if state in ("active", "activating") else None
-        if endings.count(now_ns, int(restarts) if restarts else None) and state == "active":
+        if (
+            endings.count(now_ns, int(restarts) if restarts else None, has_run=not obstacles.is_waiting)
+            and state == "active"
+        ):
             state = "activating"  # it has restarted between two looks
         endings.follow_stop(now_ns, state, max(1, task.stop_s - PODMAN_S) if task.image else task.stop_s)
         if state == "failed" and endings.was_just_killed(now_ns):
             state = "inactive"
-        if task.stopped or self._maintenance:
+        if task.stopped or self._maintenance or obstacles.cause:
             endings.forget_crashes()
         if crashing := endings.keeps_crashing(now_ns):
             self._reasons[task.name] = crashing
-        return UnitView(state, world.processes.pids(task.name), self._is_sending(task, now_ns), crashing=bool(crashing))
+        pids, is_sending = world.processes.pids(task.name), self._is_sending(task, now_ns)
+        return UnitView(state, pids, is_sending, crashing=bool(crashing), blocked=bool(obstacles.cause))
+
+    def _find_obstacles(self, task: Task, now_ns: int, state: str) -> Obstacles:
+        obstacles, is_active = self._obstacles[task.name], state in ("active", "reloading")
+        was_blocked = bool(obstacles.cause)
+        notes = () if is_active else (self._world.volume_note(opening_note(volume)) or "" for volume in task.volumes)
+        obstacles.update(now_ns, next(self._lacks(task, state), ""), notes)
+        if was_blocked and not obstacles.cause:
+            self._lifecycle.unblock(task.name)
+        return obstacles
+
+    def _lacks(self, task: Task, state: str) -> Iterator[str]:
+        """What this board lacks for the service."""
+        world = self._world
+        yield from (f"no {device}" for device in task.devices if not world.exists(device))
+        if task.image and not world.exists(task.image):
+            yield "no image; run picluster up"
+        if task.memory_mb > world.memory_mb:
+            yield f"needs {task.memory_mb} MB of memory, and this board has {world.memory_mb}"
+        # Podman writes to the card at each start. Other programs may do without, so only their failures are put down to it.
+        has_failed = state == "failed" or self._obstacles[task.name].cause == FULL_CARD
+        if task.once and state not in ("active", "reloading") and (task.image or has_failed) and world.is_card_full():
+            yield FULL_CARD
+        notes = map(world.volume_note, task.volumes)  # last, since a planned move can bring a copy up to date
+        yield from filter(None, (UNCHECKED if note is None else note for note in notes))
 
     def _learn_reason(self, task: Task) -> bool:
         """Of a unit that has failed; returns whether systemd has told it yet."""
@@ -302,21 +341,12 @@ class Executor:
             self._world.agent.say(Status(reports))
 
     def _judged(self, report: ServiceReport) -> ServiceReport:
-        """The report, with the state `MISSING` where this board lacks a device or memory that the service needs, and a note
+        """The report, with the state `MISSING` where something keeps the service from running on this board, and a note
         while there is one copy of its data."""
-        task = self._tasks[report.service]
-        missing = [f"no {device}" for device in task.devices if not self._world.exists(device)]
-        if task.image and not self._world.exists(task.image):
-            missing.append("no image; run picluster up")
-        if task.memory_mb > self._world.memory_mb:
-            missing.append(f"needs {task.memory_mb} MB of memory, and this board has {self._world.memory_mb}")
-        notes = map(self._world.volume_note, task.volumes)  # last, since a planned move can bring a copy up to date
-        missing += filter(None, (UNCHECKED if note is None else note for note in notes))
-        if not missing:
-            copies = "; ".join(dict.fromkeys(filter(None, map(self._world.volume_note, map(copies_note, task.volumes)))))
-            return replace(report, note=self._note(report, copies))
-        self._lifecycle.clear_failure(report.service)
-        return replace(report, state=ServiceState.MISSING, note=missing[0])
+        if cause := self._obstacles[report.service].cause:
+            return replace(report, state=ServiceState.MISSING, note=cause)
+        notes = map(self._world.volume_note, map(copies_note, self._tasks[report.service].volumes))
+        return replace(report, note=self._note(report, "; ".join(dict.fromkeys(filter(None, notes)))))
 
     def _note(self, report: ServiceReport, warnings: str) -> str:
         """`warnings` are those of the replicator, which knows the space of a volume only while that is open."""
@@ -328,6 +358,8 @@ class Executor:
         if report.state is ServiceState.RUNNING:
             return "; ".join(filter(None, (warnings, self._world.own_note(name))))
         killed = NEEDED_SIGKILL if self._endings[name].was_killed else ""
+        if report.state is ServiceState.STARTING and (delay := self._obstacles[name].delay):
+            return delay
         if report.state is not ServiceState.FAILED:
             return killed
         return "; ".join(filter(None, (killed or self._reasons.get(name), self._full.get(name))))

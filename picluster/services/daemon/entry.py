@@ -27,6 +27,9 @@ from picluster.volumes.system.replicator_socket import read_note
 
 __all__ = ["run_executor"]
 
+LEAST_FREE_BYTES = 20_000_000
+"""ext4 counts up to 16 MiB as free that it keeps for itself (s_resv_clusters in fs/ext4/super.c)."""
+
 
 def run_executor() -> None:
     """Run until a signal asks to stop. Raises OSError where the executor cannot start."""
@@ -52,6 +55,7 @@ def run_executor() -> None:
             own_note=own_note,
             detail=systemd.detail,
             end_wait=partial(end_wait, log=tell),
+            is_card_full=is_card_full,
         )
         executor = Executor(world)
         supervisor.ready()
@@ -70,6 +74,12 @@ def own_note(service: str) -> str:
             return file.read(NOTE_BYTES).decode(errors="ignore")
     except OSError:
         return ""
+
+
+def is_card_full() -> bool:
+    """For root, who may use reserved blocks. The kernel answers from memory."""
+    space = os.statvfs("/var/lib")
+    return space.f_bfree * space.f_frsize < LEAST_FREE_BYTES or (space.f_files > 0 and space.f_ffree == 0)
 
 
 def reset(_reason: str) -> None:

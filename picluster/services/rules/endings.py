@@ -38,6 +38,8 @@ def told_result(result: str, status: str) -> str:
     """Why a unit has failed; `status` is the exit code or signal of its main process. Empty if systemd does not tell."""
     if result == "exit-code" and status == "0":
         return "a command before or after its start has failed"
+    if result in ("signal", "core-dump") and status == "0":
+        return "a command before or after its start was killed"
     return RESULTS.get(result, "").format(status=status)
 
 
@@ -54,15 +56,18 @@ class Endings:
     _stopping_ns: int | None = None
     _stopped_ns: int = 0
 
-    def count(self, now_ns: int, restarts: int | None) -> bool:
-        """`restarts` is systemd's count of automatic restarts, if it is known. Returns whether there was a new one."""
+    def count(self, now_ns: int, restarts: int | None, *, has_run: bool = True) -> bool:
+        """`restarts` is systemd's count of automatic restarts, if it is known. Returns whether there was a new one. That is
+        a crash only if the program `has_run`."""
         before, self._restarts = self._restarts, self._restarts if restarts is None else restarts
         if before is None or restarts is None or restarts <= before:
             if before is None or (restarts is not None and restarts < before):
                 self._began_ns = now_ns  # systemd counts anew after a start by request
             return False
         run_ns, self._began_ns = now_ns - self._began_ns, now_ns
-        if run_ns >= LONG_RUN_NS or (self._crashes >= MOST_CRASHES and run_ns >= self._proof_ns):
+        if not has_run:
+            self.forget_crashes()
+        elif run_ns >= LONG_RUN_NS or (self._crashes >= MOST_CRASHES and run_ns >= self._proof_ns):
             self._crashes, self._longest_ns = 1, 0
         else:
             self._crashes += restarts - before

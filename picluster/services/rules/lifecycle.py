@@ -62,6 +62,8 @@ FORGET_NS = 3_600_000_000_000
 RETRY_NS, LONGEST_RETRY_NS = 12_000_000_000, 300_000_000_000
 """A failed service is started again after a pause that doubles each time. The first is longer than systemd's limit on
 starts (StartLimitIntervalSec)."""
+BLOCKED_RETRY_NS, LONGEST_BLOCKED_RETRY_NS = 3_000_000_000, 30_000_000_000
+"""The same for a service that is blocked. Only an attempt shows that the cause of a refusal has ended."""
 STATES = {
     "active": ServiceState.RUNNING,
     "reloading": ServiceState.RUNNING,
@@ -85,6 +87,8 @@ class UnitView:
     """Whether its last changes are still being sent to other nodes; that needs the lease."""
     crashing: bool = False
     """Whether systemd has to restart it again and again."""
+    blocked: bool = False
+    """Whether something else than its program keeps it from running (`picluster.services.rules.obstacles`)."""
 
     @property
     def alive(self) -> bool:
@@ -93,6 +97,10 @@ class UnitView:
     @property
     def lives(self) -> bool:
         return self.alive or self.state in ("active", "activating", "deactivating", "reloading")
+
+    @property
+    def is_settled(self) -> bool:
+        return self.state in ("active", "failed") or (self.blocked and self.state == "inactive")
 
 
 GONE = UnitView()
@@ -152,12 +160,19 @@ class _HeldAddress:
     retries: dict[str, tuple[int, int]] = field(default_factory=dict)
     """By service that has failed here, when it is started again, and after which pause."""
 
-    def is_retry_due(self, service: str, now_ns: int) -> bool:
-        """For a service that was started and has failed."""
+    def is_start_due(self, service: str, view: UnitView, now_ns: int) -> bool:
+        """The first attempt is made at once: a failure may be an earlier kill, and an obstacle may have just ended."""
+        if view.state not in ("inactive", "failed"):
+            return False
+        if self.asked.get(service, (None,))[0] is not Start or (view.state == "inactive" and not view.blocked):
+            return True
         due_ns, pause_ns = self.retries.get(service, (NOBODY, 0))
         if due_ns == NOBODY:
+            first_ns, most_ns = (
+                (BLOCKED_RETRY_NS, LONGEST_BLOCKED_RETRY_NS) if view.blocked else (RETRY_NS, LONGEST_RETRY_NS)
+            )
             has_run_long = now_ns - self.asked[service][1] > FORGET_NS
-            pause_ns = RETRY_NS if has_run_long or not pause_ns else min(2 * pause_ns, LONGEST_RETRY_NS)
+            pause_ns = first_ns if has_run_long or not pause_ns else min(2 * pause_ns, most_ns)
             due_ns = now_ns + pause_ns
         self.retries[service] = (NOBODY if now_ns >= due_ns else due_ns, pause_ns)
         return now_ns >= due_ns
@@ -169,6 +184,8 @@ class _HeldAddress:
 
     def in_vain(self, service: str, view: UnitView) -> bool:
         """Whether the service was started and does not run, or not for long."""
+        if view.blocked:
+            return False
         if view.crashing and not self.leaving:
             return True
         what, _, times = self.asked.get(service, (None, 0, 0))
@@ -205,9 +222,14 @@ class Tenancies:
                 held_address.asked.clear()
         self._maintenance = on
 
+    def holds(self, address: str) -> bool:
+        return address in self._addresses
+
     def hold(self, address: str, until_ns: int, tasks: Iterable[Task]) -> list[Effect]:
         """The address is held here until `until_ns`, and these services are to run with it."""
         ordered = in_order(tasks)
+        for task in () if self.holds(address) else ordered:
+            self._failed_ns.pop(task.name, None)  # an old failure says nothing about a new start
         held_address = self._addresses.setdefault(address, _HeldAddress(ordered, until_ns))
         if held_address.leaving:
             held_address.leaving = NOBODY
@@ -256,9 +278,13 @@ class Tenancies:
                     return [Stop(task)]
         return []
 
-    def clear_failure(self, service: str) -> None:
-        """Forget that it failed: it lacked something here, and may run when it has that."""
+    def unblock(self, service: str) -> None:
+        """Its obstacle has ended: forget the attempts to start it, and make the next one at once."""
         self._failed_ns.pop(service, None)
+        for held_address in self._addresses.values():
+            held_address.retries.pop(service, None)
+            if held_address.asked.get(service, (None,))[0] is Start:
+                del held_address.asked[service]
 
     # ── time ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -285,7 +311,7 @@ class Tenancies:
         )
         tasks = [task for held_address in self._addresses.values() for task in held_address.tasks]
         held = {task.name for task in tasks if self._maintenance or not task.stopped}
-        changing = any(views.get(name, GONE).state not in ("active", "failed") for name in held)
+        changing = any(not views.get(name, GONE).is_settled for name in held)
         busy = busy or (changing and not self._maintenance)
         busy = busy or any(view.alive for name, view in views.items() if name not in held)
         return max(0, min([LOOK_NS if busy else IDLE_NS, *(end_ns - now_ns for end_ns in ends_ns if end_ns > now_ns)]))
@@ -392,15 +418,13 @@ class Tenancies:
 
 
 def _start(held_address: _HeldAddress, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[Effect]:
-    """Start each service as soon as those run that it comes after. A failed service is started at once, since its failure
-    may be an earlier kill. If it fails again it is reported, and retried as long as no other node takes it."""
+    """Start each service as soon as those run that it comes after. One that fails is reported, and retried as long as no
+    other node takes it."""
     wanted = [task for task in held_address.tasks if not task.stopped]
     states = {task.name: views.get(task.name, GONE).state for task in wanted}
     ready = [task for task in wanted if all(states.get(name, "active") == "active" for name in task.after)]
-    tried = {service for service, (what, _, _) in held_address.asked.items() if what is Start}
-    failed = [task for task in ready if states[task.name] == "failed"]
-    fresh = [task for task in failed if task.name not in tried or held_address.is_retry_due(task.name, now_ns)]
-    return _ask(held_address, Start, [*(task for task in ready if states[task.name] == "inactive"), *fresh], now_ns)
+    due = [task for task in ready if held_address.is_start_due(task.name, views.get(task.name, GONE), now_ns)]
+    return _ask(held_address, Start, due, now_ns)
 
 
 def _end(held_address: _HeldAddress, running: Sequence[Task], now_ns: int) -> Iterable[Effect]:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import sys
 
+from picluster.volumes.system.opening_note import note_answer, note_request
 from picluster.volumes.system.replicator_request import NoReplicatorError, request
 
 __all__ = ["obey"]
@@ -20,10 +21,14 @@ PEER_IS_OUT = 7
 
 def obey(do: str, volume: str, service: str = "") -> int:
     """Returns the exit code. `service` is the one that starts or has stopped."""
+    if is_start := do == "open" and bool(service):
+        note_request(volume)
     try:
         answer = request({"do": do, "volume": volume, "service": service})
     except NoReplicatorError as error:
         answer = {"error": error}
+    if is_start:
+        note_answer(volume, str(answer.get("error", "")))
     if "error" in answer:
         print(f"{volume} cannot {'grow' if do == 'grow' else 'be used here'}: {answer['error']}", file=sys.stderr)
         return 1

@@ -7,12 +7,14 @@ import pytest
 
 from picluster.core.model.executor_messages import Drain, Drained, Guard, Hold, Leave, Restart, Status, Task
 from picluster.core.model.services import ServiceState
+from picluster.core.model.volume_notes import opening_note, opening_text
 from picluster.services.daemon.daemon import Executor, World
 from picluster.services.daemon.start_permits import Permits
 from picluster.services.rules.lifecycle import IDLE_NS
 
 S = 1_000_000_000
 HOME, NAMES = Task("home", "home.service"), Task("names", "dnsmasq.service", once=False)
+WITH_DATA = replace(HOME, volumes=("home",))
 
 
 class Systemd:
@@ -58,9 +60,11 @@ class Board:
         )
         agent = SimpleNamespace(requests=self._requests, say=self.said.append)
         permits, self.note, self.details = Permits(directory), "", {}
+        self.opening, self.is_card_full = "", False
         world = World(
             *(lambda: self.now_ns, agent, self.systemd, processes, permits, lambda _: True, 1_024, pytest.fail, str),
-            volume_note=lambda _volume: self.note,
+            volume_note=lambda name: {"home": self.note, opening_note("home"): self.opening}.get(name, ""),
+            is_card_full=lambda: self.is_card_full,
             own_note=lambda _service: self.details.get("own note", ""),
             detail=lambda _unit, name: self.details.get(name, ""),
         )
@@ -82,6 +86,35 @@ class Board:
     def told(self):
         reports = [one.reports for one in self.said if isinstance(one, Status)][-1]
         return {one.service: one.state for one in reports}
+
+    def report(self):
+        [report] = [status for status in self.said if isinstance(status, Status)][-1].reports
+        return report.state, report.note
+
+    def holds(self, task, seconds):
+        """How often the service is started in that time."""
+        starts = 0
+        for _ in range(seconds):
+            self.now_ns += S - S // 5
+            starts += self.hears(Hold("home", self.now_ns + 9 * S, (task,))).count(("start", task.unit))
+        return starts
+
+    def starts_end_in(self, state, refusal=""):
+        def start(unit):
+            self.systemd._do("start", unit, state)
+            self.opening = opening_text(self.now_ns + 1, refusal, refused=True) if refusal else ""
+
+        self.systemd.start = start
+
+    def restarts_often(self, task, state="active"):
+        self.systemd.states[task.unit] = state
+        for restarts in range(4):
+            self.details["NRestarts"] = str(restarts)
+            self.holds(task, 1)
+
+    def leaves(self, task):
+        self.hears(Leave("home", 1, self.now_ns + 9 * S, (task,)))
+        self.hears(Guard((task,)))
 
 
 @pytest.fixture
@@ -142,6 +175,100 @@ def test_a_start_without_its_data_does_not_count_as_a_failure_once_that_is_there
     board.note = ""
     board.hears(Guard((home,)))
     assert board.told() == {"home": then}
+
+
+def test_starts_that_were_refused_at_the_first_up_do_not_spoil_the_first_takeover(board):
+    board.note = "its newest data is on pi2"
+    board.restarts_often(WITH_DATA, "activating")
+    board.leaves(WITH_DATA)
+    board.note, board.details["NRestarts"] = "", "0"
+    board.holds(WITH_DATA, 2)
+    assert board.report() == (ServiceState.RUNNING, "")
+    assert ServiceState.FAILED not in {status.reports[0].state for status in board.said if isinstance(status, Status)}
+
+
+def test_old_crashes_say_nothing_about_a_start_after_a_takeover(board):
+    board.restarts_often(HOME)
+    board.leaves(HOME)
+    assert board.report() == (ServiceState.FAILED, "keeps crashing")
+    board.details["NRestarts"] = "0"
+    board.starts_end_in("activating")
+    board.holds(HOME, 1)
+    assert board.report() == (ServiceState.STARTING, "")
+    board.systemd.states[HOME.unit] = "active"
+    board.holds(HOME, 1)
+    assert board.report() == (ServiceState.RUNNING, "")
+
+
+@pytest.mark.parametrize("state", ["inactive", "failed"])
+def test_a_refused_start_shows_its_cause_and_is_repeated_until_that_has_ended(board, state):
+    board.starts_end_in(state, "no majority")
+    board.holds(WITH_DATA, 1)
+    board.said.clear()
+    assert 20 <= board.holds(WITH_DATA, 600) <= 24, "ever more rarely, and never given up"
+    assert {(status.reports[0].state, status.reports[0].note) for status in board.said} == {
+        (ServiceState.MISSING, "its volume cannot be opened: no majority")
+    }
+    board.starts_end_in("active")
+    assert board.holds(WITH_DATA, 32) == 1
+    assert board.report() == (ServiceState.RUNNING, "")
+
+
+def test_a_node_whose_start_was_refused_becomes_a_successor_again_by_itself(board):
+    board.starts_end_in("inactive", "no majority")
+    board.holds(WITH_DATA, 20)
+    board.leaves(WITH_DATA)
+    assert board.report()[0] is ServiceState.MISSING
+    board.now_ns += 45 * S
+    board.hears(Guard((WITH_DATA,)))
+    assert board.report() == (ServiceState.STOPPED, "")
+
+
+def test_a_service_starts_at_once_when_its_data_has_come(board):
+    board.note = "its newest data is on pi2"
+    board.starts_end_in("inactive", "the newest data of home is on pi2")
+    board.holds(WITH_DATA, 100)
+    assert board.report() == (ServiceState.MISSING, board.note)
+    board.note = ""
+    board.starts_end_in("active")
+    assert board.holds(WITH_DATA, 1) == 1
+    assert board.report() == (ServiceState.RUNNING, "")
+
+
+def test_a_start_that_waits_for_its_volume_beyond_its_time_limit_does_not_crash(board):
+    board.opening = opening_text(board.now_ns - 5 * S, "its data waits for pi1")
+    board.restarts_often(WITH_DATA, "activating")
+    assert board.report() == (ServiceState.STARTING, "its data waits for pi1")
+
+
+def test_a_program_that_crashes_is_found_although_each_restart_opens_its_volume(board):
+    board.systemd.states[HOME.unit] = "activating"
+    for restarts in range(4):
+        board.details["NRestarts"], board.opening = str(restarts), opening_text(board.now_ns + S // 2)
+        board.holds(WITH_DATA, 1)
+    assert board.report() == (ServiceState.FAILED, "keeps crashing")
+
+
+@pytest.mark.parametrize("task", [HOME, replace(HOME, image="/manifest")])
+def test_a_failure_on_a_full_card_ends_when_the_card_has_room(board, task):
+    board.is_card_full = True
+    board.hears(Guard((task,)))
+    assert board.report() == ((ServiceState.MISSING, "its card is full") if task.image else (ServiceState.STOPPED, ""))
+    board.starts_end_in("failed")
+    board.holds(task, 30)
+    board.leaves(task)
+    assert board.report() == (ServiceState.MISSING, "its card is full")
+    board.is_card_full = False
+    board.hears(Guard((task,)))
+    assert board.report() == (ServiceState.STOPPED, "")
+
+
+def test_a_container_that_runs_stays_on_a_full_card(board):
+    task = replace(HOME, image="/manifest")
+    board.holds(task, 1)
+    board.is_card_full = True
+    board.holds(task, 3)
+    assert board.report() == (ServiceState.RUNNING, "")
 
 
 def test_a_node_is_no_successor_until_the_replicator_has_checked_its_copy(board):

@@ -1,0 +1,48 @@
+"""What keeps a service from running on this node through no fault of its program.
+
+While there is an obstacle, the node is no successor and shows the cause, and the service's endings count as no crashes. All
+of this ends with the cause. Times are CLOCK_BOOTTIME in nanoseconds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from picluster.core.model.volume_notes import read_opening
+from picluster.core.units import NS_PER_S
+
+__all__ = ["Obstacles"]
+
+REFUSAL_NS = 45 * NS_PER_S
+"""A refusal counts for so long. That is longer than the pause between two attempts of the node that holds the address."""
+OPENING_NS = NS_PER_S
+"""A start that has waited longer for its volume began before any restart that is noticed now."""
+
+
+@dataclass(slots=True)
+class Obstacles:
+    """Of one service."""
+
+    cause: str = ""
+    """Why it cannot run; empty if it can."""
+    delay: str = ""
+    """What its start waits for, if that is known."""
+    is_waiting: bool = False
+    """Whether its start has not got as far as its program, for some time."""
+    _dismissed_ns: int = 0
+    """Earlier refusals do not count."""
+
+    def update(self, now_ns: int, lack: str, opening_notes: Iterable[str]) -> None:
+        """`lack` is what the node is known to lack for it. A refusal in that time is explained by it, and ends with it."""
+        if lack:
+            self.dismiss_refusal(now_ns)
+        openings = [opening for opening in map(read_opening, opening_notes) if opening is not None]
+        oldest_ns = max(self._dismissed_ns, now_ns - REFUSAL_NS)
+        refusals = (cause for since_ns, cause, refused in openings if refused and since_ns > oldest_ns)
+        self.cause = lack or next((f"its volume cannot be opened: {cause}" for cause in refusals), "")
+        self.delay = next((cause for _, cause, refused in openings if cause and not refused), "")
+        self.is_waiting = any(now_ns >= since_ns + OPENING_NS for since_ns, _, _ in openings)
+
+    def dismiss_refusal(self, now_ns: int) -> None:
+        self._dismissed_ns = now_ns

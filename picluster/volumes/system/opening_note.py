@@ -1,0 +1,48 @@
+"""Tells the executor that a start waits for its volume or was refused, so that it does not take this for a crash.
+
+It imports almost nothing, since a takeover waits for the program that writes the note. A note that cannot be written stops
+no start.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from contextlib import suppress
+
+from picluster.core.model.volume_notes import NOTES_DIR, opening_note, opening_text
+
+__all__ = ["note_answer", "note_request"]
+
+
+def note_request(volume: str, place: str = NOTES_DIR) -> None:
+    """The note of an earlier attempt stays: the program has not run since."""
+    path = _path(volume, place)
+    with suppress(OSError):
+        if not os.path.exists(path):  # noqa: PTH110  pathlib takes long to import
+            _write(path, opening_text(_now_ns()))
+
+
+def note_answer(volume: str, refusal: str, place: str = NOTES_DIR) -> None:
+    """`refusal` is empty if the volume is open."""
+    path = _path(volume, place)
+    with suppress(OSError):
+        if refusal:
+            _write(path, opening_text(_now_ns(), refusal, refused=True))
+        else:
+            os.unlink(path)  # noqa: PTH108  as above
+
+
+def _path(volume: str, place: str) -> str:
+    return f"{place}/{opening_note(volume)}.note"
+
+
+def _now_ns() -> int:
+    return time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+
+
+def _write(path: str, text: str) -> None:
+    beside = f"{path}.{os.getpid()}"
+    with open(beside, "w", encoding="utf-8") as file:  # noqa: PTH123  as above
+        file.write(text)
+    os.replace(beside, path)  # noqa: PTH105  as above
