@@ -9,6 +9,8 @@ from __future__ import annotations
 import grp
 import os
 import socket
+import struct
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -16,12 +18,13 @@ from typing import TYPE_CHECKING
 
 from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.core.model.executor_messages import Answer, Hold, Request, SendData, read, written
+from picluster.core.system.small_files import read_small
 from picluster.errors import KernelError
 
 if TYPE_CHECKING:  # the executor does not need netlink
     from picluster.agent.system.service_gate import ServiceGate
 
-__all__ = ["AGENT_SOCKET", "EXECUTOR_SOCKET", "REPLICATOR_SOCKET", "AgentEnd", "ExecutorEnd"]
+__all__ = ["AGENT_SOCKET", "EXECUTOR_SOCKET", "REPLICATOR_SOCKET", "AgentEnd", "ExecutorEnd", "is_agent"]
 
 EXECUTOR_SOCKET = Path("/run/picluster-executor/socket")
 REPLICATOR_SOCKET = Path("/run/picluster-volumes/agent.sock")
@@ -32,6 +35,10 @@ LONGEST = 1 << 16
 MakeGate = Callable[[], "ServiceGate"]
 GROUP = "picluster"
 """The group of the agents' user, the only one that may send requests to the executor."""
+AGENT_GROUP = b"/system.slice/picluster.service"
+"""The control group of the agent's unit, which other processes cannot join."""
+CREDENTIALS = struct.Struct("iII")
+"""struct ucred: process, user and group."""
 
 
 class AgentEnd:
@@ -73,7 +80,7 @@ class AgentEnd:
 
     def answers(self) -> list[Answer]:
         found = []
-        for datagram, _ in _waiting(self._socket):
+        for datagram, _, _ in _waiting(self._socket):
             with suppress(ValueError):
                 message = read(datagram)
                 if isinstance(message, Answer):
@@ -90,10 +97,16 @@ class AgentEnd:
 class ExecutorEnd:
     """The executor's side: receives requests and sends answers."""
 
-    def __init__(self, path: Path = EXECUTOR_SOCKET) -> None:
-        """Raises OSError if it cannot listen there."""
+    def __init__(self, path: Path = EXECUTOR_SOCKET, may_send: Callable[[int, int], bool] | None = None) -> None:
+        """`may_send` judges the process and the user that have sent a request; it needs Linux. Raises OSError if it cannot
+        listen there."""
         self._socket = _bound(path)
         self._agent = ""
+        self._may_send = may_send
+        self._accepted = b""
+        """The credentials of the last sender. Its last requests count also after it has ended."""
+        if may_send is not None and sys.platform == "linux":
+            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         with suppress(KeyError, PermissionError):  # without that group, only root may send
             os.chown(path, -1, grp.getgrnam(GROUP).gr_gid)
         path.chmod(0o660)
@@ -103,13 +116,20 @@ class ExecutorEnd:
 
     def requests(self) -> list[Request]:
         found = []
-        for datagram, sender in _waiting(self._socket):
+        for datagram, sender, credentials in _waiting(self._socket):
             with suppress(ValueError):
-                message = read(datagram)
-                if not isinstance(message, Answer):
+                if self._accepts(credentials) and not isinstance(message := read(datagram), Answer):
                     self._agent = sender
                     found.append(message)
         return found
+
+    def _accepts(self, credentials: bytes) -> bool:
+        if self._may_send is None or (credentials and credentials == self._accepted):
+            return True
+        if len(credentials) != CREDENTIALS.size or not self._may_send(*CREDENTIALS.unpack(credentials)[:2]):
+            return False
+        self._accepted = credentials
+        return True
 
     def say(self, answer: Answer) -> None:
         """Send to the last sender; it repeats its request if the answer is lost."""
@@ -121,6 +141,13 @@ class ExecutorEnd:
         self._socket.close()
 
 
+def is_agent(process: int, user: int, processes: str = "/proc") -> bool:
+    """Or root. The companion and the notifier have the agent's group too, and listen on the network."""
+    with suppress(OSError):
+        return user == 0 or any(line.endswith(AGENT_GROUP) for line in read_small(f"{processes}/{process}/cgroup").split())
+    return False
+
+
 def _bound(path: Path) -> socket.socket:
     path.unlink(missing_ok=True)
     bound = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -129,10 +156,11 @@ def _bound(path: Path) -> socket.socket:
     return bound
 
 
-def _waiting(receiver: socket.socket) -> list[tuple[bytes, str]]:
+def _waiting(receiver: socket.socket) -> list[tuple[bytes, str, bytes]]:
+    """Each datagram with its sender's path, and with its credentials if the socket asks for them."""
     found = []
     with suppress(BlockingIOError):
         while True:
-            datagram, sender = receiver.recvfrom(LONGEST)
-            found.append((datagram, sender if isinstance(sender, str) else ""))
+            datagram, extras, _, sender = receiver.recvmsg(LONGEST, socket.CMSG_LEN(CREDENTIALS.size))
+            found.append((datagram, sender if isinstance(sender, str) else "", extras[0][2] if extras else b""))
     return found

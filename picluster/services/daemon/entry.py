@@ -9,7 +9,7 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from picluster.agent.system.executor_socket import EXECUTOR_SOCKET, ExecutorEnd
+from picluster.agent.system.executor_socket import EXECUTOR_SOCKET, ExecutorEnd, is_agent
 from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.core.model.service_notes import NOTE_BYTES, note_path
 from picluster.core.model.services import LEASES
@@ -20,6 +20,7 @@ from picluster.core.system.realtime import become_urgent
 from picluster.core.system.sd_notify import Supervisor
 from picluster.core.system.signals import Signals
 from picluster.core.system.systemd import Systemd
+from picluster.services.daemon.allowed_requests import AllowedRequests
 from picluster.services.daemon.daemon import Executor, World
 from picluster.services.daemon.start_permits import Permits
 from picluster.volumes.system.drbd_kernel import end_wait
@@ -27,6 +28,8 @@ from picluster.volumes.system.replicator_socket import read_note
 
 __all__ = ["run_executor"]
 
+CONFIGURATION = Path("/etc/picluster/agent.toml")
+"""That of the agent's unit."""
 LEAST_FREE_BYTES = 20_000_000
 """ext4 counts up to 16 MiB as free that it keeps for itself (s_resv_clusters in fs/ext4/super.c)."""
 
@@ -34,19 +37,21 @@ LEAST_FREE_BYTES = 20_000_000
 def run_executor() -> None:
     """Run until a signal asks to stop. Raises OSError where the executor cannot start."""
     with ExitStack() as last:
-        agent = ExecutorEnd(EXECUTOR_SOCKET)
+        agent = ExecutorEnd(EXECUTOR_SOCKET, is_agent)
         last.callback(agent.close)
         systemd, supervisor, signals, clock = Systemd(), Supervisor(), Signals(), BootClock()
         last.callback(supervisor.close)
         last.callback(systemd.close)
         for gap in become_urgent():
             tell(gap)
+        permits = Permits(Path(LEASES))
+        running = [(task.name, task.unit) for task, _ in permits.read()]
         world = World(
             now_ns=clock.now_ns,
-            agent=agent,
+            agent=AllowedRequests(agent, EXECUTOR_SOCKET.with_name("units"), inventory_units, clock.now_ns, tell, running),
             systemd=systemd,
             processes=ServiceProcesses(),
-            permits=Permits(Path(LEASES)),
+            permits=permits,
             exists=os.path.exists,
             memory_mb=os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") >> 20,
             reset=reset,
@@ -66,6 +71,15 @@ def run_executor() -> None:
             readable, _, _ = select.select(watched, [], [], executor.pause_s)
             if signals.fileno() in readable and Order.STOP in signals.given():
                 return
+
+
+def inventory_units() -> list[tuple[str, str]]:
+    """In a child process, which needs no priority. Raises PiclusterError or OSError."""
+    if sys.platform == "linux":
+        os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
+    from picluster.agent.configuration import read_place  # noqa: PLC0415  the executor itself stays small
+
+    return [(service.name, service.unit) for service in read_place(CONFIGURATION).inventory.services]
 
 
 def own_note(service: str) -> str:

@@ -1,8 +1,11 @@
 """Agent and executor talk over real sockets, and neither minds that the other is gone."""
 
+import os
+import sys
+
 import pytest
 
-from picluster.agent.system.executor_socket import AgentEnd, ExecutorEnd
+from picluster.agent.system.executor_socket import AgentEnd, ExecutorEnd, is_agent
 from picluster.core.model.executor_messages import Extend, Guard, Hold, Leave, Left, Status, Task, read, written
 from picluster.core.model.services import ServiceReport, ServiceState
 
@@ -46,3 +49,33 @@ def test_they_hear_each_other(tmp_path):
     again.requests()
     again.say(MESSAGES[4])
     again.close()
+
+
+@pytest.mark.parametrize("is_allowed", [False, True])
+def test_the_kernel_tells_who_has_sent_a_request(tmp_path, is_allowed):
+    senders = []
+    executor = ExecutorEnd(tmp_path / "socket", lambda *sender: senders.append(sender) or is_allowed)
+    agent = AgentEnd(tmp_path, tmp_path / "socket")
+    agent.ask(MESSAGES[1])
+    on_linux = sys.platform == "linux"
+    assert executor.requests() == ([MESSAGES[1]] if is_allowed and on_linux else [])
+    assert senders == ([(os.getpid(), os.getuid())] if on_linux else [])
+    agent.close()
+    executor.close()
+
+
+@pytest.mark.parametrize(
+    ("groups", "accepted"),
+    [
+        ("0::/system.slice/picluster.service\n", True),
+        ("2:cpu:/\n1:name=systemd:/payload/system.slice/picluster.service\n0::/\n", True),
+        ("0::/system.slice/picluster-companion.service\n", False),
+        ("0::/system.slice/picluster-notifier.service\n", False),
+    ],
+)
+def test_only_the_agents_unit_and_root_may_ask(tmp_path, groups, accepted):
+    (tmp_path / "7").mkdir()
+    (tmp_path / "7/cgroup").write_text(groups)
+    assert is_agent(7, 999, str(tmp_path)) is accepted
+    assert not is_agent(8, 999, str(tmp_path)), "a process that has ended"
+    assert is_agent(7, 0, str(tmp_path))
