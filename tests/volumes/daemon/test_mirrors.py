@@ -195,13 +195,14 @@ class House:
 
 @pytest.fixture
 def house():
+    before = set(threading.enumerate())
     made = House()
     made.look()
     made.start("pi1")
     until(lambda: all(set(one.read("diary").current) == {"pi1", "pi2"} for one in made.records.values()))
     yield made
     made.holder = ""
-    until(lambda: threading.active_count() < 20)
+    until(lambda: len(set(threading.enumerate()) - before) < 20)
 
 
 def test_the_state_is_read_from_the_kernels_text():
