@@ -150,6 +150,9 @@ class DrbdDisks:
         if path.is_mount():
             end_users(path)
             unmount(path, lazily=False)
+        if any(Path("/run/picluster-mounts").glob("*/*")):  # a container that is killed in its start leaves them
+            with suppress(VolumeError):
+                run("umount", "--all-targets", "--recursive", f"/dev/drbd{mirror_number(volume.name)}")
         drbd_kernel.demote(mirror_number(volume.name))
 
     def resume(self, volume: Volume) -> None:
