@@ -8,13 +8,11 @@ import sys
 from contextlib import suppress
 from pathlib import Path, PureWindowsPath
 
-__all__ = ["LINUX", "LOCAL_NETWORK", "NAME", "WINDOWS", "drop_closed_folders", "is_wsl2", "on_desktop"]
+__all__ = ["LINUX", "NAME", "WINDOWS", "drop_closed_folders", "is_wsl2", "on_desktop"]
 
 LINUX: bool = sys.platform == "linux"
 WINDOWS: bool = sys.platform == "win32"
 NAME = {"linux": "Linux", "darwin": "macOS", "win32": "Windows"}.get(sys.platform, sys.platform)
-LOCAL_NETWORK = "allow your terminal program in System Settings, Privacy & Security, Local Network"
-"""Without this permission of macOS, nothing can be sent to a neighbour: EHOSTUNREACH."""
 
 
 def is_wsl2() -> bool:

@@ -15,7 +15,6 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 
 from picluster.core.model.local_network import Ear, Echo
-from picluster.core.portable.host import LOCAL_NETWORK
 from picluster.discovery.scan.hosts import Host, is_pi
 
 __all__ = ["BEHIND_WSL", "hindrances", "is_hidden_by_wsl", "silent_pis"]
@@ -61,7 +60,7 @@ def _of_this_machine(ears: Sequence[Ear], system: str) -> Iterator[str]:
         if ear.echo is Echo.UNSENT:
             yield f"no mDNS is received on {ear.interface}: a query to 224.0.0.251 cannot be sent there ({ear.why})"
     if system == "macOS" and any(ear.echo is Echo.UNSENT for ear in ears):
-        yield LOCAL_NETWORK
+        yield "allow your terminal program in System Settings, Privacy & Security, Local Network"
     lost = [ear.interface for ear in ears if ear.echo is Echo.LOST]
     if lost:
         yield (

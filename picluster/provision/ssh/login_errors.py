@@ -15,7 +15,7 @@ import socket
 import paramiko
 from paramiko.ssh_exception import IncompatiblePeer
 
-from picluster.core.portable.host import LOCAL_NETWORK, NAME
+from picluster.core.portable.host import NAME
 from picluster.provision.ssh.transport import Patience, WatchedTransport
 from picluster.provision.ssh.user_config import Route
 
@@ -33,6 +33,7 @@ HANGS = (
     "since it cannot be rebooted remotely"
 )
 LOOK = "see journalctl -u ssh there"
+LOCAL_NETWORK = "allow your terminal program in System Settings, Privacy & Security, Local Network"
 
 
 def no_answer(route: Route, error: OSError, patience: Patience, system: str = NAME) -> str:
