@@ -222,11 +222,12 @@ def until(condition, most_s=15.0):
 
 @pytest.fixture
 def house(request):
+    before = set(threading.enumerate())
     made = House(getattr(request, "param", DIARY))
     yield made
     for name in VOTERS:
         made.cut(name)
-    until(lambda: threading.active_count() < 20)
+    until(lambda: len(set(threading.enumerate()) - before) < 20)
 
 
 rarely_copied = pytest.mark.parametrize("house", [replace(DIARY, copy_s=600)], ids=[""], indirect=True)
