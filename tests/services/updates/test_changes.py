@@ -90,7 +90,7 @@ def test_a_volume_that_is_copied_from_now_on_is_no_update():
 
 def test_the_drop_in_of_an_earlier_release_does_not_prevent_the_trial():
     facts, path = installed(COPIED), "/etc/systemd/system/container-notes.service.d/picluster.conf"
-    earlier = re.sub(rb"ExecCondition=.* - ", b"ExecStartPre=+", facts.files[path].content)
+    earlier = re.sub(rb"\w+=(?=.* open )", b"ExecStartPre= ", facts.files[path].content)
     assert earlier != facts.files[path].content
     files = {**facts.files, path: replace(facts.files[path], digest="earlier", content=earlier)}
     assert list(split(COPIED, replace(facts, files=files), "2")[1]) == ["notes"]

@@ -40,3 +40,8 @@ def test_a_service_that_waits_for_another_may_restart_and_is_then_watched_anew()
 def test_a_version_that_stops_answering_fails_as_its_check_says():
     assert outcome((8, NEW, ""), (4, NEW, "500"), (9, NEW, "")) == ("passed", 12)
     assert outcome((8, NEW, ""), (99, NEW, "500")) == ("stopped answering (500)", 14)
+
+
+def test_a_start_that_is_skipped_is_no_success():
+    skipped = UnitState("inactive", "dead", "new", "exec-condition", "0")
+    assert outcome((99, skipped, ""))[0].startswith("was not started")
