@@ -62,6 +62,7 @@ OTHERS = {
     "inventory/files": {"pathlib"},
     "backup/secrets": {"pathlib"},
     "lights/lamp_glyphs": {"rich"},
+    "services/compose/project": {"os", "pathlib"},
     "services/control": {"time"},
     "services/containers/image_choice": {"pathlib", "threading", "time"},
     "services/maintenance_switch": {"time"},

@@ -124,6 +124,10 @@ class _Change:
         self._draft.remove_named(("nodes", name))
         del self._wanted["nodes"][name]
         self._by_hand["node"] = f"no [nodes.{name}], and no {name} in candidates and priorities"
+        for app, section in self._wanted.get("apps", {}).items():
+            if name in section.get("nodes", ()):
+                wrong = f"{name} has the data of {app}"
+                raise self._mistake(("apps", app, "nodes"), wrong, "Write another node there, and run `picluster up` first")
         for address, section in self._wanted.get("addresses", {}).items():
             path = ("addresses", address)
             if name in section.get("candidates", ()):

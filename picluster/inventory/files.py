@@ -8,13 +8,19 @@ from picluster.core.model.encoding import Document, decode
 from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory import load
+from picluster.inventory.loader import load_for_nodes
 
-__all__ = ["read_document", "read_file", "read_inventory", "unreadable"]
+__all__ = ["read_document", "read_file", "read_for_nodes", "read_inventory", "unreadable"]
 
 
 def read_inventory(path: Path) -> Inventory:
     """Reads an inventory from its file. Raises InventoryError, also where the file cannot be read."""
     return load(read_document(path).text, str(path))
+
+
+def read_for_nodes(path: Path) -> tuple[Inventory, bytes]:
+    """The inventory, and its text as nodes get it. Raises InventoryError."""
+    return load_for_nodes(read_document(path).text, str(path))
 
 
 def read_document(path: Path) -> Document:

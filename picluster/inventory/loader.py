@@ -6,6 +6,8 @@ other. Only a text that is not valid TOML ends it early.
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from picluster.core.model.inventory import Configuration, Inventory
 from picluster.errors import Mistake
 from picluster.features import parts
@@ -16,7 +18,7 @@ from picluster.inventory.keys import all_keys
 from picluster.inventory.network import read_network
 from picluster.inventory.nodes import read_nodes
 from picluster.inventory.quorum import read_quorum
-from picluster.inventory.section import Section
+from picluster.inventory.section import Expansion, Section
 from picluster.inventory.system import read_system
 from picluster.inventory.toml.syntax import parse, plain
 from picluster.inventory.value_reader import Findings, Table, check_name
@@ -27,23 +29,35 @@ HIGHEST_EPOCH = 2**32 - 1
 def load(text: str, source: str) -> Inventory:
     """The inventory that the text describes; `source` is the file's name for messages.
 
-    Raises InventoryError with every mistake of the text, in the order of their lines.
+    The Compose files of `[apps]` are read from beside `source`. Raises InventoryError with every mistake of the text, in the
+    order of their lines.
     """
     return _checked(text, source)[0]
 
 
+def load_for_nodes(text: str, source: str) -> tuple[Inventory, bytes]:
+    """The inventory, and its text as nodes get it: with the sections that its apps stand for. Raises like `load`."""
+    inventory, _, expansion = _checked(text, source)
+    return inventory, expansion.text.encode(errors="surrogateescape")
+
+
 def warnings_of(text: str, source: str) -> list[Mistake]:
     """The settings that are accepted, but have no effect or cannot work. Raises InventoryError like `load`."""
-    return _checked(text, source)[1].warnings
+    _, findings, expansion = _checked(text, source)
+    return [*findings.warnings, *expansion.warnings]
 
 
-def _checked(text: str, source: str) -> tuple[Inventory, Findings]:
-    text = plain(text)
-    findings = Findings(source, text, all_keys())
-    root = Table(findings, parse(text, source))
-    inventory = _read(root)
+def _checked(text: str, source: str) -> tuple[Inventory, Findings, Expansion]:
+    expansion, text = Expansion(text), plain(text)
+    content = parse(text, source)
+    if "apps" in content:
+        [expand] = [part.expand for part in parts("inventory", Section) if part.expand]
+        expansion = expand(Table(Findings(source, text, all_keys()), content), content, text)
+        content = parse(expansion.text, source)
+    findings = Findings(source, text, all_keys(), expansion.origins)
+    inventory = _read(Table(findings, content))
     findings.raise_if_any()
-    return inventory, findings
+    return replace(inventory, settings=(*inventory.settings, *expansion.settings)), findings, expansion
 
 
 def _read(root: Table) -> Inventory:

@@ -2,13 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
 
 from picluster.core.model.inventory import Inventory
+from picluster.errors import Mistake
+from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import Schema, Table
 
-__all__ = ["Section"]
+__all__ = ["Expansion", "Section"]
+
+
+@dataclass(frozen=True, slots=True)
+class Expansion:
+    """An inventory whose apps were replaced by the sections that they stand for."""
+
+    text: str
+    origins: Mapping[KeyPath, KeyPath] = field(default_factory=dict)
+    """For those sections and some of their keys, the place in the user's file."""
+    settings: tuple[object, ...] = ()
+    warnings: tuple[Mistake, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,3 +39,5 @@ class Section:
     """Reads a node's value from its section `[nodes.NAME]`."""
     complete: Callable[[Table, Inventory], Inventory] | None = None
     """In place of `read`, for a value that depends on the rest of the inventory, or adds services to it."""
+    expand: Callable[[Table, Mapping[str, Any], str], Expansion] | None = None
+    """Replaces `[apps]`, before anything is read. It gets the whole file as a table, parsed, and as text."""

@@ -52,8 +52,10 @@ def _is_word(text: str) -> bool:
 class Findings:
     """The mistakes found in one file."""
 
-    def __init__(self, source: str, text: str, schema: Schema) -> None:
+    def __init__(self, source: str, text: str, schema: Schema, origins: Mapping[KeyPath, KeyPath] | None = None) -> None:
+        """`origins` has the place in the text for sections and keys that were made from others."""
         self.source = source
+        self._origins = origins or {}
         self.schema = schema
         self._text = text
         self._mistakes: dict[Mistake, None] = {}
@@ -68,11 +70,17 @@ class Findings:
         """Note a mistake, once even if several features read its section. Neither sentence ends with a full stop."""
         self._mistakes[self._placed(path, wrong, mend)] = None
 
+    def include(self, mistakes: Iterable[Mistake]) -> None:
+        """Note the mistakes of a file that this one names."""
+        self._mistakes.update(dict.fromkeys(mistakes))
+
     def warn(self, path: KeyPath, wrong: str, mend: str) -> None:
         """Note a setting that has no effect, or cannot work. It is no mistake, since a running cluster may have it."""
         self._warnings[path, wrong, mend] = None
 
     def _placed(self, path: KeyPath, wrong: str, mend: str) -> Mistake:
+        if length := next((length for length in (3, 2) if path[:length] in self._origins), 0):
+            path = (*self._origins[path[:length]], *path[length:])
         return Mistake(self.source, self._lines.line_of(path), spelled_out(path), wrong, mend)
 
     @property
@@ -244,7 +252,9 @@ class Table:
                 known = f"Known here: {', '.join(own)}; and a section for each name, [{key}.{quoted(example)}]"
                 self.findings.add(path, "unknown key", f"Perhaps you mean {near}" if (near := nearest(name, own)) else known)
             elif inner and all(isinstance(value, dict) for value in inner.values()):
-                whole = f"{name}.{next(iter(inner))}"
+                whole, deeper = name, inner
+                while deeper and all(isinstance(value, dict) for value in deeper.values()):
+                    whole, deeper = f"{whole}.{next(iter(deeper))}", next(iter(deeper.values()))
                 self.findings.add(path, "a name with dots needs quotes", f"Write [{key}.{quoted(whole)}]")
             elif check_domain(self.findings, path, name, example):
                 found[name] = Table(self.findings, inner, path, f"{key}.*")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from typing import Any
 from urllib.parse import urlsplit
 
 from picluster.core.model.containers import Port, Volume, health_file, unit_of
@@ -12,7 +13,7 @@ from picluster.core.model.inventory import FloatingAddress, Inventory, Role
 from picluster.core.model.services import Check, CheckKind, Run, Service
 from picluster.core.model.timing import LONGEST_LEASE_MS, Timing, own_timing
 from picluster.inventory.failover import SHORTEST_LEASE_MS
-from picluster.inventory.section import Section
+from picluster.inventory.section import Expansion, Section
 from picluster.inventory.system import PACKAGE
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.services.containers.inventory import is_argument, read_container, read_data, read_ports
@@ -331,9 +332,28 @@ def complete(root: Table, inventory: Inventory) -> Inventory:
     return replace(inventory, configuration=replace(configuration, addresses=addresses), services=services)
 
 
+def expand(root: Table, content: Mapping[str, Any], text: str) -> Expansion:
+    from picluster.services.compose.apps import expand_apps  # noqa: PLC0415  nodes read no YAML
+
+    return expand_apps(root, content, text)
+
+
 PART = Section(
     keys={
-        "": ("services",),
+        "": ("services", "apps"),
+        "apps.*": (
+            "compose",
+            "address",
+            "nodes",
+            "keep",
+            "size",
+            "disks",
+            "shares",
+            "volume",
+            "folders",
+            "volumes",
+            "services",
+        ),
         "services.*": (
             *("unit", "run", "address", "packages", "files", "secrets", "after", "devices", "check"),
             *("node_files", "local_domain", "memory_mb", "start_s", "stop_s", "watch_s"),
@@ -343,4 +363,5 @@ PART = Section(
         "services.*.check": ("tcp", "http", "dns", "command", "inside", "every_s", "timeout_s", "failures"),
     },
     complete=complete,
+    expand=expand,
 )

@@ -32,7 +32,15 @@ def warn_of_services(root: Table, sections: Mapping[str, Table], services: Seque
             if len(words) == 1 and " " in words[0]:
                 section.warn(key, f"no program has the name {quoted(words[0])}", "Write each word in its own quotes")
         _warn_of_order(section, service, [by_name[name] for name in service.after if name in by_name])
+        _warn_of_useless_copies(section, service, services)
     _warn_of_number(root, services, inventory)
+
+
+def _warn_of_useless_copies(section: Table, service: Service, services: Sequence[Service]) -> None:
+    together = (volume for other in services if other.address == service.address for volume in other.volumes)
+    if service.moving_volumes and (alone := next((volume for volume in together if len(volume.nodes) == 1), None)):
+        wrong = f"{service.moving_volumes[0]} is copied, but {alone.name} keeps {service.name} on {alone.nodes[0]}"
+        section.warn("volumes", wrong, f'Give [volumes.{alone.name}] the same nodes, and keep = "10 s"')
 
 
 def _warn_of_options(section: Table, options: Sequence[str]) -> None:

@@ -104,6 +104,11 @@ def _read_site(name: str, section: Table, inventory: Inventory) -> Site | None:
         section.add("to", "the site has a service already", "Delete service or to: each site has one of them")
     elif "to" in section:
         host, port = _read_outside(section, outside or "") if outside is not None else ("", 0)
+        door = (one for one in inventory.configuration.addresses if str(one.address) == host.strip("[]") and not one.once)
+        if (host.startswith("127.") or host == "[::1]" or any(door)) and port in (*HTTP_PORTS, listen):
+            section.warn(
+                "to", "the front door may answer there itself, and would forward in a circle", "Write the other machine"
+            )
         return Site(name, port, None, host, sticky, listen, visitor_address, https) if host else None
     elif service is None:
         if "service" not in section:

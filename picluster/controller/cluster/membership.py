@@ -24,6 +24,7 @@ from picluster.errors import InventoryError, Mistake, ProvisionError
 from picluster.failover.lease_term import longest_lease_ms
 from picluster.inventory import load
 from picluster.inventory.editing import with_node, with_voters, without_node
+from picluster.inventory.loader import load_for_nodes
 from picluster.inventory.toml.editor import Setting, TomlEditor
 from picluster.provision.nodes.pool import Outcome
 
@@ -101,7 +102,7 @@ class Membership:
             self.let_leases_pass(max(longest_lease_ms(one.configuration) for one in (before, after)))
 
     def _deliver(self, stage: str) -> Mapping[str, Outcome[Arrival]]:
-        cargo = PushedFiles(self.edition.inventory, self.edition.text.encode(), self._key)
+        cargo = PushedFiles(*load_for_nodes(self.edition.text, self._source), self._key)
         nodes = [node for node in self.edition.inventory.nodes if node.name not in self._silenced]
         outcomes = self._dispatch.deliver(cargo, nodes, stage)
         self.missed = {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}

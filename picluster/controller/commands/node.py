@@ -36,6 +36,7 @@ from picluster.core.system.files import create_file, replace_file
 from picluster.core.texts.reasons import by_reason
 from picluster.errors import AccessError, PiclusterError, ProvisionError
 from picluster.failover.wire import Keyring
+from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
 from picluster.inventory.files import read_document
 from picluster.inventory.toml.editor import Setting
@@ -267,7 +268,7 @@ class Place:
 @contextmanager
 def at_work(path: Path, newcomer: str = "") -> Iterator[Place]:
     """Open one session for all steps, so that a password is asked for once. `newcomer` need not be in the inventory yet."""
-    inventory, content = read(path)
+    inventory = read(path)[0]
     known = inventory.node(newcomer) is not None
     watched = inventory.nodes if known or not newcomer else (*inventory.nodes, Node(newcomer))
 
@@ -277,13 +278,17 @@ def at_work(path: Path, newcomer: str = "") -> Iterator[Place]:
     with session(path, inventory, watcher_for(watched)) as there:
         dispatch = Dispatch(there.pool, who())
         key = there.secrets.cluster_key()
-        yield Place(there, Membership(content.decode(), str(path), key, dispatch, write), dispatch)
+        yield Place(there, Membership(read_document(path).text, str(path), key, dispatch, write), dispatch)
 
 
 @contextmanager
 def holder_of(arguments: argparse.Namespace) -> Iterator[Callable[..., dict[str, Any]]]:
     """As `agent_of`, for the holder of the address. Raises PiclusterError if it has none."""
     path, inventory = opened(arguments)
+    if inventory.configuration.floating(arguments.address) is None:
+        arguments.address = (
+            next((one.address for one in services_named(inventory, arguments.address)), None) or arguments.address
+        )
     name = arguments.address
     if inventory.configuration.floating(name) is None:
         raise PiclusterError(f"there is no floating address {name} in {path}")

@@ -1,7 +1,8 @@
 """Check an inventory, and print its voters, the candidates of each address, the expected outage and the network
 load.
 
-Every mistake is reported with its line and its fix. docs/reference/inventory.md lists all keys.
+It ends with a line for each app and service that says whether it survives a dead Pi. Every mistake is reported with its
+line and its fix. docs/reference/inventory.md lists all keys.
 
 Exit code 0: the inventory is valid; 2: it has mistakes.
 """
@@ -13,15 +14,18 @@ import argparse
 from picluster.core.console.dialogue import tell
 from picluster.core.model.inventory import AUTO, Inventory
 from picluster.core.model.services import Run, Service
+from picluster.inventory.apps import apps_of
 from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
 from picluster.inventory.commands.region_warnings import require_places
 from picluster.inventory.export import exported
 from picluster.inventory.files import read_document, read_inventory
 from picluster.inventory.loader import warnings_of
+from picluster.inventory.survival import homes_of, survival_lines
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_inventory(parser)
+    parser.add_argument("--expand", action="store_true", help="print the sections that apps stand for, and their notes")
     parser.add_argument("--json", action="store_true", help="print everything, defaults filled in, as JSON")
 
 
@@ -31,6 +35,10 @@ def run(arguments: argparse.Namespace) -> int:
     require_places(path)
     for warning in warnings_of(read_document(path).text, str(path)):
         tell(f"warning: {warning}")
+    if arguments.expand and not arguments.json:
+        for app in apps_of(inventory).values():
+            print(f"# [apps.{app.name}] stands for:", *(f"# {note}" for note in app.changed), app.sections, sep="\n")
+        return 0
     print(exported(inventory) if arguments.json else meaning(inventory))
     return 0
 
@@ -60,7 +68,9 @@ def meaning(inventory: Inventory) -> str:
         which = "an address answers" if every else f"{' and '.join(alike)} answer{'s' if len(alike) == 1 else ''}"
         expected, longest = own.expected_outage_ms(), own.longest_outage_ms()
         lines.append(f"after a power cut {which} again in {expected:.0f} ms on average, {longest:.0f} ms at the longest")
-    return "\n".join([*lines, *(meaning_of(inventory, service) for service in inventory.services)])
+    return "\n".join(
+        [*lines, *(meaning_of(inventory, service) for service in inventory.services), *survival_lines(inventory)]
+    )
 
 
 def counted(number: int, what: str) -> str:
@@ -69,14 +79,15 @@ def counted(number: int, what: str) -> str:
 
 def meaning_of(inventory: Inventory, service: Service) -> str:
     floating = inventory.configuration.floating(service.address) if service.address else None
-    candidates = floating.candidate_names if floating else inventory.node_names
-    nodes = ", ".join(name for name in candidates if not service.data_elsewhere(name))
+    nodes = ", ".join(homes := homes_of(inventory, service))
     start = f"{service.name}: {service.unit} runs"
     if floating is None:
         return f"{start} on {nodes}, without an address"
     where = f"{floating.name} ({floating.address})"
     if service.run is Run.EVERYWHERE:
         return f"{start} on {nodes}; {where} is held by a node where it is healthy"
+    if len(homes) < 2:
+        return f"{start} where {where} is, only on {nodes or 'a node with all of its data'}"
     away_s = (floating.timing or inventory.configuration.timing).longest_outage_ms() / 1_000
     sooner = ", or as soon as its silent holder is switched off" * floating.fence
     return (

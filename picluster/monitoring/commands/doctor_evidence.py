@@ -12,7 +12,7 @@ from pathlib import Path
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import PiclusterError, ProvisionError, TrustError
 from picluster.features import parts
-from picluster.inventory.files import read_document, read_inventory
+from picluster.inventory.files import read_for_nodes
 from picluster.monitoring.doctor.evidence import (
     QUESTION,
     Evidence,
@@ -39,7 +39,7 @@ __all__ = ["of_the_cluster"]
 def of_the_cluster(path: Path, names: Sequence[str], around: Callable[[], Network], *, quiet: bool) -> Evidence:
     """`names` of nodes; all if none is named. `around` scans this machine's network. Raises PiclusterError if the inventory
     has mistakes, or no such node."""
-    inventory = read_inventory(path)
+    inventory, content = read_for_nodes(path)
     nodes = chosen(inventory, names)
     kept = keeping(path)
     with ThreadPoolExecutor(1) as threads:
@@ -49,7 +49,7 @@ def of_the_cluster(path: Path, names: Sequence[str], around: Callable[[], Networ
     return Evidence(
         patients=[one.value for one in outcomes.values() if one.value is not None],
         inventory=inventory,
-        digest=hashlib.sha256(read_document(path).plain).hexdigest(),
+        digest=hashlib.sha256(content).hexdigest(),
         place=str(path),
         unreached={
             node.name: Unreached(kept.problem) if kept.problem else unreached(outcomes[node.name])

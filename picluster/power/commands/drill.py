@@ -35,6 +35,7 @@ from picluster.core.system.termination import as_interrupts
 from picluster.core.units import NS_PER_S
 from picluster.errors import AccessError, PiclusterError
 from picluster.failover.system.address_probe import PORT, TcpProber
+from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory, named
 from picluster.inventory.files import read_inventory
 from picluster.inventory.value_reader import suggestion
@@ -144,7 +145,8 @@ def chosen_address(inventory: Inventory, name: str | None) -> FloatingAddress:
 
 def chosen_service(inventory: Inventory, name: str) -> Service:
     """Raises PiclusterError if there is none, or it cannot be measured."""
-    service = next((one for one in inventory.services if one.name == name), None)
+    parts = services_named(inventory, name)[::-1]  # of an app the one that starts last, and has a port
+    service = next((one for one in (*(one for one in parts if one.tcp_port), *parts)), None)
     if service is None:
         names = [one.name for one in inventory.services]
         raise PiclusterError(f"there is no service {name}. {suggestion(name, names) if names else 'The inventory has none'}")

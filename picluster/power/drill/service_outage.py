@@ -105,6 +105,8 @@ class ServiceOutage:
 def port_of(service: Service) -> int:
     """The TCP or DNS port at which clients reach it. Raises ProvisionError if its check has none."""
     check = service.check
+    if service.app and service.tcp_port and (check is None or check.kind is CheckKind.COMMAND):
+        return service.tcp_port
     if check is None or check.kind is CheckKind.COMMAND:
         mend = 'give it a check by tcp, http or dns in the inventory, such as check = { http = "http://localhost/" }'
         raise ProvisionError(f"the port of {service.name} is unknown: {mend}")

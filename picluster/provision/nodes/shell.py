@@ -6,7 +6,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
 from picluster.core.model.inventory import Node
@@ -29,6 +29,10 @@ class Shell(Protocol):
     def run(self, command: str, tell: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:
         """Run a shell line; returns its exit code. `tell` gets each line of stdout and stderr as it comes, without its line
         end. Raises AccessError if the connection is lost, or after the timeout."""
+        ...
+
+    def feed(self, command: str, pieces: Iterable[bytes], tell: Callable[[str], None]) -> int:
+        """As `run` for root, with these pieces as the input of a command that says little."""
         ...
 
     def close(self) -> None:

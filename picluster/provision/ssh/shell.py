@@ -12,7 +12,7 @@ import logging
 import secrets
 import shlex
 import time
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from itertools import chain
 from typing import Any
@@ -102,7 +102,29 @@ class SshShell:
         late = f"it took longer than {timeout_s} s: {command}"
         with self._telling(late):
             running, said = self._begin(command) if root and self._route.user != ROOT else self._plainly(command)
-        deadline_s = None if timeout_s is None else time.monotonic() + timeout_s
+        return self._finish(running, said, tell, None if timeout_s is None else time.monotonic() + timeout_s, late)
+
+    def feed(self, command: str, pieces: Iterable[bytes], tell: Callable[[str], None]) -> int:
+        """As `run` for root, with these pieces as the command's input. Its output is read after the last one."""
+        with self._telling():
+            is_root = self._route.user == ROOT
+            running, said = (self._command(command), (b"", b"")) if is_root else self._begin(command, has_input=True)
+        try:
+            for piece in pieces:
+                with self._telling():
+                    running.tell(piece)
+                if not running.running:
+                    break
+            with self._telling():
+                running.tell_no_more()
+        except BaseException:
+            running.close()
+            raise
+        return self._finish(running, said, tell, None, "")
+
+    def _finish(
+        self, running: Command, said: tuple[bytes, bytes], tell: Callable[[str], None], deadline_s: float | None, late: str
+    ) -> int:
         try:
             for line in self._lines(running, said, deadline_s, late):
                 tell(line)
@@ -129,10 +151,10 @@ class SshShell:
         running.tell_no_more()
         return running, (b"", b"")
 
-    def _begin(self, command: str) -> tuple[Command, tuple[bytes, bytes]]:
+    def _begin(self, command: str, *, has_input: bool = False) -> tuple[Command, tuple[bytes, bytes]]:
         """Run a shell command as root; returns when sudo has started it. Earlier output belongs to sudo."""
         sudo, sign = self._sudo(), f"PICLUSTER-BEGINS-{secrets.token_hex(8)}:"
-        script = f"printf {sign}; printf {sign} >&2; exec </dev/null\n{command}"
+        script = f"printf {sign}; printf {sign} >&2{'' if has_input else '; exec </dev/null'}\n{command}"
         running = self._command(shlex.join([*sudo.words, "sh", "-c", script]))
         return running, self._until(running, sudo, (sign.encode(), sign.encode()))
 

@@ -13,15 +13,17 @@ from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
 
-from picluster.core.console.dialogue import tell
+from picluster.core.console.dialogue import show_lines, tell
 from picluster.core.model.inventory import Inventory
 from picluster.core.portable.bundled import bundled
 from picluster.core.system.files import create_file, replace_file
 from picluster.core.units import MEGABYTE
 from picluster.errors import PiclusterError
 from picluster.inventory import load
+from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document
+from picluster.inventory.survival import told_survival
 from picluster.inventory.value_reader import suggestion
 from picluster.monitoring.web.files import shipped
 from picluster.monitoring.web.settings import Http
@@ -54,6 +56,10 @@ def add_service(arguments: argparse.Namespace) -> int:
             print(f"{recipe.key:<14} {recipe.title}{' (untested)' if recipe.untested else ''}")
         return 0
     path = find_inventory(arguments.inventory)
+    if _is_compose(arguments.service, path):
+        from picluster.services.commands.add_app import add_app  # noqa: PLC0415  recipes need no YAML
+
+        return add_app(arguments)
     recipe, document = recipe_named(arguments.service, path), read_document(path)
     inventory = load(document.text, str(path))
     refuse_existing(inventory, recipe, str(path))
@@ -84,7 +90,16 @@ def add_service(arguments: argparse.Namespace) -> int:
         if question.kind == PASSWORD:
             print(f"{secrets / question.secret}  {question.words[0].lower()}{question.words[1:]}")
     print(*space_lines(inventory, after), "Next:", "  picluster up     brings it to the Pis", filled.then, sep="\n")
+    if added := services_named(after, recipe.key):
+        show_lines(told_survival(after, recipe.key, added))
     return 0
+
+
+def _is_compose(name: str, inventory: Path) -> bool:
+    """A recipe keeps its name beside a folder with the same one; `./dns` is the folder."""
+    if name.endswith((".yml", ".yaml")):
+        return True
+    return Path(name).is_dir() and name not in {**recipes(), **own_recipes(inventory)}
 
 
 def reserved_bytes(inventory: Inventory, node: str) -> dict[str, int]:

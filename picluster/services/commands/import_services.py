@@ -4,193 +4,152 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import re
 import shlex
-import stat
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from ipaddress import IPv4Address
 from pathlib import Path
 
 from picluster.core.console.dialogue import show_lines
-from picluster.core.model import containers
-from picluster.core.model.encoding import decode
 from picluster.core.model.inventory import Inventory
-from picluster.core.portable.node_files import relative_place
-from picluster.core.portable.permissions import is_private
+from picluster.core.model.services import Service
 from picluster.core.system.files import create_file, replace_file
 from picluster.errors import InventoryError, Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document
+from picluster.inventory.survival import told_survival
+from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.syntax import parse, plain
 from picluster.provision.secrets import place_of
-from picluster.provision.steps import SMALL_BYTES
 from picluster.services.commands.add_service import write
 from picluster.services.commands.service_answers import answered
-from picluster.services.compose.document import LARGEST, Document, parse_document
 from picluster.services.compose.draft import FIRST_CONTAINER, Target, Volume
-from picluster.services.compose.environment import LITERAL, READABLE, UNSET
 from picluster.services.compose.inventory_text import written
-from picluster.services.compose.section import HOME_FOLDERS
-from picluster.services.compose.stack import WHOLE, Imported, convert, proposed_name
-from picluster.services.compose.variables import parse_environment_file
+from picluster.services.compose.project import ComposeProject, compose_file
+from picluster.services.compose.stack import Imported, proposed_name
+from picluster.services.containers.container_mounts import option_values
 from picluster.services.recipes.question import FREE_ADDRESS, NODE, RecipeQuestion, members
 from picluster.services.recipes.recipe import Filled, ServiceRecipe, with_service
 
-NAMES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
-"""Where `docker compose` looks, in its order."""
-OVERRIDES = ("compose.override.yaml", "compose.override.yml", "docker-compose.override.yaml", "docker-compose.override.yml")
 CONTAINER = re.compile(r"--ip=(10\.88\.\d{1,3}\.\d{1,3})\b")
 """Fixed addresses of containers that were imported before."""
 
 
-class Folder:
-    """The files beside a compose file."""
-
-    def __init__(self, path: Path) -> None:
-        self.path = path
-
-    def is_file(self, path: str) -> bool | None:
-        try:
-            return not stat.S_ISDIR(self._place(path).stat().st_mode)
-        except (OSError, ValueError):
-            return None
-
-    def is_private(self, path: str) -> bool:
-        return is_private(self._place(path))
-
-    def is_executable(self, path: str) -> bool:
-        """Also a script from a system without such a mode, such as Windows."""
-        return bool(self._place(path).stat().st_mode & stat.S_IXUSR) or (os.name == "nt" and path.endswith(".sh"))
-
-    def text(self, path: str) -> str | None:
-        found = self._place(path)
-        try:
-            if not found.is_file() or found.stat().st_size > SMALL_BYTES:
-                return None
-            return decode(found.read_bytes(), str(found)).text
-        except (OSError, ValueError):
-            return None
-
-    def _place(self, path: str) -> Path:
-        return self.path / os.path.expanduser(path)  # noqa: PTH111  it accepts unknown users
-
-
-class ComposeFile:
-    """A compose file, with the values of its variables."""
-
-    def __init__(self, path: Path) -> None:
-        """Raises PiclusterError where it cannot be read, or is none."""
-        self.path = path
-        self.folder = path.resolve().parent
-        self.files = Folder(path.parent)
-        self.document = read_compose(path)
-        self._unset: list[str] = []
-        self.variables = self._read_variables()
-
-    def _read_variables(self) -> dict[str, str]:
-        """A file that cannot be read is refused: without it, passwords would become their defaults."""
-        place = self.path.parent / ".env"
-        text = self.files.text(".env") if self.files.is_file(".env") else ""
-        if text is None:
-            raise PiclusterError(f"{place} cannot be read. {READABLE}")
-        try:
-            values = parse_environment_file(text, {}, HOME_FOLDERS, self._unset)
-        except ValueError as error:
-            raise PiclusterError(f"{place}, {error}. Correct that line") from None
-        return {name: value for name, value in values.items() if value is not None}
-
-    def converted(
-        self, name: str, node: str, inventory: Path, text: str, folders: Collection[containers.Volume] = ()
-    ) -> Imported:
-        """`text` is that of the inventory, and `folders` are its volumes that may be shared. Raises InventoryError."""
-        sections = parse(plain(text), str(inventory))
-        last = max(map(IPv4Address, CONTAINER.findall(text)), default=FIRST_CONTAINER - 1)
-        target = Target(
-            name,
-            node,
-            self.folder.name,
-            Path(relative_place(self.folder, inventory.resolve().parent)).as_posix(),
-            sections.get("services", {}),
-            sections.get("volumes", {}),
-            last + 1,
-            self.folder.as_posix(),
-            folders,
-        )
-        imported = convert(self.document, self.variables, self.files, target)
-        unset = [Mistake(str(self.path.parent / ".env"), None, "", f"it {UNSET}", LITERAL)] if self._unset else []
-        others = (Mistake(name, None, "", "picluster reads one file", WHOLE) for name in self._other_files())
-        return replace(imported, changed=(*unset, *imported.changed), left=(*imported.left, *others))
-
-    def _other_files(self) -> list[str]:
-        """That Compose would merge with this one."""
-        named = self.variables.get("COMPOSE_FILE", "").split(self.variables.get("COMPOSE_PATH_SEPARATOR") or ":")
-        found = [name for name in named if name] or [name for name in OVERRIDES if self.files.is_file(name)][:1]
-        return [name for name in found if Path(name).name != self.path.name]
-
-
 def import_services(arguments: argparse.Namespace) -> int:
-    compose = ComposeFile(compose_file(Path(arguments.service or ".")))
+    project = ComposeProject(compose_file(Path(arguments.service or ".")))
     path = find_inventory(arguments.inventory)
     document = read_document(path)
     inventory = load(document.text, str(path))
-    name, node = proposed_name(compose.document, compose.folder.name), members(inventory)[0]
-    has_data = bool(compose.converted(name, node, path, document.text).volumes)
-    recipe = ServiceRecipe("import", "", "", "", tuple(asked_for(name, with_data=has_data)), {}, {})
-    answers = answered(recipe, inventory, place_of(path), arguments)
-    node = answers.get("node", node)
-    folders = tuple(dict.fromkeys(volume for service in inventory.services for volume in service.volumes))
-    imported = compose.converted(answers["name"], node, path, document.text, folders)
+    answers = _answers(project, inventory, path, arguments)
+    node = answers.get("node", members(inventory)[0])
     address, is_new = followed(inventory, answers, str(path))
-    text = written(imported, address, node, answers["address"] if is_new else "")
-    whole = with_imported(document.text, str(path), text)
+    replaced = _imported_before(project, inventory, path, answers["name"]) if address == answers["name"] else []
+    rest = TomlEditor(document.text)
+    for service in replaced:
+        rest.remove_named(("services", service.name))
+    others = [service for service in inventory.services if service not in replaced]
+    imported = project.converted(_target(answers, node, address, others, rest.text), path)
+    existing = parse(plain(document.text), str(path)).get("volumes", {})
+    text = written(imported, address, node, answers["address"] if is_new else "", existing)
+    whole = with_imported(rest.text, str(path), text)
+    after, names = load(whole, str(path)), [keys.name for keys in imported.services]
+    survival = told_survival(after, answers["name"], [service for service in after.services if service.name in names])
+    new_volumes = tuple(volume for volume in imported.volumes if volume.name not in existing)
+    imported = replace(imported, changed=(*imported.changed, *_volume_notes(project, imported, existing, node)))
     if arguments.dry_run:
         print(text)
-        show_lines(*notes_of(imported))
+        show_lines(*notes_of(imported), survival)
         return 0
-    private = new_files(place_of(path), imported.secrets)
-    files = new_files(path.resolve().parent, imported.files)
-    for name, mode in imported.executables.items():
-        if (file := path.resolve().parent / name) in files:
-            file.parent.mkdir(parents=True, exist_ok=True)
-            create_file(file, files[file], mode)
-    write(place_of(path), private, files)
+    own = {name for service in replaced for _, name in (*service.files, *service.secrets)}
+    private, files = _write_files(path, imported, own)
     old = replace_file(path, document.encode(whole))
     if arguments.json:
         told = {"inventory": str(path), "files": list(map(str, files)), "secrets": list(map(str, private))}
         print(json.dumps({**told, "answers": dict(answers), **words_of(imported)}, indent=2))
         return 0
-    names = ", ".join(keys.name for keys in imported.services)
     show_lines(
-        f"{path}  has {names} now, at {answers['address']} (as it was before: {old.name})",
+        f"{path}  has {', '.join(names)} now, at {answers['address']} (as it was before: {old.name})",
+        *["  They replace the sections of the last import, with your changes in these"] * bool(replaced),
         *(f"{file}  of the compose file" for file in files),
         *(f"{file}  {secret_names(text)}" for file, text in private.items()),
         *notes_of(imported),
-        *next_steps(imported.volumes, inventory, node),
+        *next_steps(new_volumes, inventory, node),
+        survival,
     )
     return 0
 
 
-def compose_file(path: Path) -> Path:
-    """The file, or the one that `docker compose` would read in that folder. Raises PiclusterError."""
-    if not path.is_dir():
-        return path
-    found = next((path / name for name in NAMES if (path / name).is_file()), None)
-    if found is None:
-        raise PiclusterError(f"there is no compose file in {path.resolve()}. Name it: picluster services import FILE")
-    return found
+def _answers(project: ComposeProject, inventory: Inventory, path: Path, arguments: argparse.Namespace) -> Mapping[str, str]:
+    """A file that was imported before keeps its address and its node."""
+    given = dict(word.partition("=")[::2] for word in arguments.set)
+    name = proposed_name(project.whole, project.folder.name)
+    has_data = bool(project.converted(Target(name, ""), path).volumes)
+    known: dict[str, str] = {}
+    floating = inventory.configuration.floating(given.get("name", name))
+    if floating is not None and _imported_before(project, inventory, path, floating.name):
+        known = {"name": floating.name, "address": str(floating.address)}
+        known |= {"node": (floating.homes or floating.candidate_names)[0]} if has_data else {}
+    settings = argparse.Namespace(**vars(arguments) | {"set": [f"{key}={value}" for key, value in (known | given).items()]})
+    recipe = ServiceRecipe("import", "", "", "", tuple(asked_for(name, with_data=has_data)), {}, {})
+    return answered(recipe, inventory, place_of(path), settings)
 
 
-def read_compose(path: Path) -> Document:
-    """Raises PiclusterError."""
-    try:
-        with path.open("rb") as stream:
-            data = stream.read(4 * LARGEST)
-    except OSError as error:
-        raise PiclusterError(f"{path} cannot be read: {error.strerror}. Name a compose file") from error
-    return parse_document(decode(data, str(path)).text, str(path))
+def _imported_before(project: ComposeProject, inventory: Inventory, path: Path, name: str) -> list[Service]:
+    """The containers at the address with this name that have names from the file, if one also has its program."""
+    images = {keys.name: _program(keys.image) for keys in project.converted(Target(name, ""), path).services}
+    there = [one for one in inventory.services_of(name) if one.container and one.name in images and not one.app]
+    return there if any(one.container and images[one.name] == _program(one.container.image) for one in there) else []
+
+
+def _program(image: str) -> str:
+    return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
+
+
+def _target(answers: Mapping[str, str], node: str, address: str, others: Sequence[Service], text: str) -> Target:
+    """`others` are the services that stay, and `text` is the inventory with only these. A volume that none of them uses is
+    taken over by its name: it has the data of an earlier import."""
+    folders = tuple(dict.fromkeys(volume for service in others for volume in service.volumes))
+    neighbours: dict[str, str] = {}
+    for service in others:
+        if service.address == address and service.container:
+            hosts = (host.rpartition(":") for host in option_values(service.container.options, "--add-host"))
+            neighbours |= {name: ip for name, _, ip in hosts if ip in option_values(service.container.options, "--ip")}
+    return Target(
+        answers["name"],
+        node,
+        services={service.name for service in others},
+        volumes={volume.name for volume in folders},
+        first_container=max(map(IPv4Address, CONTAINER.findall(text)), default=FIRST_CONTAINER - 1) + 1,
+        folders=folders,
+        own_ports=":" not in answers["address"],
+        neighbours=neighbours,
+    )
+
+
+def _volume_notes(project: ComposeProject, imported: Imported, existing: Collection[str], node: str) -> Iterator[Mistake]:
+    if taken := [volume.name for volume in imported.volumes if volume.name in existing]:
+        wrong = f"the inventory has {', '.join(taken)} already, and that data is used"
+        yield Mistake(str(project.path), None, "", wrong, "For a second app with its own data, say --set name=…")
+    if len(taken) < len(imported.volumes):
+        mend = "picluster services add keeps it on two Pis, and follows later edits of the file"
+        yield Mistake(str(project.path), None, "", f"the data is on {node} only", mend)
+
+
+def _write_files(path: Path, imported: Imported, own: Collection[str]) -> tuple[dict[Path, str], dict[Path, str]]:
+    """Returns the secrets and the files that were written. Those with the `own` names are from the last import."""
+    private = new_files(place_of(path), imported.secrets, own)
+    files = new_files(path.resolve().parent, imported.files, own)
+    for file, text in (private | files).items():
+        if file.exists():
+            replace_file(file, text.encode())
+    for name, mode in imported.executables.items():
+        if (file := path.resolve().parent / name) in files and not file.exists():
+            file.parent.mkdir(parents=True, exist_ok=True)
+            create_file(file, files[file], mode)
+    write(place_of(path), {file: text for file, text in private.items() if not file.exists()}, files)
+    return private, files
 
 
 def asked_for(name: str, *, with_data: bool) -> Iterator[RecipeQuestion]:
@@ -228,13 +187,14 @@ def with_imported(text: str, source: str, services: str) -> str:
         raise InventoryError(list(mistakes)) from None
 
 
-def new_files(directory: Path, texts: Mapping[str, str]) -> dict[Path, str]:
-    """Those that are not there yet. Raises PiclusterError where another file has that name."""
+def new_files(directory: Path, texts: Mapping[str, str], own: Collection[str]) -> dict[Path, str]:
+    """Those that are not there yet, or are `own` and differ. Raises PiclusterError where another file has that name."""
     paths = {directory / name: text for name, text in texts.items()}
-    for path, text in paths.items():
-        if path.exists() and path.read_bytes() != text.encode():
+    changed = {path: text for path, text in paths.items() if not path.exists() or path.read_bytes() != text.encode()}
+    for path in changed.keys() - {directory / name for name in own}:
+        if path.exists():
             raise PiclusterError(f"{path} already exists with different content: move it away, or remove it")
-    return {path: text for path, text in paths.items() if not path.exists()}
+    return changed
 
 
 # ── what is said ────────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -7,6 +7,7 @@ import json
 
 from picluster.core.console.dialogue import tell
 from picluster.errors import PiclusterError
+from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_inventory
 from picluster.inventory.value_reader import suggestion
@@ -20,16 +21,18 @@ SHOWN = len("sha256:") + 12
 def update_images(arguments: argparse.Namespace) -> int:
     """All services, or the one that is named. Only notes the digests: `picluster up` brings the images."""
     path = find_inventory(arguments.inventory)
-    services = {service.name: service.container.image for service in read_inventory(path).services if service.container}
+    inventory = read_inventory(path)
+    services = {service.name: service.container.image for service in inventory.services if service.container}
     if arguments.service is not None:
-        if arguments.service not in services:
+        named = [service.name for service in services_named(inventory, arguments.service) if service.container]
+        if not named:
             mend = (
                 suggestion(arguments.service, tuple(services))
                 if services
                 else "docs/guides/services.md shows how to write one"
             )
             raise PiclusterError(f"{path} has no service {arguments.service} with an image. {mend}")
-        services = {arguments.service: services[arguments.service]}
+        services = {name: services[name] for name in named}
     images = container_images(path, tell)
     found = {
         name: (images.notes.get(image, ""), images.latest(image)) for name, image in services.items() if "@" not in image

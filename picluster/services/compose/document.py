@@ -14,12 +14,13 @@ import yaml
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.toml.positions import KeyPath
 
-__all__ = ["LARGEST", "Document", "parse_document"]
+__all__ = ["LARGEST", "Document", "Replacement", "parse_document"]
 
 LARGEST = 1 << 18
 """Characters. Longer files take PyYAML seconds."""
 KEPT = ("tag:yaml.org,2002:null", "tag:yaml.org,2002:merge")
 """What plain values may mean besides their letters."""
+TAGS = ("!reset", "!override")
 MEND = "Look at this line and the one above: spaces before the keys, never tabs, and a blank after each colon"
 
 
@@ -31,15 +32,49 @@ class _Loader(yaml.SafeLoader):
 
 
 @dataclass(frozen=True, slots=True)
+class Replacement:
+    """A value with the tag `!override`, or None for `!reset`: it is not merged with that of an earlier file."""
+
+    value: object
+
+
+def _replacement(loader: yaml.SafeLoader, node: yaml.Node) -> Replacement:
+    if node.tag == "!reset":
+        return Replacement(None)
+    if isinstance(node, yaml.MappingNode):
+        return Replacement(loader.construct_mapping(node, deep=True))
+    return Replacement(loader.construct_sequence(node, deep=True) if isinstance(node, yaml.SequenceNode) else node.value)
+
+
+for _tag in TAGS:
+    _Loader.add_constructor(_tag, _replacement)
+
+
+@dataclass(frozen=True, slots=True)
 class Document:
     source: str
     """The file's name, for messages."""
     content: Mapping[object, object]
     root: yaml.Node
+    has_tags: bool = False
+    """Whether the content may have a `Replacement`."""
+    others: tuple[Document, ...] = ()
+    """The files that were merged into its content."""
+
+    def place_of(self, path: KeyPath) -> tuple[str, int | None]:
+        """The file that has most of the path, and the line there."""
+        found = max(
+            reversed((self, *self.others)), key=lambda document: (document.find(path)[0], document is self and len(path) < 3)
+        )
+        return found.source, found.line_of(path)
 
     def line_of(self, path: KeyPath) -> int | None:
         """The line of a key, or of the nearest one above it that the file has."""
-        node, line = self.root, None
+        return self.find(path)[1]
+
+    def find(self, path: KeyPath) -> tuple[int, int | None]:
+        """How many parts of the path the file has, and the line of the last one."""
+        node, line, depth = self.root, None, 0
         for part in path:
             found = None
             if isinstance(node, yaml.MappingNode):
@@ -48,12 +83,12 @@ class Document:
                 found = (node.value[int(part)], node.value[int(part)])
             if found is None:
                 break
-            line, node = found[0].start_mark.line + 1, found[1]
-        return line
+            line, node, depth = found[0].start_mark.line + 1, found[1], depth + 1
+        return depth, line
 
 
-def parse_document(text: str, source: str) -> Document:
-    """Raises InventoryError where it is no YAML, or no compose file."""
+def parse_document(text: str, source: str, *, is_part: bool = False) -> Document:
+    """Raises InventoryError where it is no YAML, or no compose file. A part of another one needs no services."""
     if len(text) > LARGEST:
         raise _mistake(source, None, f"it has more than {LARGEST:_} characters", "Name a compose file")
     loader = None
@@ -73,13 +108,15 @@ def parse_document(text: str, source: str) -> Document:
     finally:
         if loader is not None:
             loader.dispose()
+    if root is None and is_part:
+        return Document(source, {}, yaml.MappingNode("", []))
     if root is None or not isinstance(content, dict):
         raise _mistake(
             source, None, "this is not a compose file: it has no services", "Name the file that `docker compose` reads"
         )
-    if not isinstance(content.get("services"), dict) or not content["services"]:
+    if not (is_part or content.get("include") or (isinstance(content.get("services"), dict) and content["services"])):
         raise _without_services(source, content)
-    return Document(source, content, root)
+    return Document(source, content, root, any(tag in text for tag in TAGS))
 
 
 def _without_services(source: str, content: Mapping[object, object]) -> InventoryError:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address
 from itertools import chain, count
@@ -13,9 +13,21 @@ from typing import Protocol
 from picluster.core.model import containers
 from picluster.services.compose.section import Notes
 
-__all__ = ["FIRST_CONTAINER", "Declared", "Files", "Keys", "Shared", "Stack", "Target", "Value", "Volume", "joined"]
+__all__ = [
+    "FIRST_CONTAINER",
+    "Declared",
+    "Files",
+    "Keys",
+    "Shared",
+    "Stack",
+    "Target",
+    "Value",
+    "Volume",
+    "joined",
+    "project_name",
+]
 
-Value = str | bool | int | list[str] | dict[str, str] | dict[str, str | int]
+Value = str | bool | int | list[str] | Mapping[str, str | int | list[str]]
 LONGEST_NAME = 32
 FIRST_CONTAINER = IPv4Address("10.88.128.1")
 """In the middle of Podman's default network, 10.88.0.0/16. Containers without a fixed address get the lowest ones."""
@@ -57,6 +69,16 @@ class Target:
     """The absolute path of the compose file's folder."""
     folders: Collection[containers.Volume] = ()
     """The volumes that the inventory has already."""
+    is_app: bool = False
+    """Whether the file is read again at each `up`. Then no name depends on how many services it has."""
+    own_ports: bool = False
+    """Whether ports can be open at the floating address alone."""
+    shares: Collection[str] = ()
+    """Folders that each node mounts."""
+    container_address: Callable[[str], str] | None = None
+    """By the service's name, instead of `first_container`."""
+    neighbours: Mapping[str, str] = field(default_factory=dict)
+    """The addresses of other containers at this floating address, by their host names."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +88,8 @@ class Volume:
     """On the node."""
     origin: str
     """Where the data is now, on the machine that has it; empty where that cannot be told."""
+    folder: str = ""
+    """Its place where all data of an app is in one volume. It depends on no other mount."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +101,8 @@ class Declared:
     path: str = ""
     """Where the file says that the data is in a certain directory."""
     external: bool = False
+    is_share: bool = False
+    """Whether the data is on a file server, which each node mounts at `path`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +132,7 @@ class Keys:
     files: dict[str, str] = field(default_factory=dict)
     secrets: dict[str, str] = field(default_factory=dict)
     options: list[str] = field(default_factory=list)
+    shares: list[str] = field(default_factory=list)
     others: dict[str, Value] = field(default_factory=dict)
     """`command`, `after`, `check`, and numbers."""
 
@@ -117,7 +144,7 @@ class Stack:
         self.notes = notes
         self.files = files
         self.target = target
-        self.project = _project(target.project)
+        self.project = project_name(target.project)
         """By which Docker keeps the volumes."""
         self.names: dict[str, str] = {}
         """Of the services that are imported: by their name in the compose file."""
@@ -125,6 +152,10 @@ class Stack:
         """The addresses of their containers, where they have networks of their own."""
         self.aliases: dict[str, tuple[str, ...]] = {}
         """By which others reach them."""
+        self.networks: set[str] = set()
+        """Docker's names of the networks that other compose files may use too."""
+        self.joined: dict[str, str] = {}
+        """For services in the network of another one, the name of that one in the compose file."""
         self.replaced: dict[str, str] = {}
         """Fixed addresses of the compose file, and what stands for them."""
         self.after: dict[str, list[str]] = {}
@@ -147,17 +178,20 @@ class Stack:
         self.private: dict[str, str] = {}
         """The same for the directory of secrets."""
 
-    def volume(self, origin: str, word: str, path: str = "", *, known: bool = True) -> str:
+    def volume(self, origin: str, word: str, path: str = "", *, known: bool = True, folder: str = "") -> str:
         """The name of the volume for the data that is there now, or would be (`known`)."""
         if origin not in self.volumes:
             taken = {*self.target.volumes, *(volume.name for volume in self.volumes.values())}
             name = unused(joined(self.target.name, word), taken)
-            self.volumes[origin] = Volume(name, path or f"/srv/{name}", origin if known else "")
+            parts = [part for part in (folder or origin).split("/") if part not in ("", ".", "..", "~")]
+            self.volumes[origin] = Volume(
+                name, path or f"/srv/{name}", origin if known else "", "/".join(parts) or "project"
+            )
         return self.volumes[origin].name
 
     def add_service(self, name: str, *, alone: bool) -> None:
         """Choose its name in the inventory."""
-        wanted = joined(self.target.name, "" if alone else name)
+        wanted = joined(self.target.name, "" if alone and not self.target.is_app else name)
         self.names[name] = unused(wanted, {*self.target.services, *self.names.values()})
 
     def beside_inventory(self, path: str) -> str:
@@ -174,7 +208,7 @@ class Stack:
         return copy
 
 
-def _project(name: str) -> str:
+def project_name(name: str) -> str:
     """Docker's own spelling of a folder's name."""
     return re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-")
 

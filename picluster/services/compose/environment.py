@@ -12,7 +12,7 @@ from itertools import pairwise
 
 from picluster.core.model.containers import place_of
 from picluster.services.compose.draft import Keys, Stack
-from picluster.services.compose.section import Section
+from picluster.services.compose.section import HOME_FOLDERS, Section
 from picluster.services.compose.variables import parse_environment_file, parse_raw_file
 from picluster.services.containers.inventory import VARIABLE
 
@@ -28,15 +28,16 @@ __all__ = [
 ]
 
 PRIVATE = re.compile(
-    r"PASSW|PASSPHRASE|TOKEN|SECRET|CREDENTIAL|(?:API|AUTH|PRIVATE)_?KEY|(?:^|[_.-])(?:KEYS?|PASS|PW|PWD|PSK|SALT|DSN)\d*(?:$|[_.-])|PASS$",
+    r"PASSW|PASSPHRASE|WEBHOOK$|TOKEN|SECRET|CREDENTIAL|(?:API|AUTH|PRIVATE)_?KEY|(?:^|[_.-])(?:KEYS?|PASS|PW|PWD|PSK|SALT|DSN)\d*(?:$|[_.-])|PASS$",
     re.IGNORECASE,
 )
 LOGIN = re.compile(
     r"://[^/\s:@]*+:[^\s@]{1,999}+@|:[^\s:@]++@(?:tcp|unix)\("
-    r"|[?&;\s](?:pass(?:word)?|pwd|token|secret|api_?key)=[^\s&;$]",
+    r"|[?&;\s](?:pass(?:word)?|pwd|token|secret|api_?key)=[^\s&;$]"
+    r"|://[^/\s]++/(?:[\w.-]{1,40}/){0,3}(?:web)?hooks?/[^\s/]|://hooks\.[^/\s]++/[^\s/]",
     re.IGNORECASE,
 )
-"""A password in a URL, or in the connection string of a database."""
+"""A password in a URL, or in the connection string of a database; or the address of a webhook."""
 READABLE = "Save it as text in UTF-8, of at most 64 kB, that you may read"
 UNSET = "uses a variable that has no value, which Compose replaces with nothing"
 LITERAL = "If a $ is part of a password, put the password in single quotes"
@@ -61,7 +62,8 @@ def has_password(words: Sequence[str]) -> bool:
 
 def has_secret(text: str, variables: Mapping[str, str]) -> bool:
     """Whether the text has a login, or the value of one of these variables that is a secret."""
-    return bool(LOGIN.search(text)) or any(value in text for name, value in variables.items() if is_secret(name, value))
+    secrets = (value for name, value in variables.items() if name not in HOME_FOLDERS and is_secret(name, value))
+    return bool(LOGIN.search(text)) or any(value in text for value in secrets)
 
 
 def read_environment(section: Section, keys: Keys, stack: Stack) -> None:

@@ -43,6 +43,7 @@ def add_volumes_from(section: Section, keys: Keys, services: Mapping[str, Keys],
         own = {*keys.files, *keys.secrets, *(mount.split(":")[1] for mount in keys.volumes)}
         mounts = [mount for mount in other.volumes if mount.split(":")[1] not in own]
         keys.volumes += [f"{mount.removesuffix(':ro')}:ro" if how == "ro" else mount for mount in mounts]
+        keys.shares += [path for path in other.shares if path not in keys.shares]
         keys.files |= {path: source for path, source in other.files.items() if path not in own}
         wrong = f"it gets the mounts that the file gives {name}, but no VOLUME of that image"
         stack.notes.change(section.at("volumes_from"), wrong, f"If it needs one, give {name} a volume there")

@@ -1,12 +1,13 @@
 """The health check of a service. Compose runs a command in the container, picluster asks from the node: so a request to the
 container itself can be carried over where its port is open on the node. A check that other services wait for also runs in
-the container, until it first passes."""
+the container, until it first passes. The check of an app always runs in its container."""
 
 from __future__ import annotations
 
 import math
 import re
 import shlex
+from collections.abc import Mapping
 from urllib.parse import urlsplit
 
 from picluster.services.compose.amounts import seconds
@@ -58,33 +59,35 @@ def read_health_check(name: str, section: Section, keys: Keys, stack: Stack) -> 
     elif test:
         command = [*test[1:]] if test[0] == "CMD" else ["/bin/sh", "-c", " ".join(test[test[0] == "CMD-SHELL" :])]
         if name in stack.awaited:
-            _wait_for(command, inner, keys, stack)
-        if found := _asked(command if test[0] == "CMD" else _words(command[2]), keys):
+            keys.others["ready"] = _without_password(command, inner, keys, stack)
+        found: Mapping[str, str | int | list[str]] | None = _asked(command if test[0] == "CMD" else _words(command[2]), keys)
+        if stack.target.is_app:
+            found = {"inside": _without_password(command, inner, keys, stack)}
+        if found:
             timeout = min(60, max(1, round(timeout_s or DEFAULT_S)))
             keys.others["check"] = {**found, "every_s": every, "timeout_s": timeout, "failures": min(100, max(1, failures))}
         else:
             wrong = "this check runs only until it first passes" if name in stack.awaited else "this check does not run"
-            mend = "picluster notices when the container ends. For more, publish a port, and add a check of it"
+            mend = "picluster notices when the container ends. For more, add check = { inside = […] } with this command"
             inner.notes.change(inner.at("test"), wrong, mend)
     elif name in stack.awaited:
         keys.others["ready"] = [*IMAGE_CHECK]
-    if keys.ports or "ready" in keys.others:
+    if keys.ports or "ready" in keys.others or "check" in keys.others:
         keys.others["start_s"] = min(LONGEST_START_S, max(START_S, math.ceil(start_s or 0) + every * failures))
     if "ready" in keys.others:
         wrong = f"it is restarted if its health check has not passed {keys.others['start_s']} s after its start"
         section.notes.change(section.path, wrong, "If it needs longer, raise its start_s in the inventory")
 
 
-def _wait_for(command: list[str], inner: Section, keys: Keys, stack: Stack) -> None:
+def _without_password(command: list[str], inner: Section, keys: Keys, stack: Stack) -> list[str]:
     """A command with a password becomes a script among the secrets."""
     if not command or not all(map(is_argument, command)):
         inner.notes.mistake(inner.at("test"), "it is empty, or has control characters", "Write a script, and mount that")
     elif has_password(command) or has_secret(" ".join(command), {**stack.notes.variables, **keys.passwords}):
         keys.secrets[READY] = f"{keys.name}-ready.sh"
         stack.private[keys.secrets[READY]] = f"exec {shlex.join(command)}\n"
-        keys.others["ready"] = ["/bin/sh", READY]
-    else:
-        keys.others["ready"] = command
+        return ["/bin/sh", READY]
+    return command
 
 
 def _words(line: str) -> list[str]:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Mapping
 
+from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import BARE_KEY
 from picluster.services.compose.draft import Keys, Value
 from picluster.services.compose.stack import Imported
 
-__all__ = ["written"]
+__all__ = ["section_text", "service_keys", "written"]
 
 WIDEST = 110
 """Characters of a list in one line."""
@@ -19,48 +20,52 @@ FEW = 2
 SHORT_LEASE = "lease_ms = 3_000                     # a second less to wait after a power cut; on Wi-Fi write 4_000"
 
 
-def written(imported: Imported, address: str, node: str, new_address: str = "") -> str:
-    """`address` is the name of the floating address that they follow; `new_address` its value where it is a new one."""
-    parts = [[f"[addresses.{address}]", f"address = {_spelled(new_address)}", SHORT_LEASE]] if new_address else []
-    parts += [list(_service(keys, address)) for keys in imported.services]
+def written(imported: Imported, address: str, node: str, new_address: str = "", existing: Collection[str] = ()) -> str:
+    """`address` is the name of the floating address that they follow; `new_address` its value where it is a new one.
+    `existing` are volumes that have their sections already."""
+    parts = [f"[addresses.{address}]\naddress = {_spelled(new_address)}\n{SHORT_LEASE}\n"] if new_address else []
+    parts += [section_text(("services", keys.name), service_keys(keys, address)) for keys in imported.services]
     for volume in imported.volumes:
-        path = [f"path = {_spelled(volume.path)}"] * (volume.path != f"/srv/{volume.name}")
-        parts.append([f"[volumes.{volume.name}]", f"nodes = {_spelled([node])}", *path])
-    return "\n".join("".join(f"{line}\n" for line in part) for part in parts)
+        path = {"path": volume.path} if volume.path != f"/srv/{volume.name}" else {}
+        parts += [section_text(("volumes", volume.name), {"nodes": [node], **path})] * (volume.name not in existing)
+    return "\n".join(parts)
 
 
-def _service(keys: Keys, address: str) -> Iterator[str]:
-    yield f"[services.{keys.name}]"
-    yield f"image = {_spelled(keys.image)}"
-    yield f"address = {_spelled(address)}"
-    if keys.host_network:
-        yield 'network = "host"'
+def service_keys(keys: Keys, address: str) -> dict[str, object]:
     settings: dict[str, Value] = {
+        "image": keys.image,
+        "address": address,
+        "network": "host" * keys.host_network,
         "ports": keys.ports,
         "volumes": keys.volumes,
+        "shares": keys.shares,
         "devices": keys.devices,
         "files": keys.files,
         "secrets": keys.secrets,
         **keys.others,
         "options": keys.options,
+        "environment": keys.environment,
     }
-    for key, value in settings.items():
-        if value:
-            yield f"{key} = {_spelled(value)}"
-    if 0 < len(keys.environment) <= FEW:
-        yield f"environment = {_spelled(keys.environment)}"
-    elif keys.environment:
-        yield f"[services.{keys.name}.environment]"
-        yield from (f"{_key(name)} = {_spelled(value)}" for name, value in keys.environment.items())
+    return {key: value for key, value in settings.items() if value}
 
 
-def _spelled(value: Value) -> str:
+def section_text(path: KeyPath, keys: Mapping[str, object]) -> str:
+    """Many variables get a section of their own."""
+    variables = keys.get("environment")
+    if isinstance(variables, Mapping) and len(variables) > FEW and len(path) == 2:
+        others = {key: value for key, value in keys.items() if key != "environment"}
+        return section_text(path, others) + section_text((*path, "environment"), variables)
+    lines = [f"[{'.'.join(map(_key, path))}]", *(f"{_key(key)} = {_spelled(value)}" for key, value in keys.items())]
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _spelled(value: object) -> str:
     if isinstance(value, str):
         return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
     if isinstance(value, Mapping):
         return f"{{ {', '.join(f'{_key(name)} = {_spelled(one)}' for name, one in value.items())} }}"
-    if isinstance(value, int):
-        return json.dumps(value)
+    if not isinstance(value, list):
+        return str(value).lower()
     line = f"[{', '.join(map(_spelled, value))}]"
     return line if len(line) <= WIDEST else "".join(["[\n", *(f"    {_spelled(one)},\n" for one in value), "]"])
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 
+from picluster.core.model.containers import is_within
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import quoted
 from picluster.services.compose.amounts import file_mode
@@ -13,7 +14,7 @@ from picluster.services.compose.section import Section
 from picluster.services.containers.limits import megabytes
 from picluster.volumes.inventory import is_path
 
-__all__ = ["read_mounts"]
+__all__ = ["DOCKER", "REMOVABLE", "read_mounts"]
 
 SYSTEM = re.compile(
     r"""/(?:etc|etc/default|home|home/[^/]+|opt|root|srv|var|var/cache|var/lib|var/spool)?
@@ -29,6 +30,8 @@ SYSTEM = re.compile(
 )
 """Paths that belong to each node's own system, and are never treated as data: folders that only hold others, and whole
 trees. People keep data elsewhere below /etc, /home and /var/lib."""
+REMOVABLE = re.compile(r"/(?:mnt|media|nas|net|nfs|smb)(?:/|$)")
+"""Where people mount shares and disks."""
 VOLUME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 MOST_VOLUMES = 200
 DOCKER = "/var/lib/docker/volumes"
@@ -111,8 +114,19 @@ def _mount(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, tuple
         stack.notes.mistake(
             path, f"{quoted(subpath)} is not a folder in a volume", "Write it without .. and special characters"
         )
+    elif source in stack.declared and (stack.declared[source].is_share or _is_share(stack.declared[source].path, stack)):
+        _share(keys, posixpath.normpath(f"{stack.declared[source].path}/{subpath}"), f"{target}{read_only}")
     else:
         keys.volumes.append(f"{posixpath.normpath(f'{_named(stack, source, target, path)}/{subpath}')}:{target}{read_only}")
+
+
+def _is_share(path: str, stack: Stack) -> bool:
+    return any(is_within(path, share) for share in stack.target.shares)
+
+
+def _share(keys: Keys, source: str, target: str) -> None:
+    keys.volumes.append(f"{source}:{target}")
+    keys.shares += [source] * (source not in keys.shares)
 
 
 def _named(stack: Stack, source: str, target: str, path: KeyPath) -> str:
@@ -125,12 +139,12 @@ def _named(stack: Stack, source: str, target: str, path: KeyPath) -> str:
     if declared is not None and SYSTEM.fullmatch(declared.path):
         return declared.path
     if declared is not None and declared.path:
-        return stack.volume(declared.path, source, declared.path)
+        return stack.volume(declared.path, source, declared.path, folder=source)
     if declared is None:
         return stack.volume(f"{path[1]}{target}", f"{path[1]}-{posixpath.basename(target)}", known=False)
     if declared.external:
         stack.notes.change(("volumes", source), "it becomes a volume of these services alone", SHARE)
-    return stack.volume(f"{DOCKER}/{declared.name}/_data", source)
+    return stack.volume(f"{DOCKER}/{declared.name}/_data", source, folder=source)
 
 
 def _looks_like_file(source: str, target: str) -> bool:
@@ -146,6 +160,8 @@ def _relative(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, bo
             stack.notes.change(path, f"{source} becomes a volume of these services alone", SHARE)
         words_of = re.sub(r"^[./~]+", "", source)
         origin = source if source.startswith((".", "~")) else f"./{source}"
+        if not is_path(f"/{words_of}") and stack.target.is_app:
+            stack.notes.mistake(path, f"{quoted(source)} is not a path for Podman", "Use one without special characters")
         keys.volumes.append(f"{stack.volume(origin, words_of)}:{target}{':ro' * read_only}")
         return
     text = stack.files.text(source)
@@ -174,7 +190,9 @@ def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, st
     if source in SOCKETS:
         mend = f'If it needs one, add "/run/podman/podman.sock:{target}" to its volumes, and run `{ENABLE}`'
         notes.leave(path, "nodes run Podman, and have no socket of Docker", mend)
-    elif source == "/var/lib/docker":
+    elif _is_share(source, stack) and is_path(source) and not set(how) & set(PROPAGATION):
+        _share(keys, source, f"{target}{read_only}")
+    elif is_within(source, "/var/lib/docker") and not source.startswith(f"{DOCKER}/"):
         notes.leave(path, "nodes run Podman, and have no such directory", "Podman has /var/lib/containers")
     elif source == "/etc/timezone":
         notes.change(path, "Debian 13 has no such file", "The node's time zone comes with --tz=local")
@@ -184,7 +202,7 @@ def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, st
     elif spread := [one for one in how if one in PROPAGATION]:
         keys.options.append(f"--volume={source}:{target}:{','.join([*['ro'] * bool(read_only), *spread])}")
     elif SYSTEM.fullmatch(source):
-        if re.fullmatch(r"/(?:home|root|opt|srv)(?:/.*)?", source):
+        if re.fullmatch(r"/(?:home|root|opt|srv)(?:/.*)?", source) or (is_within(source, "/usr") and not read_only):
             wrong = f"{source} is the folder of whichever node runs the service, and is not copied or backed up"
             notes.change(path, wrong, "If it has data, mount the folder with the data instead")
         keys.volumes.append(f"{source}:{target}{read_only}")
@@ -196,4 +214,7 @@ def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, st
         )
         keys.volumes.append(f"{source}:{target}{read_only}")
     else:
+        if REMOVABLE.match(source) and not stack.target.is_app:
+            mend = f'If it is a share that all Pis mount, write this path in its volumes, and shares = ["{source}"]'
+            notes.change(path, f"{source} becomes a volume of one node", mend)
         keys.volumes.append(f"{stack.volume(source, posixpath.basename(source), source)}:{target}{read_only}")

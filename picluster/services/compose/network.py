@@ -8,22 +8,27 @@ on the same node.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from itertools import combinations
 
 from picluster.services.compose.draft import Keys, Stack
 from picluster.services.compose.section import Section
 
-__all__ = ["add_hosts", "read_networks"]
+__all__ = ["add_hosts", "host_names", "join_networks", "note_docker_addresses", "read_networks"]
 
+DOCKER_ADDRESS = re.compile(r"(?<![\d.])172\.(?:1[6-9]|2\d|3[01])\.\d{1,3}\.\d{1,3}(?:/\d\d?)?")
+OF_A_NETWORK = ("--publish=", "--add-host=", "--dns", "--mac-address=")
 OWN_ADDRESSES = ("macvlan", "ipvlan")
 
 
 def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -> None:
     """Choose the addresses of all containers that have a network of their own."""
-    for network in top.sections("networks").values():
-        if network.flag("external") or network.is_section("external"):
-            mend = "Write the floating address and a port instead"
+    for key, network in top.sections("networks").items():
+        is_external = network.flag("external") or network.is_section("external")
+        stack.networks.add(network.text("name") or (key if is_external else f"{stack.project}_{key}"))
+        if is_external and not stack.target.neighbours:
+            mend = "Give both the same floating address, or write the other's address and a port instead"
             stack.notes.leave(network.path, "containers of other compose files have no names here", mend)
         if network.text("driver") in OWN_ADDRESSES:
             wrong = "containers get no addresses of their own in your home"
@@ -31,9 +36,13 @@ def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -
         if network.flag("internal"):
             stack.notes.leave(network.at("internal"), "the containers can reach the internet", "Delete it if that is well")
         network.skip(*network.keys)
-    apart = [name for name, section in services.items() if section.text("network_mode") != "host"]
+    apart = [
+        name for name, section in services.items() if section.text("network_mode") != "host" and name not in stack.joined
+    ]
     joined: dict[str, set[str]] = {}
     for number, name in enumerate(apart):
+        choose = stack.target.container_address
+        address = choose(stack.names[name]) if choose else str(stack.target.first_container + number)
         aliases = [name, *(services[name].text(key) or name for key in ("container_name", "hostname"))]
         networks = services[name].sections("networks")
         joined[name] = set(networks) or {"default"}
@@ -42,14 +51,39 @@ def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -
             if "ipv6_address" in network:
                 stack.notes.leave(network.at("ipv6_address"), "containers have IPv4 only", "Use the floating address")
             if old := network.text("ipv4_address"):
-                stack.replaced[old] = str(stack.target.first_container + number)
+                stack.replaced[old] = address
             network.skip(*network.keys)
         stack.aliases[name] = tuple(dict.fromkeys(aliases))
-        if len(services) > 1 or stack.replaced:
-            stack.containers[name] = str(stack.target.first_container + number)
+        if len(services) > 1 or stack.replaced or stack.networks:
+            stack.containers[name] = address
     if separate := next(((one, other) for one, other in combinations(joined, 2) if not joined[one] & joined[other]), None):
         wrong = f"{' and '.join(separate)} were in separate networks, but all containers of a node can reach each other"
         stack.notes.change(("networks",), wrong, "Protect them with passwords")
+
+
+def host_names(stack: Stack) -> dict[str, str]:
+    """The addresses of the file's containers, by all of their names."""
+    return {alias: address for name, address in stack.containers.items() for alias in stack.aliases[name]}
+
+
+def join_networks(services: Mapping[str, Keys], stack: Stack) -> None:
+    """A container in the network of another one has that one's ports, addresses and names."""
+    for name, other in stack.joined.items():
+        keys, place = services[name], ("services", name, "network_mode")
+        keys.others["network"] = f"container:{services[other].name}"
+        if keys.ports or any(option.startswith(OF_A_NETWORK) for option in keys.options):
+            stack.notes.mistake(
+                place, "it has ports or network settings, but no network of its own", f"Move them to {other}"
+            )
+
+
+def note_docker_addresses(section: Section, keys: Keys) -> None:
+    for name, value in keys.environment.items():
+        if found := DOCKER_ADDRESS.search(value):
+            wrong = f"{found[0]} looks like an address in a network of Docker"
+            section.notes.change(
+                (*section.at("environment"), name), wrong, "Here containers are in 10.88.0.0/16, and their node is 10.88.0.1"
+            )
 
 
 def add_hosts(name: str, section: Section, keys: Keys, stack: Stack) -> None:
@@ -57,7 +91,7 @@ def add_hosts(name: str, section: Section, keys: Keys, stack: Stack) -> None:
     if name not in stack.containers:
         return
     keys.options.append(f"--ip={stack.containers[name]}")
-    hosts = {alias: address for other, address in stack.containers.items() for alias in stack.aliases[other]}
+    hosts = {**(stack.target.neighbours if stack.networks else {}), **host_names(stack)}
     values = " ".join((*keys.environment.values(), *keys.passwords.values()))
     by_docker = {f"{stack.project}-{other}-1": address for other, address in stack.containers.items()}
     hosts |= {container: address for container, address in by_docker.items() if container in values}

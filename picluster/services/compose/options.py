@@ -8,7 +8,7 @@ from picluster.services.compose.draft import Keys, Stack
 from picluster.services.compose.section import Section
 from picluster.services.containers.limits import megabytes
 
-__all__ = ["read_options"]
+__all__ = ["GATEWAY", "read_options"]
 
 TEXTS = {
     "hostname": "hostname",

@@ -28,7 +28,9 @@ HOME_FOLDERS = {"PWD": ".", "HOME": "~"}
 class Notes:
     """What a person has to know of an import."""
 
-    def __init__(self, document: Document, variables: Mapping[str, str]) -> None:
+    def __init__(self, document: Document, variables: Mapping[str, str], *, is_app: bool = False) -> None:
+        """The variables of an app may vanish later, with their file. So each `up` warns of those without a value."""
+        self._note_unset = self.leave if is_app else self.change
         self.document = document
         self.variables = {**HOME_FOLDERS, **variables}
         self.mistakes: list[Mistake] = []
@@ -53,7 +55,7 @@ class Notes:
         self.changed.append(self._at(path, wrong, mend))
 
     def _at(self, path: KeyPath, wrong: str, mend: str) -> Mistake:
-        return Mistake(self.document.source, self.document.line_of(path), spelled_out(path), wrong, mend)
+        return Mistake(*self.document.place_of(path), spelled_out(path), wrong, mend)
 
     def fill(self, text: str, path: KeyPath) -> str:
         """The text with variables filled in."""
@@ -68,7 +70,7 @@ class Notes:
             return ""
         self.count(path, len(filled))
         for name in missing:
-            self.change(path, f"{name} has no value, so it is empty", self._how_to_set(name))
+            self._note_unset(path, f"{name} has no value, so it is empty", self._how_to_set(name))
             self._unset.setdefault(spelled_out(path), name)
         return filled
 

@@ -6,6 +6,7 @@ import json
 import re
 import stat
 
+from picluster.inventory.survival import keeps_no_data
 from picluster.inventory.value_reader import quoted
 from picluster.services.compose.amounts import file_mode
 from picluster.services.compose.command_words import split_command
@@ -45,8 +46,6 @@ WITHOUT_NEED = (
 )
 """The journal has the logs, services reach each other at all ports, and nobody types into a container."""
 NAME = re.compile(r"\w[\w.-]*")
-DATABASES = ("postgres", "postgis", "pgvector", "timescaledb", "mariadb", "mysql", "mongo", "influxdb", "couchdb")
-"""Names of images."""
 
 
 def read_service(name: str, section: Section, keys: Keys, stack: Stack) -> None:
@@ -165,8 +164,7 @@ def _read_devices(section: Section, keys: Keys) -> None:
 
 
 def _note_lost_data(section: Section, keys: Keys) -> None:
-    name = keys.image.partition("@")[0].rpartition("/")[2].partition(":")[0]
-    if name in DATABASES and not keys.volumes and not any(option.startswith("--tmpfs=") for option in keys.options):
+    if not keys.volumes and keeps_no_data(keys.image, keys.options):
         wrong = "this database has no volume, so its data is not copied or backed up, and a failover finds it empty"
         section.notes.change(section.path, wrong, "Add a volume for its data to the compose file")
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Mapping
+import re
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from picluster.errors import InventoryError, Mistake
@@ -11,15 +12,17 @@ from picluster.inventory.value_reader import quoted
 from picluster.services.compose.document import Document
 from picluster.services.compose.draft import Declared, Files, Keys, Shared, Stack, Target, Volume, joined
 from picluster.services.compose.folders import add_volumes_from, join_folders
-from picluster.services.compose.network import add_hosts, read_networks
+from picluster.services.compose.network import add_hosts, host_names, join_networks, note_docker_addresses, read_networks
+from picluster.services.compose.options import GATEWAY
 from picluster.services.compose.order import read_conditions
+from picluster.services.compose.proxy_labels import ProxiedName, read_proxy_labels
 from picluster.services.compose.section import Notes, Section
 from picluster.services.compose.service import read_service
 
-__all__ = ["WHOLE", "Imported", "convert", "proposed_name"]
+__all__ = ["Imported", "convert", "proposed_name"]
 
-WHOLE = "Run `docker compose config > whole.yml`, and import that"
 MOST_SERVICES = 100
+OF_ANOTHER = ("service:", "container:")
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,11 +41,18 @@ class Imported:
     """Keys that need no place in an inventory."""
     executables: Mapping[str, int]
     """The modes of those files that are programs."""
+    names: tuple[str, ...]
+    """Those of the services in the compose file."""
+    project: str
+    hosts: Mapping[str, str]
+    """The addresses of the containers, by their host names."""
+    networks: frozenset[str]
+    sites: tuple[ProxiedName, ...]
 
 
 def convert(document: Document, variables: Mapping[str, str], files: Files, target: Target) -> Imported:
     """Raises InventoryError with all mistakes of the file, or where nothing in it can be imported."""
-    notes = Notes(document, variables)
+    notes = Notes(document, variables, is_app=target.is_app)
     stack = Stack(notes, files, target)
     top = Section(notes, document.content)
     top.skip("version")
@@ -53,19 +63,19 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
         notes.mistake(("services",), f"the file has more than {MOST_SERVICES} services", "Split it into several files")
         notes.raise_if_any()
     services = {name: section for name, section in everything.items() if _is_carried(name, section, notes)}
+    stack.joined = _joined_networks(services, notes)
     for name in services:
         stack.add_service(name, alone=len(everything) == 1)
     _read_volumes(top, stack)
     _read_shared(top, stack)
     read_networks(top, services, stack)
     read_conditions(everything, services, stack)
-    if "include" in top:
-        notes.mistake(("include",), "picluster reads one file", WHOLE)
     all_keys = []
     for name, section in services.items():
         keys = Keys(stack.names[name])
         read_service(name, section, keys, stack)
         add_hosts(name, section, keys, stack)
+        note_docker_addresses(section, keys)
         if unreadable := [option for option in keys.options if not option.isprintable()]:
             notes.mistake(section.path, f"{quoted(unreadable[0])} has characters that no option may have", "Remove them")
         all_keys.append(keys)
@@ -73,6 +83,9 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
     for name, section in services.items():
         add_volumes_from(section, by_name[name], by_name, stack)
     join_folders(all_keys, stack)
+    join_networks(by_name, stack)
+    sites = read_proxy_labels(by_name, stack)
+    _choose_port_addresses(all_keys, target)
     top.finish({})
     notes.raise_if_any()
     if not all_keys:
@@ -89,7 +102,34 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
         changed,
         tuple(notes.own),
         stack.executables,
+        tuple(services),
+        stack.project,
+        host_names(stack),
+        frozenset(stack.networks),
+        tuple(sites),
     )
+
+
+def _choose_port_addresses(services: Sequence[Keys], target: Target) -> None:
+    """Ports stay open at all addresses where a container may look for them on its node."""
+    via_node = any(keys.host_network or any(option.endswith(f":{GATEWAY}") for option in keys.options) for keys in services)
+    for keys in services if target.own_ports and not via_node else ():
+        if keys.ports:
+            keys.others["ports_at"] = "address"
+
+
+def _joined_networks(services: dict[str, Section], notes: Notes) -> dict[str, str]:
+    """Who uses whose network. A service whose network is not in the file is left out: it may be a VPN."""
+    names = {f"container:{section.text('container_name')}": name for name, section in services.items()}
+    names |= {f"service:{name}": name for name in services}
+    modes = {name: section.text("network_mode") or "" for name, section in services.items()}
+    joined = {name: names.get(mode, "") for name, mode in modes.items() if mode.startswith(OF_ANOTHER)}
+    for name in [name for name, other in joined.items() if not other or other in joined]:
+        section = services.pop(name)
+        wrong = f"{name} is left out: it needs the network of a container that has none in this file, such as a VPN"
+        notes.leave(section.at("network_mode"), wrong, "Put both into one file, and write network_mode: service:NAME")
+        section.skip(*section.keys)
+    return {name: other for name, other in joined.items() if name in services}
 
 
 def proposed_name(document: Document, folder: str) -> str:
@@ -104,9 +144,6 @@ def _is_carried(name: str, section: Section, notes: Notes) -> bool:
     """Whether it can run as a service of picluster. Otherwise that was noted, or it is a mistake."""
     network = section.text("network_mode") or ""
     chosen = {name.strip() for name in notes.variables.get("COMPOSE_PROFILES", "").split(",")}
-    if "extends" in section:
-        notes.mistake(section.at("extends"), "picluster reads one file", WHOLE)
-        return True
     if "image" not in section and "build" in section:
         mend = f"Build it for the Pis' processor, push it to a registry, and write image: REGISTRY/{name}:1 here"
         notes.leave(section.at("build"), f"{name} is left out: picluster builds no images", mend)
@@ -115,11 +152,8 @@ def _is_carried(name: str, section: Section, notes: Notes) -> bool:
     elif (profiles := section.texts("profiles")) and not {"*", *profiles} & chosen:
         wrong = f"{name} is left out: Compose starts it only with --profile"
         notes.leave(section.at("profiles"), wrong, f"If it should run, add COMPOSE_PROFILES={profiles[0]} to .env")
-    elif network.startswith(("service:", "container:")):
-        wrong = f"{name} is left out: it uses the network of another container, such as a VPN, and would run without it"
-        notes.leave(section.at("network_mode"), wrong, "Leave both where they are, or delete network_mode")
     else:
-        if network not in ("", "host", "bridge", "default"):
+        if network not in ("", "host", "bridge", "default") and not network.startswith(OF_ANOTHER):
             notes.leave(section.at("network_mode"), f"picluster has no network {network}", "It uses the default one now")
         return True
     section.skip(*section.keys)
@@ -130,14 +164,15 @@ def _read_volumes(top: Section, stack: Stack) -> None:
     for name, section in top.sections("volumes").items():
         options = section.section("driver_opts")
         device, kind = options.text("device") or "", options.text("type") or "none"
-        options.skip("o")
+        how = options.text("o") or ""
         external = section.flag("external") or section.is_section("external")
         old_form = section.section("external").text("name") if section.is_section("external") else ""
         docker_name = section.text("name") or old_form or (name if external else f"{stack.project}_{name}")
-        if kind not in ("none", "bind", "tmpfs", "ext4"):
-            mend = f"Mount it on the node, and write the directory as path of the volume {name}"
-            stack.notes.leave(options.path, f"the data is on a file server ({kind})", mend)
-            device = ""
+        if is_share := kind not in ("none", "bind", "tmpfs", "ext4"):
+            server = found[1] if device.startswith(":") and (found := re.search(r"\baddr=([^,]+)", how)) else ""
+            mend = f"Mount {server}{device} at /mnt/{name} on each of its Pis, in /etc/fstab"
+            stack.notes.change(options.path, f"the data is on a file server ({kind}), which Podman does not mount", mend)
+            device = f"/mnt/{name}"
         elif device.startswith("/dev/"):
             mend = f"Mount it on the node, and write the directory as path of the volume {name}"
             stack.notes.leave(options.path, f"the data is on the disk {device}", mend)
@@ -153,7 +188,8 @@ def _read_volumes(top: Section, stack: Stack) -> None:
                 section.at("driver"), f"picluster has no driver {driver}", "The data is on the node's disk now"
             )
         section.skip(*section.keys)
-        stack.declared[name] = Declared(docker_name, posixpath.normpath(device) if device.startswith("/") else "", external)
+        path = posixpath.normpath(device) if device.startswith("/") else ""
+        stack.declared[name] = Declared(docker_name, path, external, is_share)
 
 
 def _read_shared(top: Section, stack: Stack) -> None:

@@ -17,6 +17,7 @@ from picluster.core.portable.host import WINDOWS
 from picluster.core.portable.node_files import for_linux, is_executable
 from picluster.core.portable.permissions import how_to_close, is_private
 from picluster.errors import InventoryError, Mistake, PiclusterError
+from picluster.inventory.apps import apps_of
 from picluster.provision.node_context import Source
 from picluster.provision.secrets import Secrets
 from picluster.provision.steps import SMALL_BYTES
@@ -59,6 +60,9 @@ def read_service_files(inventory: Inventory, path: Path, secrets: Secrets) -> Se
 
     files: dict[str, Source] = {}
     private: dict[str, bytes] = {}
+    for app in apps_of(inventory).values():
+        files |= {name: _source(text.encode(), 0o755 * (name in app.executables)) for name, text in app.files.items()}
+        private |= {name: for_linux(text.encode()) if WINDOWS else text.encode() for name, text in app.secrets.items()}
     for service in inventory.services:
         for _, name in service.files:
             files |= {} if name in files else read(service, "files", name, lambda one: _file(path.parent / one))
@@ -73,8 +77,11 @@ def read_service_files(inventory: Inventory, path: Path, secrets: Secrets) -> Se
 
 
 def _file(path: Path) -> Source:
-    """The file's content, with the line ends of Linux; it stays executable if it is here."""
-    written, mode = _read(path)
+    return _source(*_read(path))
+
+
+def _source(written: bytes, mode: int) -> Source:
+    """The content with the line ends of Linux; it stays executable if it is here."""
     content = for_linux(written)
     return Source(content, 0o755 if is_executable(content, mode) else 0o644)
 

@@ -64,7 +64,8 @@ def test_a_folder_is_imported_with_its_files_and_passwords(home, capsys):
 
 def test_a_second_file_gets_other_names_and_addresses(home, capsys):
     assert main(["services", "import", "../blog/compose.yml", "--yes"]) == 0
-    assert main(["services", "import", "../blog/compose.yml", "--yes"]) == 2
+    (home.parent.parent / "other.yml").write_text("services: {blog: {image: ghost}}")
+    assert main(["services", "import", "../other.yml", "--yes"]) == 2
     assert "home.toml has blog already: say --set name=" in capsys.readouterr().err
     words = ["services", "import", "../blog/compose.yml", "--yes", "--set", "name=shop", "--set", "address=192.168.1.253"]
     assert main(words) == 2
@@ -126,10 +127,17 @@ def test_another_file_of_that_name_is_kept(home, capsys):
     assert (home.read_text(), own.read_text()) == (HOME, "; mine\n")
 
 
-def test_a_file_that_compose_would_read_too_is_named(home, capsys):
-    (home.parent.parent / "blog/compose.override.yml").write_text("services: {}\n")
-    assert main(["services", "import", "../blog", "--dry-run"]) == 0
-    assert "! compose.override.yml: picluster reads one file" in capsys.readouterr().out
+def test_a_changed_file_is_imported_again_and_keeps_its_volumes(home, capsys):
+    assert main(["services", "import", "../blog", "--yes", "--set", "node=pi2"]) == 0
+    assert capsys.readouterr().out.splitlines()[-1].startswith("! blog does not survive a dead Pi: the volume blog-html is")
+    before = read_inventory(home)
+    (home.parent.parent / "blog/compose.override.yml").write_text("services: {web: {image: 'wordpress:7'}}\n")
+    (home.parent.parent / "blog/.env").write_text("PASSWORD=another\n")
+    assert main(["services", "import", "../blog", "--yes"]) == 0
+    web, _ = (after := read_inventory(home)).services
+    assert (web.container.image, web.volumes) == ("docker.io/library/wordpress:7", before.services[0].volumes)
+    assert after.configuration == before.configuration
+    assert home.with_suffix(".secrets").joinpath("blog-db.env").read_text() == "MARIADB_ROOT_PASSWORD=another\n"
 
 
 @pytest.mark.usefixtures("home")
@@ -165,9 +173,3 @@ def test_a_script_stays_executable(home, mode):
     [(_, copy)] = import_text(home, "blog", "volumes: ['./start.sh:/start.sh:ro']").files
     assert stat.S_IMODE((home.parent / copy).stat().st_mode) & ~mode == 0
     assert (home.parent / copy).stat().st_mode & stat.S_IXUSR
-
-
-def test_programs_are_told_of_the_other_files_that_compose_would_read(home, capsys):
-    (home.parent.parent / "blog/.env").write_text("PASSWORD=sesame\nCOMPOSE_FILE=compose.yml:more.yml\n")
-    assert main(["services", "import", "../blog", "--json"]) == 0
-    assert json.loads(capsys.readouterr().out)["left"][-1]["problem"] == "picluster reads one file"

@@ -3,9 +3,9 @@
 import json
 
 from picluster.errors import PiclusterError
-from picluster.services.commands.import_services import ComposeFile
+from picluster.services.compose.draft import Target
+from picluster.services.compose.project import ComposeProject
 from tests.services.compose.compose_answers import ANSWERS
-from tests.services.compose.folder import HOME
 
 
 def imported(files, place):
@@ -13,7 +13,7 @@ def imported(files, place):
     for name, text in files.items():
         (place / name).write_bytes(text.encode())
     try:
-        [app] = ComposeFile(place / "compose.yml").converted("app", "pi1", place / "home.toml", HOME).services
+        [app] = ComposeProject(place / "compose.yml").converted(Target("app", "pi1"), place / "home.toml").services
     except PiclusterError:
         return None
     return {"environment": {**app.environment, **app.passwords}, "command": app.others.get("command")}

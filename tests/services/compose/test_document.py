@@ -31,7 +31,7 @@ def test_parts_are_reused_and_each_key_has_its_line():
         ("services:\n\ta: b", 2, "cannot start any token"),
         ("services:\n  a: b: c", 2, "mapping values"),
         ("services:\n  a:\n    image: a\n    image: b", 4, "the key image is there twice"),
-        ("services: !reset null", 1, "could not determine a constructor"),
+        ("services: !other null", 1, "could not determine a constructor"),
         ("services:\n  a: \x01", 2, "a character that YAML does not allow"),
         ("[" * 5_000, None, "not valid YAML"),
         ("a" * (LARGEST + 1), None, "more than"),

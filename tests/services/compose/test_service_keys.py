@@ -166,7 +166,6 @@ def test_what_works_differently_is_said(keys, says):
         ("volumes: ['${DATA}:/data']", 4, "DATA has no value"),
         ("mem_limit: much", 4, "no such limit"),
         ("depends_on: [db]", 4, 'no service "db"'),
-        ("extends: {file: a.yml}", 4, "picluster reads one file"),
         ("configs: [a]", 4, "the file has no a below configs"),
     ],
 )

@@ -76,7 +76,7 @@ def test_names_and_addresses_that_are_taken_are_not_used_again():
     [
         ("build: ./other", "other is left out: picluster builds no images"),
         ("image: a\n    profiles: [debug]", "other is left out: Compose starts it only with --profile"),
-        ("image: a\n    network_mode: service:app", "other is left out: it uses the network of another container"),
+        ("image: a\n    network_mode: container:vpn", "other is left out: it needs the network of a container"),
     ],
 )
 def test_what_cannot_run_as_a_service_is_left_out(keys, says):
@@ -189,10 +189,6 @@ volumes: {data: }
     [
         ("networks: {proxy: {external: true}}", "2: networks.proxy: containers of other compose files have no names here"),
         ("networks: {lan: {driver: macvlan}}", "2: networks.lan.driver: containers get no addresses of their own"),
-        (
-            "volumes: {a: {driver_opts: {type: nfs, device: ':/a'}}}",
-            "2: volumes.a.driver_opts: the data is on a file server (nfs)",
-        ),
         ("secrets: {a: {external: true}}", "2: secrets.a.external: only Swarm keeps it"),
         ("modles: {}", '2: modles: picluster does not know "modles"'),
     ],
@@ -208,11 +204,6 @@ services: {app: {image: a, volumes: ["a:/a"]}}
 volumes: {a: {driver_opts: {type: none, o: bind, device: /mnt/a}}}
 """
     assert tomllib.loads(inventory_of(converted(text)))["volumes"] == {"app-a": {"nodes": ["pi1"], "path": "/mnt/a"}}
-
-
-def test_more_files_than_one_are_refused():
-    with pytest.raises(InventoryError, match="docker compose config"):
-        converted("include: [other.yml]\nservices: {app: {image: a}}\n")
 
 
 @pytest.mark.parametrize(

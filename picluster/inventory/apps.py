@@ -1,0 +1,65 @@
+"""What the controller knows of an app besides its services, and names that stand for several services."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.services import Service
+from picluster.errors import Mistake
+
+__all__ = ["App", "DataFolder", "apps_of", "services_named"]
+
+
+@dataclass(frozen=True, slots=True)
+class DataFolder:
+    """One mount of a Compose file that has data."""
+
+    origin: str
+    """Where Docker has it: an absolute path, or one from the Compose file's folder. Empty for a volume without a name."""
+    volume: str
+    path: str
+    """Within the volume; empty: all of it."""
+
+
+@dataclass(frozen=True, slots=True)
+class App:
+    """`[apps.NAME]`, after its Compose file was read. Nodes get only the sections that it stands for."""
+
+    name: str
+    project: str
+    """Its name in Docker."""
+    folder: str
+    """The absolute path of its Compose file's folder."""
+    sources: tuple[str, ...]
+    """The absolute paths of all files that it was made from."""
+    sections: str
+    data: tuple[DataFolder, ...]
+    changed: tuple[Mistake, ...]
+    """What works differently than with Docker."""
+    files: Mapping[str, str] = field(hash=False, repr=False)
+    """The texts of those `files` of its services that are not beside the inventory."""
+    executables: tuple[str, ...]
+    secrets: Mapping[str, str] = field(hash=False, repr=False)
+    """The texts of the `secrets` of its services."""
+
+
+def apps_of(inventory: Inventory) -> dict[str, App]:
+    return {app.name: app for app in inventory.settings if isinstance(app, App)}
+
+
+def services_named(inventory: Inventory, name: str) -> tuple[Service, ...]:
+    """All services of the app with this name, else the one service; `immich/database` is a part of an app. Each comes after
+    those that it waits for."""
+    app, slash, part = name.partition("/")
+    parts = [service for service in inventory.services if service.app and service.app == app]
+    if slash:
+        part = part.lower().replace("_", "-").replace(".", "-")
+        return tuple(service for service in parts if service.name in (part, f"{app}-{part}"))[:1]
+    waiting, ordered = parts or [service for service in inventory.services if service.name == name], []
+    while waiting:
+        names = {service.name for service in waiting}
+        ordered.append(next(service for service in waiting if names.isdisjoint(service.after)))
+        waiting.remove(ordered[-1])
+    return tuple(ordered)

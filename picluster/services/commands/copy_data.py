@@ -1,0 +1,175 @@
+"""`picluster services copy`: brings the data that an app had under Docker into its volume."""
+
+from __future__ import annotations
+
+import argparse
+import math
+import posixpath
+import re
+import shlex
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import closing
+from pathlib import Path
+
+from picluster.core.console.dialogue import confirmed, show_lines, tell
+from picluster.core.model.containers import VOLUME_CLIENT, Volume
+from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.readable_sizes import size
+from picluster.errors import PiclusterError, ProvisionError
+from picluster.inventory.apps import App, DataFolder, apps_of, services_named
+from picluster.inventory.value_reader import suggestion
+from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.console import watcher_for
+from picluster.provision.commands.ssh_session import alone, session
+from picluster.provision.nodes.shell import Shell
+from picluster.provision.secrets import open_secrets
+from picluster.services import incoming_data
+from picluster.services.commands.in_container import ssh_words
+from picluster.services.commands.services import change_all, finish
+from picluster.services.compose.draft import project_name
+from picluster.services.compose.mounts import DOCKER
+from picluster.services.control import Remote, view_of
+from picluster.services.system.old_data import Found, OldMachine
+
+REMOTE = re.compile(r"((?:[\w.][\w.-]*@)?\w[\w.-]+):(.*)")
+"""As for scp. One letter before the colon is a drive of Windows."""
+PROGRESS_S = 5.0
+
+
+def copy_data(arguments: argparse.Namespace) -> int:
+    path, inventory = opened(arguments)
+    app = _app_named(inventory, arguments.service, path)
+    services = services_named(inventory, app.name)
+    machine, folder = _old_machine(arguments.source or app.folder, inventory, path)
+    found = _find(machine, app, folder)
+    volumes = {volume.name: volume for service in services for volume in service.volumes}
+    used = {volumes[data.volume] for data in found}
+    if len(used) > 1 or not all(volume.is_copied for volume in used) or not all(data.path for data in found):
+        wrong = f"the key volumes of [apps.{app.name}] puts some of this data into other volumes"
+        raise PiclusterError(f"{wrong}. Copy that by hand, as docs/guides/volumes.md shows")
+    [volume] = used
+    show_lines(*(f"{old.path}  {size(old.size_bytes)}  → {volume.path}/{data.path}" for data, old in found.items()))
+    if arguments.dry_run:
+        return 0
+    if not confirmed(f"Replace these folders of {app.name}? It stops meanwhile, and its present data is kept.", arguments):
+        tell("nothing was done")
+        return 0
+    aside = f".replaced-{time.strftime('%Y-%m-%d-%H%M%S')}"
+    with alone(path, "services copy"), session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
+        cluster = Remote(there.pool, inventory.nodes)
+        snapshot = cluster.snapshot()
+        users = [one.name for one in inventory.services if volume in one.volumes and one not in services]
+        running = [name for name in (*(one.name for one in services), *users) if not view_of(snapshot, name).stopped]
+        user = next(service for service in services if volume in service.volumes)
+        try:
+            if not all(view.stopped and not view.active_on for view in change_all(cluster, "stop", running)):
+                raise PiclusterError(f"{app.name} does not stop, so nothing was copied. See picluster services")
+            holder = next((one.holder for one in cluster.snapshot().addresses if one.name == user.address), None)
+            nodes = [node for node in inventory.nodes if node.name == holder and holder in volume.nodes]
+            if not nodes:
+                raise PiclusterError(f"no node with the volume of {app.name} holds its address. See picluster services")
+            filling = _Filling(volume, user.name, machine, found, aside)
+            [outcome] = there.pool.each(nodes, filling.on_node, math.inf, quietly=True).values()
+        finally:
+            views = change_all(cluster, "start", running)
+    if not outcome.ok:
+        raise PiclusterError(f"the data of {app.name} was not copied to {holder}: {outcome.failure}")
+    show_lines(
+        f"✓ {app.name} has its data on {holder}; picluster services shows when the other Pis have their copy",
+        f"  What it had before is in {volume.path}/{aside}, until you delete that",
+    )
+    return max((finish(view, "start") for view in views), default=0)
+
+
+def _app_named(inventory: Inventory, name: str, path: Path) -> App:
+    apps = apps_of(inventory)
+    if name not in apps:
+        mend = suggestion(name, tuple(apps)) if apps else "Add one: picluster services add FOLDER"
+        raise PiclusterError(f"there is no app {name} in {path}. {mend}")
+    if not any(data.origin for data in apps[name].data):
+        raise PiclusterError(f"the Compose file of {name} has no folder and no named volume, so there is nothing to copy")
+    return apps[name]
+
+
+def _old_machine(source: str, inventory: Inventory, path: Path) -> tuple[OldMachine, str]:
+    """And the folder that had the Compose file there."""
+    if (remote := REMOTE.fullmatch(source)) is None:
+        folder = str(Path(source).expanduser().resolve())
+        return OldMachine("this machine", (), folder), folder
+    host, folder = remote[1], remote[2] or "~"
+    node = inventory.node(host)
+    words = ["ssh", "--", host] if node is None else ssh_words(inventory, open_secrets(path), node)
+    return OldMachine(host, words, folder), folder
+
+
+def _find(machine: OldMachine, app: App, folder: str) -> dict[DataFolder, Found]:
+    """Docker names volumes after the Compose file's folder, which may have had another name there."""
+    projects = list(dict.fromkeys((project_name(posixpath.basename(folder.rstrip("/"))) or app.project, app.project)))
+    own = f"{DOCKER}/{app.project}_"
+    wanted = {
+        (data, data.origin.replace(own, f"{DOCKER}/{project}_", 1)): None
+        for data in app.data
+        for project in projects
+        if data.origin
+    }
+    found: dict[DataFolder, Found] = {}
+    for (data, _), old in zip(wanted, machine.find([path for _, path in wanted], projects), strict=True):
+        if old is not None:
+            found.setdefault(data, old)
+    for data in app.data:
+        if data not in found:
+            why = f"there is no {data.origin}" if data.origin else "its volume has no name in Docker"
+            tell(f"! {data.path or data.volume} stays as it is, since {why}")
+    if not found:
+        raise PiclusterError(
+            f"no data of {app.name} is there. Name the folder of its Compose file: --from [USER@HOST:]FOLDER"
+        )
+    return found
+
+
+class _Filling:
+    """The work on the node that holds the app's address, while the app is stopped."""
+
+    def __init__(
+        self, volume: Volume, service: str, machine: OldMachine, found: Mapping[DataFolder, Found], aside: str
+    ) -> None:
+        self._volume, self._service, self._machine, self._found, self._aside = volume, service, machine, found, aside
+        self._total = sum(old.size_bytes for old in found.values())
+        self._sent, self._told_s = 0, time.monotonic()
+
+    def on_node(self, _node: Node, shell: Shell) -> bool:
+        path, words = self._volume.path, shlex.join([self._volume.name, self._service])
+        _must(shell, f"{VOLUME_CLIENT} open {words}")
+        try:
+            if (free := int(_must(shell, incoming_data.free_space(path))[-1])) < self._total:
+                wrong = f"it has {size(self._total)}, and its volume has room for {size(free)}"
+                raise ProvisionError(f"{wrong}. Raise its size in the inventory, and run picluster up")
+            for number, old in enumerate(self._found.values()):
+                with closing(self._machine.archive(old.path)) as pieces:
+                    _must(shell, incoming_data.unpacking(path, number), self._counted(pieces))
+        except PiclusterError as error:
+            shell.run(f"({incoming_data.discarding(path)}); {VOLUME_CLIENT} close {words}", lambda _line: None, root=True)
+            raise ProvisionError(str(error)) from error
+        try:
+            _must(shell, incoming_data.swapping(path, [data.path for data in self._found], self._aside))
+        finally:
+            _must(shell, f"{VOLUME_CLIENT} close {words}")
+        return True
+
+    def _counted(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
+        for piece in pieces:
+            yield piece
+            self._sent += len(piece)
+            if time.monotonic() >= self._told_s + PROGRESS_S:
+                self._told_s = time.monotonic()
+                tell(f"copied {size(self._sent)} of about {size(max(self._sent, self._total))}")
+
+
+def _must(shell: Shell, command: str, pieces: Iterable[bytes] | None = None) -> list[str]:
+    """The lines of a command that runs as root. Raises ProvisionError if it fails."""
+    lines: list[str] = []
+    code = shell.run(command, lines.append, root=True) if pieces is None else shell.feed(command, pieces, lines.append)
+    if code:
+        raise ProvisionError("; ".join(lines[-3:]) or f"a command there ended with {code}")
+    return lines

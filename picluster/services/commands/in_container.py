@@ -1,0 +1,49 @@
+"""`picluster services exec`: a command in a container, on whichever node runs it."""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+import sys
+
+from picluster.core.model.inventory import Inventory, Node
+from picluster.core.portable.processes import become
+from picluster.errors import PiclusterError
+from picluster.provision.commands.chosen_nodes import opened, target
+from picluster.provision.commands.console import Quiet
+from picluster.provision.commands.ssh_session import WayIn, session
+from picluster.provision.nodes.prompts import Prompts
+from picluster.provision.secrets import Secrets, open_secrets
+from picluster.provision.ssh.openssh import open_ssh_command
+from picluster.services.commands.services import known
+from picluster.services.control import Remote, view_of
+
+AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec "$@"; fi; exec sudo "$@"'
+
+
+def run_in_container(arguments: argparse.Namespace) -> int:
+    path, inventory = opened(arguments)
+    name = arguments.service
+    parts = known(inventory, name, path)
+    service = next((one for one in parts if len(parts) == 1 or one.name == name), None)
+    if service is None:
+        choices = ", ".join(f"{name}/{one.name.removeprefix(f'{name}-')}" for one in parts)
+        raise PiclusterError(f"{name} has several containers. Name one of {choices}")
+    if service.container is None:
+        raise PiclusterError(f"{name} is not a container. Log in to its node: picluster ssh NODE")
+    with session(path, inventory, Quiet(inventory.nodes)) as there:
+        places = view_of(Remote(there.pool, inventory.nodes).snapshot(), service.name).active_on
+    node = next((node for node in inventory.nodes if node.name in places), None)
+    if node is None:
+        raise PiclusterError(f"{service.name} runs nowhere; see the reason with picluster services")
+    at_terminal = sys.stdin.isatty() and sys.stdout.isatty()
+    command = ["podman", "exec", "--interactive", *["--tty"] * at_terminal, service.name, *(arguments.command or ["sh"])]
+    program, *options = ssh_words(inventory, open_secrets(path), node)
+    terminal = ["-t", "-o", "LogLevel=ERROR"] if at_terminal else []
+    become([program, *terminal, *options, shlex.join(["sh", "-c", AS_ROOT, "-", *command])])
+
+
+def ssh_words(inventory: Inventory, secrets: Secrets, node: Node) -> list[str]:
+    """They start OpenSSH's client, with the cluster's keys."""
+    way = WayIn(inventory, secrets, Prompts(Quiet([node])))
+    return open_ssh_command(target(node), way.credentials.key_file, way.trust, way.configuration)

@@ -1,0 +1,119 @@
+"""`picluster services remove`: takes an app or a service out of the inventory, with all that only it needs."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import Any
+
+from picluster.core.console.dialogue import confirmed, show_lines, tell
+from picluster.core.model.containers import Volume
+from picluster.core.model.inventory import Inventory
+from picluster.core.system.files import replace_file
+from picluster.errors import InventoryError, PiclusterError
+from picluster.inventory import load
+from picluster.inventory.apps import services_named
+from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.inventory.files import read_document
+from picluster.inventory.toml.editor import TomlEditor
+from picluster.inventory.toml.positions import KeyPath
+from picluster.inventory.toml.syntax import parse, plain
+from picluster.inventory.value_reader import spelled_out, suggestion
+from picluster.volumes.install.volume_space import COPIES
+
+
+def remove_service(arguments: argparse.Namespace) -> int:
+    path, name = find_inventory(arguments.inventory), arguments.service
+    document = read_document(path)
+    content = parse(plain(document.text), str(path))
+    before = _readable(document.text, str(path), is_app=name in _sections(content, "apps"))
+    paths = _own_sections(content, name, before, str(path))
+    draft = TomlEditor(document.text)
+    for section in paths:
+        draft.remove_named(section)
+    stopping = [service.name for service in services_named(before, name)] if before else [name]
+    for service in stopping:
+        draft.remove_item(("backup", "without"), service)
+    after = _checked(draft.text, str(path), name)
+    kept = {volume.name for service in after.services for volume in service.volumes}
+    volumes = (volume for service in (before.services if before else ()) for volume in service.volumes)
+    left = [volume for volume in dict.fromkeys(volumes) if volume.name not in kept]
+    if not arguments.json:
+        show_lines(
+            f"{path} loses {', '.join(f'[{spelled_out(section)}]' for section in paths)}",
+            f"The next picluster up stops {', '.join(stopping)}{', and their backups end' * bool(after.backup and left)}.",
+            *(map(_told_data, left) if before else [f"Its data stays on its nodes, in {COPIES}."]),
+        )
+    if not arguments.dry_run:
+        if not confirmed("Remove it?", arguments):
+            tell("nothing was done")
+            return 0
+        old = replace_file(path, document.encode(draft.text))
+        if not arguments.json:
+            show_lines(f"✓ {name} is out of the inventory (as it was before: {old.name})", "Next:", "  picluster up")
+    if arguments.json:
+        data = [{"volume": volume.name, "nodes": list(volume.nodes)} for volume in left]
+        print(json.dumps({"sections": list(map(spelled_out, paths)), "services": stopping, "data": data}, indent=2))
+    return 0
+
+
+def _readable(text: str, source: str, *, is_app: bool) -> Inventory | None:
+    """An app can also be removed after its Compose file."""
+    with suppress(*[InventoryError] * is_app):
+        return load(text, source)
+    return None
+
+
+def _checked(text: str, source: str, name: str) -> Inventory:
+    try:
+        return load(text, source)
+    except InventoryError as error:
+        reasons = "".join(f"\n  {mistake.key}: {mistake.wrong}. {mistake.mend}." for mistake in error.mistakes)
+        raise PiclusterError(f"nothing was removed, since without {name} the inventory has mistakes:{reasons}") from None
+
+
+def _sections(content: Mapping[str, Any], kind: str) -> dict[str, Any]:
+    found = content.get(kind)
+    return {name: keys for name, keys in found.items() if isinstance(keys, dict)} if isinstance(found, dict) else {}
+
+
+def _own_sections(content: Mapping[str, Any], name: str, inventory: Inventory | None, source: str) -> list[KeyPath]:
+    """Raises PiclusterError if no section has that name."""
+    apps, services = _sections(content, "apps"), _sections(content, "services")
+    if name not in apps and name not in services:
+        if inventory and (part := services_named(inventory, name)) and part[0].app in apps:
+            raise PiclusterError(f"{name} is a part of {part[0].app}. Delete it in the Compose file, and run picluster up")
+        known = [*apps, *services]
+        raise PiclusterError(f"{source} has no app or service {name}{f'. {suggestion(name, known)}' if known else ''}")
+    own: KeyPath = ("apps" if name in apps else "services", name)
+    if inventory:
+        names = {service.name for service in services_named(inventory, name)}
+    else:
+        targets = {str(keys.get("service")) for keys in _sections(content, "sites").values()}
+        names = {target for target in targets - services.keys() if f"{target}-".startswith(f"{name}-")}
+    sites = _sections(content, "sites")
+    paths = [own, *(("sites", site) for site, keys in sites.items() if keys.get("service") in names)]
+    if sites and len(paths) > len(sites):
+        paths = [own, ("sites",)]
+    return [*paths, *(_unused(content, inventory, names, name) if inventory else ())]
+
+
+def _unused(content: Mapping[str, Any], inventory: Inventory, names: set[str], name: str) -> Iterator[KeyPath]:
+    """The volumes that only these services have, and the address with their name."""
+    others = [service for service in inventory.services if service.name not in names]
+    leaving = [service for service in inventory.services if service.name in names]
+    for volume in dict.fromkeys(volume for service in leaving for volume in service.volumes):
+        if volume.name in _sections(content, "volumes") and not any(volume in other.volumes for other in others):
+            yield "volumes", volume.name
+    is_theirs = name in _sections(content, "addresses") and any(service.address == name for service in leaving)
+    if is_theirs and not any(other.address == name for other in others):
+        yield "addresses", name
+
+
+def _told_data(volume: Volume) -> str:
+    place = COPIES if volume.is_copied else volume.path
+    if volume.disks:
+        place = f"its disk, or {place}"
+    return f"The data of {volume.name} stays on {' and '.join(volume.nodes)}, in {place}."

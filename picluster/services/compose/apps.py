@@ -1,0 +1,242 @@
+"""The sections `[apps.NAME]`. Each stands for an address, a volume and the services of a Compose file, and is replaced by
+these whenever the controller reads the inventory. The result depends on nothing but the files."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+import zlib
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from picluster.core.model.containers import is_within
+from picluster.errors import InventoryError, PiclusterError
+from picluster.inventory.apps import App, DataFolder
+from picluster.inventory.section import Expansion
+from picluster.inventory.toml.positions import KeyPath, statements
+from picluster.inventory.value_reader import Table, quoted, suggestion
+from picluster.services.compose.draft import Keys, Target, Volume
+from picluster.services.compose.inventory_text import section_text, service_keys
+from picluster.services.compose.project import ComposeProject, project_beside
+from picluster.services.compose.stack import Imported
+from picluster.volumes.inventory import is_path
+
+__all__ = ["KEEP", "expand_apps"]
+
+KEEP, LEASE_MS = "10 s", 3_000
+FIRST_ADDRESS, ADDRESSES = ipaddress.IPv4Address("10.88.144.0"), 111 * 256
+"""In Podman's default network, above those of `services import`."""
+FIXED = re.compile(r"--ip=(10\.88\.\d{1,3}\.\d{1,3})\b")
+VOLUME_KEYS = ("nodes", "keep", "size", "disks")
+
+Sections = dict[KeyPath, dict[str, Any]]
+
+
+@dataclass(slots=True)
+class _Draft:
+    name: str
+    table: Table
+    keys: Mapping[str, Any]
+    """As they are written."""
+    project: ComposeProject
+    target: Target
+    imported: Imported
+    address: str
+    """The name of its floating address."""
+
+
+class _ContainerAddresses:
+    """A container's address follows from its name, so that an edit of one app leaves the others as they are."""
+
+    def __init__(self, text: str) -> None:
+        self._owners = dict.fromkeys(FIXED.findall(text), "")
+
+    def __call__(self, service: str) -> str:
+        number = zlib.crc32(service.encode())
+        while self._owners.setdefault(found := str(FIRST_ADDRESS + number % ADDRESSES), service) != service:
+            number += 1
+        return found
+
+
+def expand_apps(root: Table, content: Mapping[str, Any], text: str) -> Expansion:
+    """`root` reads `content`, the parsed `text`. Raises InventoryError."""
+    addresses, drafts = _ContainerAddresses(text), []
+    for name, table in root.named_sections("apps", "immich").items():
+        if draft := _read_app(name, table, content["apps"][name], addresses, content):
+            drafts.append(draft)
+    root.findings.raise_if_any()
+    written = {(kind, name) for kind, some in content.items() if isinstance(some, dict) for name in some}
+    origins: dict[KeyPath, KeyPath] = {}
+    apps = []
+    for draft in drafts:
+        _meet_neighbours(draft, drafts, root.findings.source)
+        data = _place_data(draft)
+        sections = _sections(draft, data)
+        for path in sections:
+            if path in written or path in origins:
+                mend = "Delete that section, or rename one of the two"
+                root.findings.add(draft.table.path, f"it needs the name of [{'.'.join(path)}]", mend)
+            origins |= _origins(path, draft)
+        apps.append(_app(draft, sections, tuple(data.values())))
+    root.findings.raise_if_any()
+    whole = "\n".join([_without_apps(text).rstrip("\n") + "\n", *(app.sections for app in apps)])
+    return Expansion(whole, origins, tuple(apps), tuple(note for draft in drafts for note in draft.imported.left))
+
+
+def _read_app(
+    name: str, table: Table, keys: Mapping[str, Any], addresses: _ContainerAddresses, content: Mapping[str, Any]
+) -> _Draft | None:
+    path = table.text("compose", f'"{name}/compose.yml"', required=True)
+    address = table.text("address", '"192.168.1.60"', required=True)
+    shares = table.words("shares", '["/mnt/nas"]', is_path) if "shares" in table else ()
+    if path is None or address is None:
+        return None
+    is_own = bool(set(address) & set(".:"))
+    own_ports = ":" not in _written_address(address, content)
+    target = Target(name, "", is_app=True, own_ports=own_ports, shares=shares, container_address=addresses)
+    try:
+        project = project_beside(table.findings.source, path)
+        imported = project.converted(target, table.findings.source)
+    except InventoryError as error:
+        table.findings.include(error.mistakes)
+    except PiclusterError as error:
+        wrong, _, mend = str(error).rpartition(". ")
+        table.add("compose", wrong, f"{mend}. To take the app out, run picluster services remove {name}")
+    else:
+        return _Draft(name, table, keys, project, target, imported, name if is_own else address)
+    return None
+
+
+def _written_address(address: str, content: Mapping[str, Any]) -> str:
+    """The IP address behind the name of a floating address, or of another app."""
+    sections = (some.get(address) for kind in ("addresses", "apps") if isinstance(some := content.get(kind), dict))
+    return next((str(section.get("address")) for section in sections if isinstance(section, dict)), address)
+
+
+def _meet_neighbours(draft: _Draft, drafts: Sequence[_Draft], source: str) -> None:
+    """Apps at one address are always on one node, so their containers can have names in a network that they share."""
+    others = (other.imported for other in drafts if other is not draft and other.address == draft.address)
+    names = {
+        name: address
+        for other in others
+        if other.networks & draft.imported.networks
+        for name, address in other.hosts.items()
+    }
+    if names:
+        draft.imported = draft.project.converted(replace(draft.target, neighbours=names), source)
+
+
+def _place_data(draft: _Draft) -> dict[str, DataFolder]:
+    """By the names that the translator gave to the volumes."""
+    table, own = draft.table, draft.table.text("volume", quoted(draft.name)) or draft.name
+    renamed = table.settings("folders", '{ "new-name" = "old-name" }')
+    apart = table.settings("volumes", '{ "library" = "photos" }')
+    known = [volume.folder for volume in draft.imported.volumes]
+    for key, named in (("folders", renamed), ("volumes", apart)):
+        for folder, place in named.items():
+            if folder not in known:
+                mend = suggestion(folder, known) if known else "Delete it"
+                table.add(key, f"the Compose file mounts no folder {quoted(folder)}", mend)
+            elif not is_path(f"/{place}") or {"", "."} & set(place.split("/")):
+                table.add(
+                    key, f"{quoted(place)} is not a name of a {key[:-1]}", "Write it without dots or slashes around it"
+                )
+    data: dict[str, DataFolder] = {}
+    for volume in draft.imported.volumes:
+        name, _, path = apart.get(volume.folder, f"{own}/{renamed.get(volume.folder, volume.folder)}").partition("/")
+        data[volume.name] = DataFolder(volume.origin, name, path)
+    _check_apart(table, draft.imported.volumes, data)
+    return data
+
+
+def _check_apart(table: Table, volumes: Sequence[Volume], data: Mapping[str, DataFolder]) -> None:
+    places = {volume: f"{data[volume.name].volume}/{data[volume.name].path}" for volume in volumes}
+    for volume, place in places.items():
+        for other in (other for other in volumes if other is not volume and is_within(place, places[other])):
+            wrong = f"two mounts of the Compose file would share the folder {quoted(places[other])}"
+            table.add("folders", wrong, "Rename one of them in the Compose file, or give it another folder here")
+            return
+
+
+def _sections(draft: _Draft, data: Mapping[str, DataFolder]) -> Sections:
+    keys, sections = draft.keys, Sections()
+    own = keys.get("volume", draft.name)
+    if draft.address != keys["address"]:
+        candidates = {"candidates": keys["nodes"]} if "nodes" in keys else {}
+        sections["addresses", draft.name] = {"address": keys["address"], **candidates, "lease_ms": LEASE_MS}
+    if any(folder.volume == own for folder in data.values()):
+        sections["volumes", own] = {"keep": KEEP} | {key: keys[key] for key in VOLUME_KEYS if key in keys}
+    changes = _read_changes(draft)
+    for name, service in zip(draft.imported.names, draft.imported.services, strict=True):
+        found = {**service_keys(_in_folders(service, data), draft.address), "app": draft.name}
+        for key, value in changes.get(name, {}).items():
+            before = found.get(key)
+            if isinstance(before, list) and isinstance(value, list) and key in ("options", "volumes", "after"):
+                found[key] = [*before, *value]
+            else:
+                found[key] = (
+                    before | value if isinstance(before, dict) and isinstance(value, dict) and key != "check" else value
+                )
+        sections["services", service.name] = found
+    return sections
+
+
+def _read_changes(draft: _Draft) -> Mapping[str, Mapping[str, Any]]:
+    """`[apps.NAME.services.PART]`: keys that a Compose file cannot express. They are checked with the service."""
+    changes, names = draft.keys.get("services", {}), draft.imported.names
+    if not isinstance(changes, dict) or not all(isinstance(keys, dict) for keys in changes.values()):
+        draft.table.add("services", "expected sections", f"Write [apps.{draft.name}.services.{names[0]}], and keys below it")
+        return {}
+    for name in changes.keys() - set(names):
+        place = (*draft.table.path, "services", name)
+        draft.table.findings.add(place, f"the Compose file has no service {quoted(name)}", suggestion(name, names))
+    return changes
+
+
+def _in_folders(service: Keys, data: Mapping[str, DataFolder]) -> Keys:
+    def placed(mount: str) -> str:
+        source, _, rest = mount.partition(":")
+        name, _, inner = source.partition("/")
+        return f"{'/'.join(filter(None, (data[name].volume, data[name].path, inner)))}:{rest}" if name in data else mount
+
+    return replace(service, volumes=[placed(mount) for mount in service.volumes])
+
+
+def _origins(path: KeyPath, draft: _Draft) -> dict[KeyPath, KeyPath]:
+    """Where mistakes in a section that nobody wrote are shown."""
+    app = draft.table.path
+    if path[0] == "services":
+        names = [service.name for service in draft.imported.services]
+        return {path: (*app, "services", draft.imported.names[names.index(path[1])]), (*path, "address"): (*app, "address")}
+    return {path: app, (*path, "candidates"): (*app, "nodes")}
+
+
+def _app(draft: _Draft, sections: Sections, data: tuple[DataFolder, ...]) -> App:
+    imported, project = draft.imported, draft.project
+    return App(
+        draft.name,
+        imported.project,
+        str(project.folder),
+        tuple(project.files.used),
+        "\n".join(section_text(path, keys) for path, keys in sections.items()),
+        data,
+        imported.changed,
+        imported.files,
+        tuple(imported.executables),
+        imported.secrets,
+    )
+
+
+def _without_apps(text: str) -> str:
+    """All other lines keep their numbers."""
+
+    def pieces() -> Iterator[str]:
+        at = 0
+        for statement in statements(text):
+            if statement.path[:1] == ("apps",):
+                yield text[at : statement.begin] + "\n" * text.count("\n", statement.begin, statement.end)
+                at = statement.end
+        yield text[at:]
+
+    return "".join(pieces())

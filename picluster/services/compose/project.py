@@ -1,0 +1,139 @@
+"""A compose file on this machine, with all that Compose would read beside it."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from picluster.core.model.encoding import decode
+from picluster.core.portable.node_files import relative_place
+from picluster.core.portable.permissions import is_private
+from picluster.errors import Mistake, PiclusterError
+from picluster.provision.steps import SMALL_BYTES
+from picluster.services.compose.document import LARGEST, Document, parse_document
+from picluster.services.compose.draft import Target
+from picluster.services.compose.environment import LITERAL, READABLE, UNSET
+from picluster.services.compose.merging import whole_document
+from picluster.services.compose.section import HOME_FOLDERS
+from picluster.services.compose.stack import Imported, convert
+from picluster.services.compose.variables import parse_environment_file
+
+__all__ = ["ComposeProject", "compose_file", "project_beside"]
+
+NAMES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
+"""Where `docker compose` looks, in its order."""
+OVERRIDES = ("compose.override.yaml", "compose.override.yml", "docker-compose.override.yaml", "docker-compose.override.yml")
+
+
+class Folder:
+    """The files beside a compose file."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.used: dict[str, None] = {}
+        """The absolute paths of the files that were read."""
+
+    def is_file(self, path: str) -> bool | None:
+        try:
+            return not stat.S_ISDIR(self.place(path).stat().st_mode)
+        except (OSError, ValueError):
+            return None
+
+    def is_private(self, path: str) -> bool:
+        return is_private(self.place(path))
+
+    def is_executable(self, path: str) -> bool:
+        """Also a script from a system without such a mode, such as Windows."""
+        return bool(self.place(path).stat().st_mode & stat.S_IXUSR) or (os.name == "nt" and path.endswith(".sh"))
+
+    def text(self, path: str) -> str | None:
+        found = self.place(path)
+        try:
+            if not found.is_file() or found.stat().st_size > SMALL_BYTES:
+                return None
+            text = decode(found.read_bytes(), str(found)).text
+        except (OSError, ValueError):
+            return None
+        self.note(found)
+        return text
+
+    def note(self, file: Path) -> None:
+        self.used[str(file.parent.resolve() / file.name)] = None
+
+    def place(self, path: str) -> Path:
+        return self.path / os.path.expanduser(path)  # noqa: PTH111  it accepts unknown users
+
+
+class ComposeProject:
+    """The compose files as one, with the values of their variables."""
+
+    def __init__(self, path: Path) -> None:
+        """Raises PiclusterError where one cannot be read, or is none."""
+        self.path = path
+        self.folder = path.parent.resolve()
+        self.files = Folder(path.parent)
+        self._unset: list[Mistake] = []
+        self._has_first = False
+        self.variables = self.variables_in([".env"], required=False)
+        self.whole = whole_document(self._merged_files(), self, {**HOME_FOLDERS, **self.variables})
+
+    def document(self, path: str) -> Document:
+        file, is_first, self._has_first = self.files.place(path), not self._has_first, True
+        try:
+            with file.open("rb") as stream:
+                data = stream.read(4 * LARGEST)
+        except (OSError, ValueError) as error:
+            raise PiclusterError(
+                f"{file} cannot be read: {getattr(error, 'strerror', error)}. Name a compose file"
+            ) from error
+        self.files.note(file)
+        return parse_document(decode(data, str(file)).text, str(file), is_part=not is_first)
+
+    def variables_in(self, paths: Sequence[str], *, required: bool) -> dict[str, str]:
+        """A file that cannot be read is refused: without it, passwords would become their defaults."""
+        found: dict[str, str | None] = {}
+        for path in paths:
+            place, missing = self.files.place(path), list[str]()
+            text = self.files.text(path) if required or self.files.is_file(path) or place.is_symlink() else ""
+            if text is None:
+                raise PiclusterError(f"{place} cannot be read. {READABLE}")
+            try:
+                found |= parse_environment_file(text, {}, {**HOME_FOLDERS, **found}, missing)
+            except ValueError as error:
+                raise PiclusterError(f"{place}, {error}. Correct that line") from None
+            self._unset += [Mistake(str(place), None, "", f"it {UNSET}", LITERAL)] * bool(missing)
+        return {name: value for name, value in found.items() if value is not None}
+
+    def _merged_files(self) -> list[str]:
+        """Those of a plain `docker compose`, if this file is among them; else this one alone, as with --file."""
+        named = self.variables.get("COMPOSE_FILE", "").split(self.variables.get("COMPOSE_PATH_SEPARATOR") or ":")
+        if any(named):
+            return [name for name in named if name] if self.path.name in map(os.path.normpath, named) else [self.path.name]
+        overrides = [name for name in OVERRIDES if self.files.is_file(name)][:1]
+        return [self.path.name, *(overrides if self.path.name in NAMES else ())]
+
+    def converted(self, target: Target, inventory: Path | str) -> Imported:
+        """Raises InventoryError."""
+        folder = Path(relative_place(self.folder, Path(inventory).resolve().parent)).as_posix()
+        target = replace(target, project=self.folder.name, folder=folder, place=self.folder.as_posix())
+        imported = convert(self.whole, self.variables, self.files, target)
+        return replace(imported, changed=(*self._unset, *imported.changed))
+
+
+def project_beside(inventory: str, path: str) -> ComposeProject:
+    """The project at a path that an inventory names. Raises PiclusterError."""
+    file = Path(inventory)
+    return ComposeProject(compose_file(Folder(file.resolve().parent if file.is_symlink() else file.parent).place(path)))
+
+
+def compose_file(path: Path) -> Path:
+    """The file, or the one that `docker compose` would read in that folder. Raises PiclusterError."""
+    if not path.is_dir():
+        return path
+    found = next((path / name for name in NAMES if (path / name).is_file()), None)
+    if found is None:
+        raise PiclusterError(f"there is no compose file in {path.resolve()}. Name the file instead of its folder")
+    return found

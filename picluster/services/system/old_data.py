@@ -1,0 +1,98 @@
+"""Reads the folders in which Docker had an app's data, on this machine or over SSH, as root if the user may not."""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+import subprocess
+from collections.abc import Generator, Sequence
+from dataclasses import dataclass
+
+from picluster.core.portable.console import has_keyboard
+from picluster.errors import PiclusterError
+
+__all__ = ["Found", "OldMachine"]
+
+PIECE_BYTES = 1 << 18
+NOT_ALLOWED, IN_USE = 77, 75
+FIND = f"""
+cd "$1" || exit 1
+for project in $2; do
+    [ -z "$(docker ps --quiet --filter "label=com.docker.compose.project=$project" 2>/dev/null)" ] || exit {IN_USE}
+done
+shift 2
+for path; do
+    if [ -d "$path" ]; then
+        size=$(du -sk "$path/" 2>/dev/null) || exit {NOT_ALLOWED}
+        [ -z "$(find "$path/" -type f ! -readable 2>/dev/null)" ] || exit {NOT_ALLOWED}
+        echo "${{size%%[!0-9]*}}"
+    else
+        while [ ! -e "$path" ]; do path=$(dirname "$path"); done
+        [ -x "$path" ] || [ ! -d "$path" ] || exit {NOT_ALLOWED}
+        echo none
+    fi
+done
+"""
+"""Prints a line for each path: its size in KiB, or `none`."""
+PACK = 'cd "$1" && cd "$2" && exec tar -c --numeric-owner -f - .'
+
+
+@dataclass(frozen=True, slots=True)
+class Found:
+    path: str
+    size_bytes: int
+
+
+class OldMachine:
+    """Every method raises PiclusterError."""
+
+    def __init__(self, name: str, ssh: Sequence[str], folder: str) -> None:
+        """`ssh` are the words that log in there; none for this machine. Relative paths start at `folder`."""
+        self._name, self._ssh, self._folder = name, tuple(ssh), folder
+        self._sudo: tuple[str, ...] = ()
+        self._home = ""
+        if not shutil.which(program := ssh[0] if ssh else "sh"):
+            raise PiclusterError(f"this machine has no {program}. Copy from a Linux machine: --from USER@HOST:FOLDER")
+
+    def find(self, paths: Sequence[str], projects: Sequence[str]) -> list[Found | None]:
+        """For each path, None if there is no such folder. `projects` are Docker's names of the app, which must not run."""
+        if any(path.startswith("~") for path in (self._folder, *paths)):
+            self._home = self._run('printf %s "$HOME"').stdout
+        whole = [self._from_home(path) for path in paths]
+        done = self._run(FIND, self._from_home(self._folder), " ".join(projects), *whole)
+        if done.returncode == NOT_ALLOWED:
+            self._sudo = ("sudo",) if has_keyboard() and not self._ssh else ("sudo", "-n")
+            done = self._run(FIND, self._from_home(self._folder), " ".join(projects), *whole)
+        if done.returncode == IN_USE:
+            raise PiclusterError(f"the app still runs on {self._name}, and changes its data. Run docker compose stop there")
+        lines = done.stdout.split()[-len(paths) :]
+        if done.returncode or len(lines) != len(paths):
+            reason = "".join(done.stderr.strip().splitlines()[-1:]) or f"exit code {done.returncode}"
+            mend = "Log in as root, or allow sudo without a password" if self._sudo else "Check the machine and the folder"
+            raise PiclusterError(f"the data on {self._name} cannot be read ({reason}). {mend}")
+        return [
+            Found(path, int(line) * 1_024) if line.isdecimal() else None for path, line in zip(whole, lines, strict=True)
+        ]
+
+    def archive(self, path: str) -> Generator[bytes, None, None]:
+        """The pieces of a tar file. It raises after the last one if a file was unreadable, or changed meanwhile."""
+        command = self._command(PACK, self._from_home(self._folder), path)
+        with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as packing:
+            assert packing.stdout is not None
+            while piece := packing.stdout.read(PIECE_BYTES):
+                yield piece
+        if packing.returncode:
+            raise PiclusterError(f"{path} on {self._name} could not be read whole: tar ended with {packing.returncode}")
+
+    def _from_home(self, path: str) -> str:
+        return self._home + path[1:] if path == "~" or path.startswith("~/") else path
+
+    def _run(self, script: str, *words: str) -> subprocess.CompletedProcess[str]:
+        command = self._command(script, *words)
+        return subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", check=False
+        )
+
+    def _command(self, script: str, *words: str) -> list[str]:
+        command = [*self._sudo, "sh", "-c", script, "-", *words]
+        return [*self._ssh, shlex.join(command)] if self._ssh else command

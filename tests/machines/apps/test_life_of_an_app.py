@@ -1,0 +1,146 @@
+"""The life of an app, with the real Miniflux and PostgreSQL: it is added, gets its old data, loses its Pi, is edited, gets a
+site, and is removed."""
+
+import base64
+import json
+import shutil
+import urllib.request
+
+import pytest
+
+from tests.household import images
+from tests.machines.support.fresh import WEB, fresh, new, put_cards_in
+from tests.machines.support.image_server import serving
+from tests.machines.support.stage import refused
+from tests.own_network import outside
+
+ADDRESS, KEEP_S = "10.77.0.61", 4
+MINIFLUX = images.Program("miniflux", "2", ("miniflux",), lambda _root: None, "exec miniflux", {})
+PROGRAMS = (images.POSTGRESQL, MINIFLUX)
+TOOLS = f"/usr/lib/postgresql/{images.POSTGRESQL_VERSION}/bin"
+COMPOSE = f"""\
+services:
+  miniflux:
+    image: {MINIFLUX.image}
+    ports: ["80:8080"]
+    depends_on: {{db: {{condition: service_healthy}}}}
+    environment:
+      - DATABASE_URL=postgres://postgres:${{DB_PASSWORD}}@db/postgres?sslmode=disable
+      - LISTEN_ADDR=0.0.0.0:8080
+      - RUN_MIGRATIONS=1
+      - CREATE_ADMIN=1
+      - ADMIN_USERNAME=admin
+      - ADMIN_PASSWORD=open-sesame
+      - MAINTENANCE_MESSAGE=${{MESSAGE}}
+    healthcheck: {{test: [CMD, /usr/bin/miniflux, -healthcheck, auto], interval: 5s}}
+  db:
+    image: {images.POSTGRESQL.image}
+    environment: {{POSTGRES_PASSWORD: "${{DB_PASSWORD}}"}}
+    volumes: ["db:/var/lib/postgresql/data"]
+    healthcheck: {{test: "{TOOLS}/pg_isready -h 127.0.0.1 -U postgres", interval: 5s}}
+volumes:
+  db:
+"""
+PASSWORD = "s3cret-of-the-database"
+
+
+@pytest.fixture(autouse=True)
+def _images():
+    if not refused(memory=False):
+        with outside():
+            for program in PROGRAMS:
+                images.built(program)
+
+
+def ask(stage, title=None, address=ADDRESS, host=ADDRESS):
+    """Adds a category, or lists all; None without an answer."""
+    headers = {"Authorization": f"Basic {base64.b64encode(b'admin:open-sesame').decode()}", "Host": host}
+    body = title and json.dumps({"title": title}).encode()
+    request = urllib.request.Request(f"http://{address}/v1/categories", body, headers)
+    with stage.world.controller.entered():
+        try:
+            with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=20) as answer:
+                found = json.load(answer)
+        except OSError:
+            return None
+    return found if title else {category["title"] for category in found} - {"All"}
+
+
+def until_it_has(stage, *titles, **place):
+    stage.until(lambda: ask(stage, **place) == set(titles), f"Miniflux has {titles}", 180.0)
+
+
+def holder(stage):
+    listed = json.loads(stage.picluster("services", "--json", code=None).text)
+    return next(service["runs_on"][0] for service in listed if service["service"] == "news-db")
+
+
+def start_of(pi, service):
+    return pi.run("systemctl", "show", "--value", "--property=InvocationID", f"container-{service}")
+
+
+def leave_data_on_old_machine(stage):
+    """Miniflux makes its own data, which is then put where Docker would have it, on pi3."""
+    assert ask(stage, "from before")
+    pi = stage.pi(holder(stage))
+    stage.picluster("services", "stop", "news", most_s=120.0)
+    pi.run("tar", "-cf", "/root/old.tar", "--numeric-owner", "-C", "/var/lib/picluster-volumes/news/live/db", ".")
+    shutil.copy(pi.inside("/root/old.tar"), stage.pi("pi3").inside("/root/old.tar"))
+    data = "/var/lib/docker/volumes/reader_db/_data"
+    stage.pi("pi3").run("sh", "-ec", f"mkdir -p /opt/reader {data}; tar -xf /root/old.tar --numeric-owner -C {data}")
+    stage.picluster("services", "start", "news", most_s=180.0)
+    assert ask(stage, "only tried")
+
+
+def has_copy_with(pi, word):
+    script = f'for done in /var/lib/picluster-volumes/news/*.done; do grep -rls {word} "${{done%.done}}/db/pg_wal"; done'
+    return bool(pi.run("sh", "-c", script, check=False))
+
+
+@fresh(3, powered=False, most_s=1200.0)
+def test_an_app_is_added_with_its_data_loses_its_pi_is_edited_and_removed(stage):
+    new(stage)
+    put_cards_in(stage, *stage.names)
+    folder, inventory = stage.desk / "news", stage.desk / "home.toml"
+    folder.mkdir()
+    (folder / "compose.yml").write_text(COMPOSE)
+    (folder / ".env").write_text(f"DB_PASSWORD={PASSWORD}\nMESSAGE=first\n")
+    answers = (f"address={ADDRESS}", "nodes=pi1 pi2", "size=600 MB", f"keep={KEEP_S} s")
+    said = stage.picluster("services", "add", "./news", *(f"--set={answer}" for answer in answers)).text
+    assert "news survives a dead Pi" in said.splitlines()[-1]
+    with inventory.open("a") as text:
+        text.write("[apps.news.services.miniflux]\nwatch_s = 2\n")
+
+    with serving(images.Registry(*PROGRAMS), stage.world.controller):
+        stage.picluster("up", "--yes", most_s=500.0)
+        until_it_has(stage)
+        assert PASSWORD not in stage.pi("pi1").inside("/etc/picluster/cluster.toml").read_text()
+
+        leave_data_on_old_machine(stage)
+        stage.picluster("services", "copy", "news", "--from", "pi3:/opt/reader", "--yes", most_s=240.0)
+        until_it_has(stage, "from before")
+
+        assert ask(stage, "beforethecut")
+        dead = holder(stage)
+        [other] = {"pi1", "pi2"} - {dead}
+        stage.until(lambda: has_copy_with(stage.pi(other), "beforethecut"), "the record is in a copy", 90.0)
+        stage.world.cut(dead)
+        until_it_has(stage, "from before", "beforethecut")
+        stage.world.plug(dead)
+        assert ask(stage, "after the cut")
+        stage.world.until_reached(dead)
+
+        database = start_of(stage.pi(other), "news-db")
+        (folder / ".env").write_text(f"DB_PASSWORD={PASSWORD}\nMESSAGE=second\n")
+        with inventory.open("a") as text:
+            text.write('[sites."news.home"]\nservice = "news-miniflux"\n')
+        stage.picluster("up", "--yes", most_s=400.0)
+        assert start_of(stage.pi(other), "news-db") == database
+        shown = stage.picluster("services", "exec", "news/miniflux", "--", "sh", "-c", "echo is $MAINTENANCE_MESSAGE")
+        assert "is second" in shown.text
+        until_it_has(stage, "from before", "beforethecut", "after the cut", address=WEB, host="news.home")
+
+        assert "The data of news stays on pi1 and pi2" in stage.picluster("services", "remove", "news", "--yes").text
+        stage.picluster("up", "--yes", most_s=300.0)
+    assert stage.pi(other).run("podman", "ps", "--quiet") == ""
+    assert stage.pi(other).inside("/var/lib/picluster-volumes/news.btrfs").exists()
