@@ -25,7 +25,7 @@ INVENTORIES = f"{FILES} | sed 's|.*/||; s|\\.toml$||' | sort -u"
 SECTIONS = f"{FILES} | xargs -r sed -n 's/^ *\\[ *%s *\\. *\"\\{{0,1\\}}\\([A-Za-z0-9_-]*\\).*/\\1/p' | sort -u"
 NODES = SECTIONS % "nodes"
 ADDRESSES = SECTIONS % "addresses"
-SERVICES = SECTIONS % "services"
+SERVICES = "; ".join(SECTIONS % kind for kind in ("services", "apps"))
 FUNCTIONS = {
     "_picluster_inventories": INVENTORIES,
     "_picluster_nodes": NODES,

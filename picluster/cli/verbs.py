@@ -14,7 +14,7 @@ VERBS = {
     "up": "set up all nodes as the inventory says; shows the plan first",
     "notify": "get a message on your phone when something fails",
     "status": "show a running cluster's state; exit code 0 healthy, 1 degraded, 2 down",
-    "services": "add services, show where they run and which node would take over; stop, start, restart, logs",
+    "services": "add apps from Docker Compose files, and services; where they run; stop, start, logs, exec, remove",
     "edit": "edit a file in a service's volume, on whichever node has the data",
     "volumes": "show the volumes on this node and the age of their copies",
     "certificates": "list the certificates of your sites; write the root certificate for phones",

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
-from picluster.errors import Mistake
+from picluster.errors import Mistake, PiclusterError
 
-__all__ = ["App", "DataFolder", "apps_of", "services_named"]
+__all__ = ["App", "DataFolder", "apps_of", "data_service", "services_named"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,3 +63,18 @@ def services_named(inventory: Inventory, name: str) -> tuple[Service, ...]:
         ordered.append(next(service for service in waiting if names.isdisjoint(service.after)))
         waiting.remove(ordered[-1])
     return tuple(ordered)
+
+
+def data_service(inventory: Inventory, name: str) -> str:
+    """For an app, the service whose backups have all of its data; any other name stays. Raises PiclusterError if its
+    containers have different volumes."""
+    parts = sorted(
+        (one for one in services_named(inventory, name) if one.volumes), key=lambda one: (one.name != name, one.name)
+    )
+    volumes = {volume for service in parts for volume in service.volumes}
+    whole = next((service.name for service in parts if service.name == name or volumes == set(service.volumes)), None)
+    if parts and whole is None:
+        raise PiclusterError(
+            f"the containers of {name} have different volumes. Name one: {', '.join(one.name for one in parts)}"
+        )
+    return whole or name

@@ -4,7 +4,7 @@ import pytest
 
 from picluster.errors import InventoryError
 from picluster.inventory import load
-from picluster.inventory.apps import apps_of, services_named
+from picluster.inventory.apps import apps_of, data_service, services_named
 from picluster.inventory.editing import with_node
 from picluster.inventory.export import exported
 from picluster.inventory.files import read_for_nodes, read_inventory
@@ -104,6 +104,7 @@ def test_names_of_the_whole_and_of_a_part(desk):
         name: [one.name for one in services_named(inventory, name)] for name in ("news", "news/db", "news-web", "news/x")
     }
     assert found == {"news": ["news-db", "news-web"], "news/db": ["news-db"], "news-web": ["news-web"], "news/x": []}
+    assert [data_service(inventory, name) for name in ("news", "news/web", "other")] == ["news-db", "news-web", "other"]
 
 
 def test_a_missing_or_broken_file_is_a_mistake(desk):
