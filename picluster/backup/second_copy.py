@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from picluster.core.model.containers import Container, Mount, Port, is_within
+from picluster.core.model.containers import Container, Mount, Port, health_file, is_within
 from picluster.core.model.services import Check, CheckKind, Run, Service
 
 __all__ = ["NAME", "UNIT", "container_copy", "inner_check", "limits", "unit_copy"]
@@ -80,13 +80,17 @@ def inner_check(check: Check, ports: Sequence[Port]) -> Check:
     """The check as it has to be made inside: without the ports that Podman publishes, and of the copy, not of the first
     container."""
     inside = {port.number: port.inside for port in ports}
+    check = replace(check, at="")
     if check.kind is CheckKind.TCP:
         return replace(check, target=(str(inside.get(int(check.target[0]), check.target[0])),))
     if check.kind is CheckKind.HTTP:
         url = urlsplit(check.target[0])
         port = url.port or (443 if url.scheme == "https" else 80)
         return replace(check, target=(url._replace(netloc=f"127.0.0.1:{inside.get(port, port)}").geturl(),))
-    return check
+    # The copy's unit notes the result of a check inside the container under its own name.
+    return replace(
+        check, target=tuple(health_file(NAME) if word.startswith(health_file("")) else word for word in check.target)
+    )
 
 
 def _service_section(text: str) -> str:
