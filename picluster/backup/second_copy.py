@@ -51,7 +51,8 @@ def container_copy(service: Service, container: Container, place: str) -> tuple[
         if not any(is_within(mount.source, bus) for bus in DBUS)
     )
     options = tuple(option for option in container.options if not REACHING.match(option))
-    copy = replace(service, name=NAME, unit=UNIT, run=Run.ONCE, volumes=(), devices=(), ports=())
+    moved = tuple(replace(volume, path=f"{place}{volume.path}") for volume in service.volumes)  # no link in them is followed
+    copy = replace(service, name=NAME, unit=UNIT, run=Run.ONCE, volumes=moved, devices=(), ports=())
     return copy, replace(container, host_network=True, mounts=mounts, options=options)
 
 
