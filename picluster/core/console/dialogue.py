@@ -16,6 +16,8 @@ __all__ = ["SIGN", "SIGNS", "confirmed", "painted", "show_lines", "tell", "typed
 SIGNS = {"✓": 32, "✗": 31, "!": 33, "→": 36, "OLDER": 31}
 """The colours of signs in a line."""
 SIGN = re.compile(r"(?<!\S)(?P<sign>[✓✗!]|(?<=^    )→|OLDER)(?P<rest>(?:\s.*)?$)")
+CONTROLS = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+"""Log lines and file names may have them, and a terminal would obey them."""
 
 
 def typed(question: str, *, secret: bool) -> str:
@@ -45,7 +47,8 @@ def confirmed(question: str, arguments: argparse.Namespace) -> bool:
 
 
 def show_lines(*lines: str) -> None:
-    """Print lines, on a terminal with problems in colour."""
+    """Print lines, on a terminal with problems in colour. Control characters become visible."""
+    lines = tuple(map(_visible, lines))
     if sys.stdout.isatty() and "NO_COLOR" not in os.environ:
         lines = tuple(painted(line) for line in lines)
     print("\n".join(lines), flush=True)
@@ -63,4 +66,8 @@ def _paint(found: re.Match[str]) -> str:
 
 
 def tell(text: str) -> None:
-    print(text, file=sys.stderr, flush=True)
+    print(_visible(text), file=sys.stderr, flush=True)
+
+
+def _visible(text: str) -> str:
+    return CONTROLS.sub(lambda found: f"\\x{ord(found[0]):02x}", text.replace("\r\n", "\n"))
