@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-__all__ = ["LATE_S", "RECORDS", "SHARED_RECORDS", "Backup"]
+__all__ = ["LATE_S", "RECORDS", "RESTORING", "SHARED_RECORDS", "Backup", "restore_conditions"]
 
 RECORDS = "/var/lib/picluster/backups.json"
 """What this node noted of the backups and rehearsals of each service."""
@@ -12,6 +13,17 @@ SHARED_RECORDS = "/run/picluster-backups.json"
 """A copy that the companion can read."""
 LATE_S = 2 * 86_400
 """A backup counts as old after this time. One missed night is made up for."""
+RESTORING = ".picluster-restoring"
+"""A file in a volume from before a restore changes anything until it has finished. It is copied with the data, and while it
+exists no service starts and no backup is made."""
+
+
+def restore_conditions(service: str, paths: Iterable[str]) -> Iterator[str]:
+    """The lines of a unit that skip a start while a restore of these volumes is unfinished (man 5 systemd.service)."""
+    told = f"its restore was interrupted. Run: picluster restore {service}"
+    for path in paths:
+        marker = f"{path}/{RESTORING}".replace("%", "%%").replace("$", "$$")
+        yield f"""ExecCondition=+/bin/sh -c 'test ! -e "$$0" || ! echo "{told}" >&2' "{marker}\""""
 
 
 @dataclass(frozen=True, slots=True)
