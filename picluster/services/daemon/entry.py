@@ -30,8 +30,7 @@ __all__ = ["run_executor"]
 
 CONFIGURATION = Path("/etc/picluster/agent.toml")
 """That of the agent's unit."""
-LEAST_FREE_BYTES = 20_000_000
-"""ext4 counts up to 16 MiB as free that it keeps for itself (s_resv_clusters in fs/ext4/super.c)."""
+LEAST_FREE_BYTES = 1_000_000
 
 
 def run_executor() -> None:
@@ -91,9 +90,9 @@ def own_note(service: str) -> str:
 
 
 def is_card_full() -> bool:
-    """For root, who may use reserved blocks. The kernel answers from memory."""
+    """The kernel answers from memory."""
     space = os.statvfs("/var/lib")
-    return space.f_bfree * space.f_frsize < LEAST_FREE_BYTES or (space.f_files > 0 and space.f_ffree == 0)
+    return space.f_bavail * space.f_frsize < LEAST_FREE_BYTES or (space.f_files > 0 and space.f_ffree == 0)
 
 
 def reset(_reason: str) -> None:
