@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from functools import partial
 
+from picluster.core.model.events import Severity
 from picluster.notifications.rules.absences import BOOT_S
 from picluster.notifications.rules.condition import Condition, Topic, topic_of
 
@@ -72,11 +73,14 @@ class Sightings:
 
 
 def _continued(earlier: Sighting | None, condition: Condition, now_s: float) -> Sighting:
-    """A shorter delay counts from now: a service that took a minute to stop is not down as soon as it has stopped."""
+    """A shorter delay counts from now: a service that took a minute to stop is not down as soon as it has stopped. So does
+    that of a warning which becomes serious: one that has failed on its successor is not down as soon as it restarts."""
     if earlier is None or earlier.condition.is_problem != condition.is_problem:
         return Sighting(condition, now_s, now_s + condition.delay_s, now_s)
     due_s = earlier.due_s
-    if condition.delay_s < earlier.condition.delay_s:
+    if (earlier.condition.severity, condition.severity) == (Severity.WARNING, Severity.BAD):
+        due_s = now_s + condition.delay_s
+    elif condition.delay_s < earlier.condition.delay_s:
         due_s = min(due_s, now_s + condition.delay_s)
     elif condition.delay_s > earlier.condition.delay_s:
         due_s = max(due_s, earlier.since_s + condition.delay_s)

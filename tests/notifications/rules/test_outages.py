@@ -185,6 +185,17 @@ def test_a_service_that_fails_is_told_with_its_reason_as_plain_text():
     assert house.texts[0].endswith("picluster services logs assistant")
 
 
+def test_a_restart_that_ends_a_warning_is_not_told_as_an_outage():
+    house = House()
+    house.pis["pi3"].state = ServiceState.FAILED
+    house.run(600)
+    house.pis["pi3"].state, house.pis["pi2"].state = None, ServiceState.STARTING
+    house.run(20)
+    house.pis["pi2"].state = None
+    house.run(20)
+    assert house.titles == ["assistant fails on pi3", "assistant runs again on pi2"]
+
+
 def test_a_service_that_cannot_follow_is_part_of_the_message_about_its_node():
     house = House()
     house.pis["pi1"].state = ServiceState.MISSING
