@@ -42,10 +42,9 @@ from picluster.core.model.inventory import FloatingAddress, Inventory
 from picluster.core.system.files import create_file
 from picluster.core.system.network.tcp_check import answers
 from picluster.errors import Mistake, PiclusterError
-from picluster.inventory import load
 from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
 from picluster.inventory.commands.region_warnings import doubtful_places
-from picluster.inventory.files import read_document
+from picluster.inventory.files import read_document, read_for_nodes
 from picluster.inventory.loader import warnings_of
 from picluster.power.commands.outlet_options import plug_secrets
 from picluster.provision.commands.chosen_nodes import add_limit, chosen, names
@@ -163,8 +162,7 @@ def declined(plan: Plan) -> Report:
 
 def read(path: Path) -> tuple[Inventory, bytes]:
     """The inventory, and its text as nodes get it. Raises InventoryError."""
-    document = read_document(path)
-    return load(document.text, str(path)), document.plain
+    return read_for_nodes(path)
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,7 +211,7 @@ class UpRun:
             if not self._agreed(survey):
                 tell("nothing was done")
                 return Round(survey.plan)
-            if read_document(self._session.path).plain == content:
+            if read(self._session.path) == (inventory, content):
                 self._images.fetch(survey.plan)
                 return Round(survey.plan, self._apply(up, survey))
             tell(f"{self._session.path} has been edited since it was read; planning again")
