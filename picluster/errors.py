@@ -24,6 +24,8 @@ __all__ = [
     "AccessError",
     "ControlError",
     "DataElsewhereError",
+    "DataLostError",
+    "DataMisplacedError",
     "ImageError",
     "InventoryError",
     "KernelError",
@@ -134,6 +136,14 @@ class RepositoryBusyError(BackupError):
 
 class DataElsewhereError(VolumeError):
     """Another node has newer data of a volume."""
+
+
+class DataLostError(DataElsewhereError):
+    """No node of a volume has its data any more."""
+
+
+class DataMisplacedError(DataElsewhereError):
+    """The data of a volume is not where the inventory says, so it would not be copied."""
 
 
 class DiskMissingError(VolumeError):

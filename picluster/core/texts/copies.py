@@ -9,9 +9,10 @@ from picluster.core.model.readable_sizes import size
 from picluster.core.model.volume_space import Space
 from picluster.core.texts.amounts import duration
 
-__all__ = ["LOW_SPACE", "ONE_COPY", "told_copies", "told_sending", "told_space"]
+__all__ = ["LOST", "LOW_SPACE", "ONE_COPY", "told_copies", "told_lost", "told_sending", "told_space"]
 
 ONE_COPY = "one copy of its data"
+LOST = "its data is lost"
 LOW_SPACE = r"volume (\S+) is (\d+ % )?full"
 """Matches what `told_space` returns."""
 
@@ -26,6 +27,11 @@ def told_copies(nodes: Sequence[str], state: Mapping[str, Any]) -> str:
     if state.get("done_percent") is not None:
         coming = [f"{others[0]} gets one: {state['done_percent']:.0f} %"]
     return "; ".join([ONE_COPY, *coming])
+
+
+def told_lost(volume: str) -> str:
+    """Short enough for the note of a service."""
+    return f"{LOST}: picluster restore, or on its Pi: sudo picluster volumes start-empty {volume}"
 
 
 def told_space(volume: str, space: Space) -> str:

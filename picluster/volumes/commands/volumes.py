@@ -21,16 +21,15 @@ from typing import Any
 
 from picluster.core.console.dialogue import tell
 from picluster.core.texts.amounts import duration
-from picluster.core.texts.copies import told_sending
+from picluster.core.texts.copies import told_lost, told_sending
 from picluster.errors import PiclusterError
 from picluster.volumes.daemon.client import obey
 from picluster.volumes.system.replicator_socket import ask_replicator
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "do", nargs="?", choices=("open", "close", "accept", "discard", "move"), help="what to do (default: show all)"
-    )
+    actions = ("open", "close", "accept", "start-empty", "discard", "move")
+    parser.add_argument("do", nargs="?", choices=actions, help="what to do (default: show all)")
     parser.add_argument("volume", nargs="?", help="its name in the inventory")
     parser.add_argument("--json", action="store_true", help="print everything as JSON")
 
@@ -47,6 +46,8 @@ def run(arguments: argparse.Namespace) -> int:
         tell(f"{arguments.volume}: the data here is replaced by that of the other node")
     if arguments.do == "move":
         tell(f"{arguments.volume}: the data of this node is on its disk now")
+    if arguments.do == "start-empty":
+        tell(f"{arguments.volume}: it is empty now. Start its services: picluster services restart NAME")
     if arguments.do == "accept":
         tell(f"{arguments.volume}: this node's copy counts now. Start its services: picluster services restart NAME")
     return 0
@@ -61,6 +62,9 @@ def show(volumes: Mapping[str, Mapping[str, Any]], *, as_json: bool) -> int:
 
 
 def lines_of(name: str, volume: Mapping[str, Any]) -> Iterator[str]:
+    if volume.get("lost"):
+        yield f"{name}: {told_lost(name)}"
+        return
     if "mirror" in volume:
         done = volume["done_percent"]
         yield f"{name}: {'in use here, ' * volume['open']}{volume['mirror']}{'' if done is None else f', {done:.0f} %'}"

@@ -9,25 +9,32 @@ ended.
 
 from __future__ import annotations
 
+import re
 import threading
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any
 
 from picluster.core.model.containers import Volume, copies_note
 from picluster.core.model.volume_notes import size_note
 from picluster.core.texts.copies import told_copies, told_space
 from picluster.core.units import NS_PER_S
-from picluster.errors import DataElsewhereError, DiskMissingError, VolumeError, VolumeWaitsError
-from picluster.volumes.daemon.majority_record import MajorityRecord
+from picluster.errors import (
+    DataElsewhereError,
+    DataLostError,
+    DataMisplacedError,
+    DiskMissingError,
+    VolumeError,
+    VolumeWaitsError,
+)
+from picluster.volumes.daemon.majority_record import MajorityRecord, new_identity
 from picluster.volumes.daemon.mirrors import Mirrors
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.daemon.snapshot_copies import SnapshotCopies
 from picluster.volumes.daemon.warm_starts import WarmStarts
 from picluster.volumes.rules import messages
-from picluster.volumes.rules.record import Writer
 
 __all__ = ["LOOK_S", "Replicator"]
 
@@ -58,6 +65,8 @@ class Replicator:
         """By volume, what users were warned of: 1, that it runs full; 2, that it is full."""
         self._checked: set[str] = set()
         """Volumes of which this process has found out whether the copy here is current."""
+        self._lost: set[str] = set()
+        """Volumes of which no node had any data at the last look."""
 
     # ── for services and users ──────────────────────────────────────────────────────────────────────────────────────
 
@@ -73,6 +82,7 @@ class Replicator:
             try:
                 with self._locks[name]:
                     self._stopped.discard(service)
+                    node.check_place(volume)
                     about = self._way(volume).open(volume)
                 break
             except VolumeWaitsError as error:
@@ -105,21 +115,50 @@ class Replicator:
 
     def resume(self, name: str) -> None:
         """The data was mounted before this process began: go on if a service may use it, and else unmount it."""
-        if self._node.lease_ns(name) > self._node.now_ns():
-            self.open(name)
-        else:
+        node, volume = self._node, self._volume(name)
+        if node.lease_ns(name) <= node.now_ns():
             self.close(name)
+            return
+        try:
+            self.open(name)
+        except DataMisplacedError:
+            before = self._record.read_to_open(volume)
+            if node.users(name) and node.name in before.current:  # the other copies lack what its service has written
+                self._record.begin(volume, replace(before, current=(node.name,)))
+            raise
 
     def accept(self, name: str) -> None:
         """A user wants the copy of this node, though another one had newer data. Raises VolumeError unless this node holds
         the address, so that nobody else writes."""
-        volume = self._volume(name)
-        self._way(volume).check_copy(volume)
-        before = self._record.read(volume)
-        self._record.write(volume, Writer(self._node.name, before.turn + 1, before.current), (self._node.name,))
+        node, volume = self._node, self._volume(name)
+        if node.lease_ns(name) <= node.now_ns():
+            move = f"picluster move ADDRESS --to {node.name} --force"
+            raise VolumeError(f"{node.name} does not have the lease of its address. Nothing has changed. First run: {move}")
+        if volume.mirrored:
+            self._mirrors.check_copy(volume)
+            self._record.begin(volume, replace(self._record.read_to_open(volume), current=(node.name,)))
         self._way(volume).accept(volume)
+        node.write_note(name, "")
+        node.log(f"a user accepted the copy of {name} here")
+
+    def start_empty(self, name: str, identity: str = "") -> None:
+        """A user gives up data that no node has any more, or restores it: then `identity` is that of the backup. Raises
+        VolumeError unless it is lost."""
+        volume = self._volume(name)
+        if not re.fullmatch(r"\w{0,32}", identity, re.ASCII):
+            raise VolumeError(f"{identity!r} is not the identity of a volume")
+        with self._locks[name]:
+            try:
+                self._note(volume)
+            except DataLostError:
+                self._copies.start_empty(volume, identity or new_identity())
+            except (DataElsewhereError, VolumeWaitsError) as error:
+                raise VolumeError(f"it is not started empty while a node may have its data ({error})") from error
+            else:
+                raise VolumeError("its data is not lost, so it is not started empty")
+        self._lost.discard(name)
         self._node.write_note(name, "")
-        self._node.log(f"a user accepted the copy of {name} here; before, {' and '.join(before.current)} had the newest")
+        self._node.log(f"{name} begins empty, as a user has asked")
 
     def move(self, name: str) -> None:
         """A user wants the data of this node on the disk that the inventory names. Raises VolumeError."""
@@ -173,13 +212,16 @@ class Replicator:
         volume, error = self._volume(name), ""
         try:
             self._note(volume)
+            self._lost.discard(name)
         except VolumeWaitsError as waits:
             if name not in self._checked:
                 self._node.write_note(name, f"its data {waits}")
             return  # a voter that cannot be asked proves nothing
         except (VolumeError, OSError) as failed:
-            error = str(failed)
-            self._node.write_note(name, error)
+            (self._lost.add if isinstance(failed, DataLostError) else self._lost.discard)(name)
+            is_behind = type(failed) is DataElsewhereError  # its copy has to grow all the same
+            error = "" if is_behind else str(failed)
+            self._node.write_note(name, "" if is_behind and self._way(volume).is_open(volume) else str(failed))
         self._checked.add(name)
         if error != self._errors.get(name, ""):
             self._errors[name] = error
@@ -208,6 +250,7 @@ class Replicator:
     def _note(self, volume: Volume) -> None:
         way = self._way(volume)
         note = way.note(volume)
+        self._node.check_place(volume)
         if way.is_open(volume):
             note = ""
         elif note is None:
@@ -243,7 +286,7 @@ class Replicator:
 
     def _state_of(self, volume: Volume) -> dict[str, Any]:
         way = self._way(volume)
-        state = way.state(volume)
+        state = way.state(volume) | ({"lost": True} if volume.name in self._lost else {})
         with suppress(VolumeError):
             state |= asdict(way.space(volume)) if state["open"] else {}
         return state

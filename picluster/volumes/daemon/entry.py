@@ -36,6 +36,7 @@ from picluster.volumes.system.replication_channel import ANSWER_S, TRANSFER_S, R
 from picluster.volumes.system.replicator_socket import RUN_DIR, serve_locally, write_note
 from picluster.volumes.system.service_leases import lease_end_ns
 from picluster.volumes.system.start_lists import StartListFiles
+from picluster.volumes.system.volume_places import check_place
 
 __all__ = ["run_replicator"]
 
@@ -142,6 +143,7 @@ def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
         reports.kept,
         reports.space,
         reports.use,
+        partial(check_place, PLACE),
     )
 
 
@@ -214,6 +216,7 @@ def obey(replicator: Replicator, request: Mapping[str, Any]) -> Mapping[str, Any
     commands: dict[str, Callable[[str], None]] = {
         "close": partial(replicator.close, service=service),
         "accept": replicator.accept,
+        "start-empty": partial(replicator.start_empty, identity=str(request.get("identity") or "")),
         "move": replicator.move,
         "grow": replicator.grow,
         "strike": replicator.strike,

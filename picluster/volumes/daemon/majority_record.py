@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import threading
 from collections.abc import Callable, Mapping
 
@@ -9,9 +10,15 @@ from picluster.core.model.containers import Volume
 from picluster.errors import VolumeError, VolumeWaitsError
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.messages import ReadRecord, Recorded, WriteRecord
-from picluster.volumes.rules.record import Record, Writer, is_majority, newest
+from picluster.volumes.rules.record import Record, Writer, is_majority, is_settled, newest
 
-__all__ = ["MajorityRecord"]
+__all__ = ["MajorityRecord", "new_identity"]
+
+NO_MAJORITY = "waits for a majority of the voters to record whose copy is current"
+
+
+def new_identity() -> str:
+    return os.urandom(6).hex()
 
 
 class MajorityRecord:
@@ -19,47 +26,81 @@ class MajorityRecord:
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
+        self._unexpected: dict[str, Mapping[str, Record]] = {}
+        """By volume, the answers of the last comparison that found a difference. A write hears only the quickest voters."""
 
     def read(self, volume: Volume) -> Record:
         """Returns as soon as enough voters have answered. Raises VolumeWaitsError."""
-        voters = self._node.voters()
-        answers = self._answers(ReadRecord(volume.name), lambda so_far: _suffices(so_far, voters, volume))
-        return newest(answers, voters, volume.nodes)
+        return self._read(volume)[0]
 
-    def write(self, volume: Volume, writer: Writer, current: tuple[str, ...]) -> bool:
+    def read_to_open(self, volume: Volume) -> Record:
+        """The record, which the next turn may follow. Raises VolumeWaitsError."""
+        voters, (record, answers) = self._node.voters(), self._read(volume)
+
+        def settled(so_far: Mapping[str, Record]) -> bool:
+            return is_settled(record.turn, so_far, voters)
+
+        if not settled(answers):
+            self._check_lease(volume)
+            if not settled(self._answers(WriteRecord(volume.name, record), settled)):
+                raise VolumeWaitsError(NO_MAJORITY)
+        return record
+
+    def begin(self, volume: Volume, before: Record, least_turn: int = 0) -> Writer:
+        """Begin a turn with the content of that record, which `read_to_open` has returned. Raises VolumeWaitsError."""
+        turn, identity = max(before.turn, least_turn) + 1, before.identity or new_identity()
+        writer = Writer(self._node.name, turn, before.current, identity, before.floor)
+        self.write(volume, writer, before.current)
+        return writer
+
+    def write(self, volume: Volume, writer: Writer, current: tuple[str, ...], floor: str = "") -> bool:
         """Have a majority of the voters record, while the lease lasts, whose copy is current; False where they have done it
-        already. Raises VolumeError where that fails."""
-        record = writer.next(current)
+        already. Raises VolumeWaitsError where that fails."""
+        record = writer.next(current, floor)
         if record is None:
             return False
         voters = self._node.voters()
-        request = WriteRecord(volume.name, record)
 
         def agreed(answers: Mapping[str, Record]) -> bool:
             return is_majority(sum(answer == record for answer in answers.values()), voters)
 
-        if not agreed(self._answers(request, agreed)):
-            raise VolumeError("no majority of the voters has recorded whose copy is current")
-        if self._node.lease_ns(volume.name) <= self._node.now_ns():
-            raise VolumeError("the lease of the address has ended")
+        self._check_lease(volume)
+        answers = self._answers(WriteRecord(volume.name, record), agreed)
+        self._check_lease(volume)
+        if stray := writer.overtake({**self._unexpected.pop(volume.name, {}), **answers}):
+            self._node.log(f"{volume.name}: warning: {stray.writer} began turn {stray.turn} in vain; a new one begins")
+            return self.write(volume, writer, current, floor)
+        if not agreed(answers):
+            raise VolumeWaitsError(NO_MAJORITY)
         writer.confirmed(record)
         return True
 
     def refresh(self, volume: Volume, writer: Writer) -> None:
         """Have the record written again if a voter has missed it: the next opening may depend on it. Returns at once, since
         a voter that has just lost its power keeps everybody waiting."""
+        threading.Thread(target=self.compare, args=(volume, writer), daemon=True).start()
 
-        def compare() -> None:
-            if writer.is_unknown_to(self._answers(ReadRecord(volume.name), lambda _answers: False)):
-                writer.repeat()
-
-        threading.Thread(target=compare, daemon=True).start()
+    def compare(self, volume: Volume, writer: Writer) -> None:
+        """What `refresh` does in the background."""
+        answers = self._answers(ReadRecord(volume.name), lambda _answers: False)
+        if writer.is_unknown_to(answers):
+            self._unexpected[volume.name] = answers
+            writer.repeat()
 
     def answer(self, request: ReadRecord | WriteRecord) -> Recorded:
         """As one of the voters. Raises OSError."""
         if isinstance(request, WriteRecord):
             self._node.records.write(request.volume, request.record)
         return Recorded(self._node.records.read(request.volume))
+
+    def _read(self, volume: Volume) -> tuple[Record, dict[str, Record]]:
+        voters = self._node.voters()
+        answers = self._answers(ReadRecord(volume.name), lambda so_far: _suffices(so_far, voters, volume))
+        return newest(answers, voters, volume.nodes), answers
+
+    def _check_lease(self, volume: Volume) -> None:
+        if self._node.lease_ns(volume.name) <= self._node.now_ns():
+            raise VolumeWaitsError("waits for the lease of its address")
 
     def _answers(
         self, request: ReadRecord | WriteRecord, enough: Callable[[Mapping[str, Record]], bool]

@@ -12,17 +12,20 @@ from __future__ import annotations
 import threading
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from typing import Any
 
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import Space
 from picluster.core.units import NS_PER_S
-from picluster.errors import DataElsewhereError, VolumeError, VolumeWaitsError
+from picluster.errors import VolumeError
+from picluster.volumes.daemon.copy_checks import CopyChecks
 from picluster.volumes.daemon.majority_record import MajorityRecord
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.daemon.snapshot_sender import Sender
+from picluster.volumes.rules.lineage import Holding, Lineage, is_same
 from picluster.volumes.rules.messages import ListSnapshots, OfferSnapshot, Snapshots, TakeSnapshot
-from picluster.volumes.rules.record import Record, Writer
+from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.snapshots import obsolete, sorted_names, turn_of
 
 __all__ = ["SnapshotCopies"]
@@ -38,6 +41,7 @@ class SnapshotCopies:
         self._receiving: dict[str, threading.Lock] = defaultdict(threading.Lock)
         self._senders: dict[str, Sender] = {}
         """By volume, the sender of its last turn here, which may have ended."""
+        self._checks = CopyChecks(node)
         self._received_ns: dict[str, int] = {}
         """By volume, when another node last confirmed that the copy here is current."""
 
@@ -50,7 +54,7 @@ class SnapshotCopies:
             if self.is_open(volume):
                 return "open already"
             node.files.prepare(volume)
-            before = self._read_current(volume)
+            before, own = self._check(volume, self._record.read_to_open(volume), is_urgent=True)
             last = self._senders.get(name)
             if last is not None and (before.turn, before.writer) != (last.writer.turn, node.name):
                 last.end()
@@ -58,23 +62,22 @@ class SnapshotCopies:
             complete = last.complete() if last else (before.writer,)
             if last is not None and last.reopen():
                 return f"turn {before.turn}, {self._mount(volume, last)}"
-            writer = Writer(node.name, max(before.turn, node.files.turn(volume)) + 1, before.current)
-            self._record.write(volume, writer, before.current)
+            before = replace(before, identity=before.identity or own.lineage.identity or self._checks.seen_identity(volume))
+            writer = self._record.begin(volume, before, node.files.turn(volume))
+            node.files.note_lineage(volume, own.lineage.continued(own.position, writer.identity))
             sender = Sender(node, self._record, volume, writer)
             about = self._mount(volume, sender)
+            self._checks.trust(volume)
             self._senders[name] = sender
             sender.start(set(complete) & set(before.current), lambda: self._lease_ended(volume, sender))
         return f"turn {writer.turn}, {about}"
 
-    def _read_current(self, volume: Volume) -> Record:
-        """The record. Raises VolumeError unless the copy here is current."""
-        before = self._record.read(volume)
-        if self._node.name not in before.current:
+    def _check(self, volume: Volume, record: Record, *, is_urgent: bool) -> tuple[Record, Holding]:
+        try:
+            return self._checks.check(volume, record, is_urgent=is_urgent)
+        except VolumeError:
             self._received_ns.pop(volume.name, None)
-            raise DataElsewhereError(f"the newest data of {volume.name} is on {' and '.join(before.current)}")
-        if before.turn and not self._node.files.turn(volume):
-            self._check_others(volume, before.current)
-        return before
+            raise
 
     def _mount(self, volume: Volume, sender: Sender) -> str:
         try:
@@ -82,22 +85,6 @@ class SnapshotCopies:
         except (VolumeError, OSError):
             sender.end()
             raise
-
-    def _check_others(self, volume: Volume, current: tuple[str, ...]) -> None:
-        """This node should have the data, and has none: its disk was replaced, or its first start failed. Raises VolumeError
-        if another node has a copy, or does not answer."""
-        for other in volume.nodes:
-            if other == self._node.name:
-                continue
-            try:
-                have = self._node.call(other, ListSnapshots(volume.name)).have
-            except VolumeError as error:
-                raise VolumeWaitsError(f"waits for {other}: this node has lost its data") from error
-            if have and other in current:
-                raise DataElsewhereError(f"its newest data is on {other}")
-            if have:
-                accept = f"sudo picluster volumes accept {volume.name}"
-                raise DataElsewhereError(f"this node has lost its data. On {other}: {accept}")
 
     def close(self, volume: Volume) -> None:
         """The service has stopped. Raises VolumeError."""
@@ -148,7 +135,7 @@ class SnapshotCopies:
         """Raises VolumeError."""
         with self._locks[volume.name]:
             self._node.files.prepare(volume)
-            return Snapshots(tuple(self._node.files.snapshots(volume)))
+            return self._checks.holding(volume)
 
     def receive(self, volume: Volume, request: OfferSnapshot, pieces: Iterator[bytes]) -> Snapshots:
         """Another node has opened the volume, and offers or sends its data. Raises VolumeError."""
@@ -158,8 +145,12 @@ class SnapshotCopies:
         with self._receiving[volume.name]:
             with lock:
                 files.prepare(volume)
+                if not is_same(files.lineage(volume).identity, request.lineage.identity):
+                    self._retire_other_data(volume, request.lineage)
                 self._yield_to(volume, request.turn)
-                if isinstance(request, TakeSnapshot):  # the sender has deleted them, and may have used their space
+                if isinstance(request, TakeSnapshot):
+                    self._keep_abandoned(volume, request)
+                    # The sender has deleted them, and may have used their space.
                     files.delete(volume, obsolete(files.snapshots(volume), [request.parent]))
             if isinstance(request, TakeSnapshot):
                 files.receive(volume, request.name, pieces)
@@ -168,8 +159,38 @@ class SnapshotCopies:
                     self._retire_own_data(volume, request.parent)
             have = files.snapshots(volume)
             if request.name in have:
+                if request.lineage.identity:
+                    files.note_lineage(volume, request.lineage)
                 self._received_ns[volume.name] = self._node.now_ns()
+                self._checks.trust(volume)
         return Snapshots(tuple(have))
+
+    def _retire_other_data(self, volume: Volume, lineage: Lineage) -> None:
+        """The sender has data of another identity, so equal names of snapshots mean nothing. Raises VolumeError unless the
+        record has that identity."""
+        files = self._node.files
+        if self.is_open(volume) or self._record.read(volume).identity != lineage.identity:
+            raise VolumeError(f"{self._node.name} has other data of {volume.name}")
+        if (sender := self._senders.pop(volume.name, None)) is not None:
+            sender.end()
+        names = files.snapshots(volume)
+        if names and files.position(volume) == names[-1]:
+            self._report_kept(volume, files.keep_snapshot(volume, names[-1]))
+        self._report_kept(volume, files.set_aside(volume))
+        files.delete(volume, names)
+        files.note_lineage(volume, Lineage(lineage.identity))
+
+    def _keep_abandoned(self, volume: Volume, request: TakeSnapshot) -> None:
+        """The newest data here is a received snapshot. If the sender has not continued from it, it is kept for a week."""
+        files = self._node.files
+        newest = files.position(volume)
+        is_continued = newest == request.parent or request.lineage.includes(newest, request.name)
+        if newest in files.snapshots(volume) and not is_continued:
+            self._report_kept(volume, files.keep_snapshot(volume, newest))
+
+    def _report_kept(self, volume: Volume, place: str) -> None:
+        if place:
+            self._node.report_kept(volume.name, place)
 
     def _yield_to(self, volume: Volume, turn: int) -> None:
         """Raises VolumeError if this node has a later turn."""
@@ -193,14 +214,16 @@ class SnapshotCopies:
         sender = self._senders.get(volume.name)
         return sender is not None and sender.is_open
 
-    def note(self, volume: Volume) -> str | None:
-        """Why a service cannot use the copy here; empty: it can; None: the record tells. Raises VolumeError if its disk is
-        gone."""
+    def note(self, volume: Volume) -> str:
+        """Empty, since every reason why a service cannot use the copy here is raised as a VolumeError."""
         with self._locks[volume.name]:
             self._node.files.prepare(volume)
         self._node.files.tidy(volume)
         received_ns = self._received_ns.get(volume.name)
-        return "" if received_ns is not None and self._node.now_ns() - received_ns < volume.copy_s * NS_PER_S else None
+        is_fresh = received_ns is not None and self._node.now_ns() - received_ns < volume.copy_s * NS_PER_S
+        if not is_fresh and not self.is_open(volume):
+            self._checks.check(volume, self._record.read(volume), is_urgent=False)
+        return ""
 
     def state(self, volume: Volume) -> dict[str, Any]:
         """For `picluster volumes`."""
@@ -231,11 +254,23 @@ class SnapshotCopies:
                 sender.end()
             self._node.files.move(volume)
 
-    def check_copy(self, volume: Volume) -> None:
-        """Only complete copies are kept."""
-
     def accept(self, volume: Volume) -> None:
-        """A user wants the copy here, though another one had newer data: nothing has to be prepared."""
+        """A user wants the copy here, though another one had newer data. Raises VolumeError."""
+        with self._locks[volume.name]:
+            if self.is_open(volume):
+                raise VolumeError("a service uses this copy already")
+            self._node.files.prepare(volume)
+            before, own = self._record.read_to_open(volume), self._checks.holding(volume)
+            if before.had_data and not own.position:
+                raise VolumeError("this node has no copy of it. See picluster services")
+            identity = own.lineage.identity or before.identity
+            self._record.begin(volume, replace(before, current=(self._node.name,), identity=identity, floor=own.position))
+            self._checks.trust(volume)
+
+    def start_empty(self, volume: Volume, identity: str) -> None:
+        """Its data is lost. This needs no lease: the record changes when a service opens it. Raises VolumeError."""
+        with self._locks[volume.name]:
+            self._node.files.begin_empty(volume, Lineage(identity, replaces_turn=self._record.read(volume).turn))
 
     def release(self, volume: Volume) -> None:
         """The replicator ends. Raises VolumeError."""

@@ -27,12 +27,14 @@ from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.messages import ListSnapshots, OfferSnapshot, TakeSnapshot
 from picluster.volumes.rules.progress import Progress
 from picluster.volumes.rules.record import Writer
-from picluster.volumes.rules.snapshots import obsolete, parent_of
+from picluster.volumes.rules.snapshots import is_before, next_name, obsolete, parent_of, sorted_names, turn_of
 
 __all__ = ["Sender"]
 
 WATCH_S = 0.5
 REFRESH_S = 30
+FLOOR_S = 600
+"""How often the record tells how far the copies are, while nothing else changes. Each time writes to the voters' cards."""
 RETRY_S, LONGEST_RETRY_S = 1, 300
 """The pause after a failed round doubles. It gets that long only if transfers fail, since each one writes to a card."""
 SILENT_RETRY_S = 5
@@ -86,6 +88,8 @@ class Sender:
         self._snapshots = threading.Lock()
         """Held while snapshots are taken, chosen for a transfer, or deleted."""
         self._latest, self._latest_ns = "", NEVER_NS
+        self._lineage = node.files.lineage(volume)
+        self._recorded_ns = NEVER_NS
         names = node.files.snapshots(volume)
         self._bases = (*names[:1], *names[-2:])
         """Snapshots of earlier turns that other nodes may have."""
@@ -161,6 +165,7 @@ class Sender:
         now_ns, copies = self._node.now_ns(), self._copies.items()
         return {
             "turn": self.writer.turn,
+            "identity": self.writer.identity,
             "current": self.writer.current,
             "copies_s": {peer: (now_ns - copy.confirmed_ns) / NS_PER_S for peer, copy in copies if copy.snapshot},
             "sending": {peer: self._sending(progress) for peer, copy in copies if (progress := copy.progress)},
@@ -234,13 +239,26 @@ class Sender:
         return min([WATCH_S, *(some_ns / NS_PER_S for some_ns in left_ns if some_ns > 0)])
 
     def _write_record(self, current: tuple[str, ...]) -> bool:
+        writer, floor, now_ns = self.writer, self._floor(current), self._node.now_ns()
+        is_due = self._closed_ns is not None or now_ns > self._recorded_ns + FLOOR_S * NS_PER_S
+        if floor != writer.floor and (is_due or turn_of(floor) != turn_of(writer.floor)):
+            writer.repeat()
         try:
-            if self._record.write(self._volume, self.writer, current):
+            is_news = set(current) != set(writer.current)
+            if self._record.write(self._volume, writer, current, floor):
+                self._recorded_ns = now_ns
+            if is_news:
                 self._node.log(f"{self._volume.name}: current on {', '.join(current)}")
         except VolumeError as error:
             self._node.log(f"{self._volume.name}: {error}")
             return False
         return True
+
+    def _floor(self, current: tuple[str, ...]) -> str:
+        """The newest snapshot that all these nodes are known to have reached."""
+        own = self._latest or next_name((), self.writer.turn)
+        reached = [own, *(copy.snapshot for peer, copy in self._copies.items() if peer in current)]
+        return sorted_names(reached)[0] if all(reached) else self.writer.floor
 
     def _note_closing(self, is_closing: bool) -> None:
         until = str(self._node.now_ns() + NOTE_S * NS_PER_S) if is_closing else ""
@@ -298,14 +316,18 @@ class Sender:
         with self._snapshots:
             name, taken_ns = self._snapshot(copy.started_ns)
             copy.in_transfer = (name,)
-        there = node.call(peer, OfferSnapshot(volume.name, turn, name)).have
+        there = node.call(peer, OfferSnapshot(volume.name, turn, name, lineage=self._lineage)).have
+        if not there or is_before(there[-1], copy.snapshot):  # its card was exchanged, or its copy was damaged
+            with self._change:
+                copy.snapshot, copy.confirmed_ns = "", NEVER_NS
+                self._change.notify_all()
         if name not in there:
             with self._snapshots:
                 parent = parent_of(name, node.files.snapshots(volume), there)
                 copy.in_transfer = (name, parent or "")
             with closing(node.files.send(volume, name, parent)) as stream:
                 pieces = self._counted(stream, copy, lambda: node.files.size(volume, name, parent))
-                node.call(peer, TakeSnapshot(volume.name, turn, name, parent or ""), pieces)
+                node.call(peer, TakeSnapshot(volume.name, turn, name, parent or "", lineage=self._lineage), pieces)
         copy.snapshot, copy.confirmed_ns = name, taken_ns
 
     def _snapshot(self, started_ns: int) -> tuple[str, int]:

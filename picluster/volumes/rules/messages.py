@@ -6,12 +6,13 @@ The names of the fields and the values of `do` are part of the format, which rep
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import astuple, dataclass, fields
+from dataclasses import dataclass, field, fields
 from typing import Any, Generic, TypeVar
 
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.errors import VolumeError
-from picluster.volumes.rules.record import Record
+from picluster.volumes.rules.lineage import Holding, Lineage
+from picluster.volumes.rules.record import Record, read_record
 
 __all__ = [
     "Accepted",
@@ -42,11 +43,8 @@ class Recorded:
     record: Record
 
 
-@dataclass(frozen=True, slots=True)
-class Snapshots:
-    """The complete snapshots of a node, the oldest first."""
-
-    have: tuple[str, ...]
+Snapshots = Holding
+"""What a node has. Replicators of 0.3.0 tell only the names."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +92,7 @@ class OfferSnapshot(Request[Snapshots]):
 
     turn: int
     name: str
+    lineage: Lineage = field(default=Lineage(), kw_only=True)
 
 
 @dataclass(frozen=True)
@@ -135,8 +134,8 @@ KINDS: dict[type[Request[Any]], tuple[str, type[Answer]]] = {
 
 
 def encode(message: Request[Any] | Answer) -> dict[str, Any]:
-    values = {field.name: getattr(message, field.name) for field in fields(message)}
-    encoded = {name: plain(astuple(value) if isinstance(value, Record) else value) for name, value in values.items()}
+    values = {part.name: getattr(message, part.name) for part in fields(message)}
+    encoded = {name: value.plain() if isinstance(value, Record) else plain(value) for name, value in values.items()}
     return {"do": KINDS[type(message)][0], **encoded} if isinstance(message, Request) else encoded
 
 
@@ -159,7 +158,7 @@ def _read(kind: type[Message], encoded: Mapping[str, Any]) -> Message:
     values = dict(encoded)
     try:
         if "record" in values:
-            values["record"] = dict(zip((field.name for field in fields(Record)), values["record"], strict=True))
+            values["record"] = plain(read_record(values["record"]))
         return rebuilt(kind, values)
     except (TypeError, ValueError) as error:
         raise VolumeError(f"a message of another replicator cannot be read: {error}") from error

@@ -1,4 +1,4 @@
-"""The record of a volume: the nodes whose copy is current. Each voter keeps it on its disk.
+"""The record of a volume: which data it has, and the nodes whose copy is current. Each voter keeps it on its disk.
 
 Only the node that holds the lease of the volume's address writes it, and a write counts once a majority of the voters has it
 while that lease still lasts:
@@ -10,6 +10,9 @@ while that lease still lasts:
 Two majorities share a voter. So whoever opens the volume next sees every write that an earlier holder relied on: that holder
 completed it before its lease ended, and the next one reads after that.
 
+A start that fails or stalls may leave its first record with some voters. That record must never outrank a later holder's.
+So a turn begins only after a majority has the turn before it, and a holder writes a second record at once.
+
 A voter without a record counts only if all voters answer. It may have got a new disk: then what it does not know proves
 nothing.
 """
@@ -18,10 +21,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 from picluster.errors import VolumeWaitsError
+from picluster.volumes.rules.snapshots import turn_of
 
-__all__ = ["Record", "Writer", "is_majority", "newest"]
+__all__ = ["Record", "Writer", "is_majority", "is_settled", "newest", "read_record"]
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -35,6 +40,28 @@ class Record:
     writer: str = ""
     current: tuple[str, ...] = ()
     """The nodes whose copy is current."""
+    identity: str = ""
+    """Of the data (`picluster.volumes.rules.lineage`); empty if the writer had 0.3.0 or earlier."""
+    floor: str = ""
+    """The name of a snapshot. Every current copy has reached it, so a node with less has an old card."""
+
+    @property
+    def had_data(self) -> bool:
+        """False for a new volume, also if its first start has failed."""
+        return bool(self.floor) or self.count > 1 or len(self.current) > 1
+
+    def plain(self) -> list[Any]:
+        """For files and messages. Voters of 0.3.0 take exactly four values, and keep the third whatever it is."""
+        return [self.turn, self.count, f"{self.writer} {self.identity} {self.floor}".rstrip(), list(self.current)]
+
+
+def read_record(values: Any) -> Record:
+    """The inverse of `Record.plain`. Raises TypeError or ValueError."""
+    turn, count, words, current = values
+    if [type(value) for value in (turn, count, words, current)] != [int, int, str, list]:
+        raise TypeError(f"{values!r} is no record")
+    writer, identity, floor = [*words.split(" "), "", ""][:3]
+    return Record(turn, count, writer, tuple(map(str, current)), identity, floor)
 
 
 def is_majority(count: int, voters: Sequence[str]) -> bool:
@@ -52,6 +79,11 @@ def newest(answers: Mapping[str, Record], voters: Sequence[str], nodes: Sequence
     return max(written, default=Record(current=tuple(nodes[:1])))
 
 
+def is_settled(turn: int, answers: Mapping[str, Record], voters: Sequence[str]) -> bool:
+    """Whether a majority has reached this turn, so that the next one may begin."""
+    return is_majority(sum(answer.turn >= turn for answer in answers.values()), voters)
+
+
 class Writer:
     """The records of the node that has opened a volume.
 
@@ -59,30 +91,49 @@ class Writer:
     its own, and after one that failed the next one is due, even if nothing has changed.
     """
 
-    def __init__(self, node: str, turn: int, current: tuple[str, ...]) -> None:
+    def __init__(self, node: str, turn: int, current: tuple[str, ...], identity: str = "", floor: str = "") -> None:
         """`current` are the nodes of the record before."""
         self.turn = turn
+        """The turn in which the volume was opened. Its snapshots are named after it."""
         self.current = current
         """The nodes that the latest confirmed record has."""
+        self.identity = identity
+        self.floor = floor
+        """That of the latest confirmed record."""
         self._node = node
-        self._count = 0
-        self._confirmed = False
+        self._latest = Record(turn)
+        self._confirmed = self._has_begun = False
 
-    def next(self, current: tuple[str, ...]) -> Record | None:
-        """The record to write, if these copies are current now; None where the voters have it already."""
+    def next(self, current: tuple[str, ...], floor: str = "") -> Record | None:
+        """The record to write, if these copies are current now; None where the voters have it already. Another floor alone
+        is no reason to write."""
         if self._confirmed and set(current) == set(self.current):
             return None
-        self._confirmed, self._count = False, self._count + 1
-        return Record(self.turn, self._count, self._node, current)
+        self._confirmed, last = False, self._latest
+        self._latest = Record(last.turn, last.count + 1, self._node, current, self.identity, floor or self.floor)
+        return self._latest
 
     def is_unknown_to(self, answers: Mapping[str, Record]) -> bool:
-        """Whether some voter lacks the latest record, such as one with a new disk."""
-        return any((one.turn, one.count) < (self.turn, self._count) for one in answers.values())
+        """Whether some voter has another record than the latest, such as one with a new disk."""
+        return any(answer < self._latest or self._is_stray(answer) for answer in answers.values())
+
+    def overtake(self, answers: Mapping[str, Record]) -> Record | None:
+        """Continue in a turn above the record of a node that never used the volume, and return that record."""
+        stray = max(filter(self._is_stray, answers.values()), default=None)
+        if stray is not None:
+            self._latest, self._confirmed = Record(stray.turn + 1, 1), False
+        return stray
+
+    def _is_stray(self, record: Record) -> bool:
+        """A record that tells of later data is none: then this node is the one that is behind."""
+        is_first = record.count == 1 and turn_of(record.floor) <= self.turn and record.identity in ("", self.identity)
+        return self._has_begun and record > self._latest and is_first
 
     def repeat(self) -> None:
         """Write it again, though nothing has changed."""
         self._confirmed = False
 
     def confirmed(self, record: Record) -> None:
-        """A majority has the record that `next` returned last."""
-        self._confirmed, self.current = True, record.current
+        """A majority has the record that `next` returned last. After the first one, the second is due."""
+        self._confirmed, self._has_begun = self._has_begun, True
+        self.current, self.floor = record.current, record.floor

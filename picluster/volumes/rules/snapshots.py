@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable
 
-__all__ = ["next_name", "obsolete", "parent_of", "sorted_names", "turn_of"]
+__all__ = ["is_before", "next_name", "obsolete", "parent_of", "sorted_names", "turn_of"]
 
 NAME = re.compile(r"([1-9]\d{0,17})-([1-9]\d{0,17})")
 
@@ -21,6 +21,11 @@ def sorted_names(names: Iterable[str]) -> list[str]:
 
 def turn_of(name: str) -> int:
     return _order(name)[0]
+
+
+def is_before(name: str, other: str) -> bool:
+    """An empty name is before all others."""
+    return _order(name) < _order(other)
 
 
 def next_name(names: Iterable[str], turn: int) -> str:

@@ -15,29 +15,36 @@ returns, and data before the name that calls it complete.
 
 from __future__ import annotations
 
+import errno
+import json
 import os
-import re
 import shutil
 import subprocess
 import threading
 from collections import defaultdict
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 
 from picluster.core.model.containers import Volume
+from picluster.core.model.serialization import plain, rebuilt
 from picluster.core.model.volume_space import LEAST_GROWN_MB, Space
 from picluster.core.system.files import force_names
 from picluster.core.system.programs import COMMAND_S, device_of, find_disk, run, space_of, unmount
 from picluster.errors import DiskMissingError, VolumeError
+from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.rules.snapshots import next_name, sorted_names, turn_of
 from picluster.volumes.system.btrfs_kernel import changed_bytes, transactions
-from picluster.volumes.system.kept_data import BEFORE_UPDATE, KeptData
+from picluster.volumes.system.kept_data import BEFORE_UPDATE, KeptData, creation_time
 from picluster.volumes.system.reserved_files import megabytes_of, reserve
+from picluster.volumes.system.volume_places import check_no_mirror, shows_part_of
 
 __all__ = ["PLACE", "VolumeFiles"]
 
 PLACE = Path("/var/lib/picluster-volumes")
+LINEAGE = "user.picluster.lineage"
+"""An extended attribute of the top directory (man 7 xattr). It is no part of the data, so a restore or an undo keeps it."""
 MIXED_MB = 1_000
 """Smaller file systems have data and metadata in the same blocks (man 8 mkfs.btrfs, --mixed)."""
 LONGEST_COPY_S = 86_400.0
@@ -68,9 +75,10 @@ class VolumeFiles:
         if top.is_mount():
             if device_of(top).exists():
                 return
-            if Path(volume.path).is_mount():
+            if self.is_mounted(volume):
                 raise DiskMissingError(f"its disk {serial} was unplugged")  # its service has to stop first
             unmount(top)
+        check_no_mirror(volume, self._place)
         try:
             top.mkdir(parents=True, exist_ok=True)
             Path(volume.path).mkdir(parents=True, exist_ok=True)  # the card may be full at a takeover
@@ -107,6 +115,30 @@ class VolumeFiles:
         """The turn of the newest data here; 0: there is none."""
         return max([self._live_turn(volume), *map(turn_of, self.snapshots(volume))])
 
+    def position(self, volume: Volume) -> str:
+        """The name of the newest snapshot whose data is here; empty: there is no data. What a service has used counts as the
+        next one, whose mark `.done` a power cut may have taken."""
+        names, turn = self.snapshots(volume), self._live_turn(volume)
+        if not turn or not (self._top(volume) / "live").exists() or (names and turn_of(names[-1]) > turn):
+            return "".join(names[-1:])
+        moved = (name for name in self.lineage(volume).ancestors if turn_of(name) == turn)  # without its snapshots
+        return sorted_names([next_name(names, turn), *moved])[-1]
+
+    def lineage(self, volume: Volume) -> Lineage:
+        """Empty for a copy of 0.3.0 or earlier."""
+        try:
+            return rebuilt(Lineage, json.loads(os.getxattr(self._top(volume), LINEAGE)))
+        except OSError as error:
+            if error.errno == errno.ENODATA:
+                return Lineage()
+            raise VolumeError(f"the lineage of {volume.name} cannot be read: {error.strerror}") from error
+
+    def note_lineage(self, volume: Volume, lineage: Lineage) -> None:
+        if lineage != self.lineage(volume):
+            top = self._top(volume)
+            _with_spare(top, lambda: os.setxattr(top, LINEAGE, json.dumps(plain(lineage)).encode()))
+            force_names(top)
+
     def snapshots(self, volume: Volume) -> list[str]:
         """The complete ones, the oldest first."""
         names = _names(self._top(volume))
@@ -121,28 +153,38 @@ class VolumeFiles:
         if names and turn_of(names[-1]) > self._live_turn(volume):
             self.set_aside(volume)
             run("btrfs", "subvolume", "snapshot", str(top / names[-1]), str(live))
-            about = f"the copy of {_time_of(top / names[-1])}"
+            about = f"the copy of {creation_time(top / names[-1]) or 'an unknown time'}"
         elif live.exists():
             about = "its own newest data"
         else:
             about = self._begin(volume)
         _with_spare(top, lambda: _note_turn(top, turn))
-        if not path.is_mount():
+        if not self.is_mounted(volume):
             path.mkdir(parents=True, exist_ok=True)
             run("mount", "--bind", str(live), str(path))
         return about
 
     def is_mounted(self, volume: Volume) -> bool:
         """Whether the data is at the volume's path."""
-        return Path(volume.path).is_mount()
+        return shows_part_of(Path(volume.path), self._top(volume))
+
+    def begin_empty(self, volume: Volume, lineage: Lineage) -> None:
+        """For a node without data. The directory at the volume's path gives only its owner and mode: its files are those of
+        the volume's first day."""
+        top = self._top(volume)
+        self.set_aside(volume)
+        self._copy(Path(volume.path), top / "live", with_files=False)
+        self.note_lineage(volume, lineage)
+        _note_turn(top, lineage.replaces_turn)
 
     def close(self, volume: Volume) -> None:
-        """Take the data from the volume's path."""
-        unmount(Path(volume.path))
+        """Take the data from the volume's path. Any other mount stays."""
+        if self.is_mounted(volume):
+            unmount(Path(volume.path).resolve())
 
     def release(self, volume: Volume) -> None:
         """Unmount the file system, unless a service uses it."""
-        if not Path(volume.path).is_mount():
+        if not self.is_mounted(volume):
             unmount(self._top(volume))
 
     def move(self, volume: Volume) -> None:
@@ -155,6 +197,8 @@ class VolumeFiles:
         self.prepare(volume)
         turn, names = self.turn(volume), self.snapshots(volume)
         newest = names[-1] if names and turn_of(names[-1]) > self._live_turn(volume) else "live"
+        lineage = self.lineage(volume)
+        lineage = replace(lineage, ancestors=lineage.continued(self.position(volume), "").ancestors)
         card = self._place / f"{volume.name}.card"
         card.mkdir(exist_ok=True)
         unmount(top, lazily=False)
@@ -162,10 +206,12 @@ class VolumeFiles:
         run("mount", "-o", f"loop,{ON_CARD}", str(file), str(card))
         try:
             self._mount_disk(volume, serial)
+            (top / "kept").mkdir(exist_ok=True)
             if (top / "live").exists():  # an earlier attempt was interrupted
                 run("btrfs", "subvolume", "delete", str(top / "live"))
             if (card / newest).exists():
                 self._copy(card / newest, top / "live")
+                self.note_lineage(volume, lineage)
                 _note_turn(top, turn)
         except VolumeError:
             unmount(top)  # the card has the data still
@@ -196,6 +242,15 @@ class VolumeFiles:
         self.close(volume)
         kept = self._kept.keep(top / "live", top / "kept")
         (top / "turn").unlink(missing_ok=True)
+        return str(kept)
+
+    def keep_snapshot(self, volume: Volume, name: str) -> str:
+        """Keep its data for a week. Returns where; empty if it is kept already."""
+        top = self._top(volume)
+        kept = top / "kept" / f"copy-{name}-{self.lineage(volume).identity}".rstrip("-")
+        if kept.exists():
+            return ""
+        _with_spare(top, lambda: self._kept.keep_copy(top / name, kept))
         return str(kept)
 
     def drop_live(self, volume: Volume) -> None:
@@ -317,6 +372,7 @@ class VolumeFiles:
         whole.mkdir(exist_ok=True)
         run("mount", "-o", "noatime", device, str(whole))
         try:
+            check_no_mirror(volume, whole)
             if not (whole / volume.name).exists():
                 run("btrfs", "subvolume", "create", str(whole / volume.name))
         finally:
@@ -330,7 +386,7 @@ class VolumeFiles:
         return "new" if not any(live.iterdir()) else f"what {volume.path} had so far"
 
     @staticmethod
-    def _copy(source: Path, target: Path) -> None:
+    def _copy(source: Path, target: Path, *, with_files: bool = True) -> None:
         """Make a subvolume with what this directory has, if there is one."""
         part = target.with_name("first")
         if part.exists():
@@ -339,6 +395,7 @@ class VolumeFiles:
         if source.is_dir():
             shutil.copystat(source, part)
             os.chown(part, source.stat().st_uid, source.stat().st_gid)
+        if source.is_dir() and with_files:
             run("cp", "--archive", f"{source}/.", str(part), most_s=LONGEST_COPY_S)
         _sync(part, LONGEST_COPY_S)
         part.rename(target)
@@ -348,13 +405,7 @@ def _names(directory: Path) -> set[str]:
     return {path.name for path in directory.iterdir()}
 
 
-def _time_of(snapshot: Path) -> str:
-    """When it was made, by the clock of the node that made it."""
-    found = re.search(r"Creation time:\s*(.*)", run("btrfs", "subvolume", "show", str(snapshot)))
-    return found[1] if found else "an unknown time"
-
-
-def _with_spare(top: Path, write: Callable[[], None]) -> None:
+def _with_spare(top: Path, write: Callable[[], object]) -> None:
     """If the write fails, repeat it with the spare space. Without a new snapshot the old one could not be deleted, and would
     keep the space of deleted files for ever."""
     spare = top / "spare"
@@ -381,7 +432,7 @@ def _note_turn(top: Path, turn: int) -> None:
 
 
 def _receive(top: Path, name: str, pieces: Iterable[bytes]) -> None:
-    command = ["btrfs", "receive", "--quiet", str(top)]
+    command = ["btrfs", "receive", "--quiet", "--chroot", str(top)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as process:
         assert process.stdin is not None
         try:
@@ -392,7 +443,7 @@ def _receive(top: Path, name: str, pieces: Iterable[bytes]) -> None:
             process.kill()
             raise
         finally:
-            said = process.communicate()[1].decode(errors="replace").strip()
+            said = process.communicate()[1].decode(errors="replace").replace(f"Chroot to {top}\n", "").strip()
     if process.returncode != 0:
         raise VolumeError(f"btrfs cannot receive {name}: {said}")
 

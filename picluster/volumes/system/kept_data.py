@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import os
+import re
 import time
 from collections.abc import Callable
+from datetime import datetime
 from itertools import chain, count
 from pathlib import Path
 
 from picluster.core.system.programs import run
 
-__all__ = ["BEFORE_UPDATE", "KEPT_S", "KeptData"]
+__all__ = ["BEFORE_UPDATE", "KEPT_S", "KeptData", "creation_time"]
 
 KEPT_S = 7 * 86_400
 BEFORE_UPDATE = "before-"
@@ -37,6 +39,12 @@ class KeptData:
         self._since_s[kept] = self._running_s()
         return kept
 
+    def keep_copy(self, snapshot: Path, kept: Path) -> None:
+        """A snapshot is read-only, and cannot be moved. Raises OSError or VolumeError."""
+        run("btrfs", "subvolume", "snapshot", str(snapshot), str(kept))
+        os.utime(kept, (self._wall_s(), self._wall_s()))
+        self._since_s[kept] = self._running_s()
+
     def delete_old(self, place: Path) -> None:
         """Raises OSError or VolumeError."""
         now_s = self._wall_s()
@@ -45,6 +53,17 @@ class KeptData:
             age_s = now_s - max(about.st_ctime, about.st_mtime)
             if kept in self._since_s and age_s > (true_s := self._running_s() - self._since_s[kept]) + SET_S:
                 os.utime(kept, (now_s - true_s, now_s - true_s))
-            elif age_s > KEPT_S:
+            elif age_s > KEPT_S and now_s - _created_s(kept) > KEPT_S:  # a snapshot inherits the times of its source
                 run("btrfs", "subvolume", "delete", str(kept))
                 self._since_s.pop(kept, None)
+
+
+def creation_time(subvolume: Path) -> str:
+    """`2026-12-19 03:31:07 +0100`; empty if it is not known. Raises VolumeError."""
+    found = re.search(r"Creation time:\s*(\d.*)", run("btrfs", "subvolume", "show", str(subvolume)))
+    return found[1] if found else ""
+
+
+def _created_s(subvolume: Path) -> float:
+    told = creation_time(subvolume)
+    return datetime.strptime(told, "%Y-%m-%d %H:%M:%S %z").timestamp() if told else 0.0

@@ -16,7 +16,7 @@ from pathlib import Path
 from picluster.core.model.file_format import newer_format
 from picluster.core.system.files import force_names
 from picluster.errors import VolumeError
-from picluster.volumes.rules.record import Record
+from picluster.volumes.rules.record import Record, read_record
 from picluster.volumes.system.reserved_files import exchange_names
 
 __all__ = ["RecordFile"]
@@ -38,8 +38,7 @@ class RecordFile:
             found = json.loads(path.read_text(encoding="utf-8"))
             if newer := newer_format(found):
                 raise VolumeError(f"{path}: {newer}. Run picluster upgrade on your own machine")
-            for name, (turn, count, writer, current) in found.items():
-                self._records[name] = Record(turn, count, writer, tuple(current))
+            self._records = {name: read_record(values) for name, values in found.items()}
         with suppress(OSError):  # the card is full already, and each write tries again
             for _ in (path, self._spare):
                 if not all(file.exists() and file.stat().st_size >= ROOM_BYTES for file in (path, self._spare)):
@@ -58,9 +57,7 @@ class RecordFile:
             self._records = changed
 
     def _store(self, records: dict[str, Record]) -> None:
-        content = json.dumps(
-            {name: [one.turn, one.count, one.writer, one.current] for name, one in records.items()}
-        ).encode()
+        content = json.dumps({name: record.plain() for name, record in records.items()}).encode()
         force_names(self._path.parent)  # after an interrupted exchange, the spare may be the file that a power cut leaves
         with os.fdopen(os.open(self._spare, os.O_RDWR | os.O_CREAT, 0o644), "r+b") as spare:
             before = spare.read()

@@ -16,6 +16,7 @@ from picluster.volumes.daemon import daemon, snapshot_sender
 from picluster.volumes.daemon.daemon import Replicator
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules import messages
+from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.snapshots import next_name, sorted_names, turn_of
 
@@ -29,7 +30,7 @@ class Disk:
 
     def __init__(self):
         self.live, self.live_turn, self.kept, self.copies = None, 0, [], {}
-        self.mounted, self.used_percent = False, 0
+        self.mounted, self.used_percent, self.noted = False, 0, Lineage()
 
     def prepare(self, _volume):
         pass
@@ -50,6 +51,17 @@ class Disk:
 
     def turn(self, volume):
         return max([self.live_turn, *map(turn_of, self.snapshots(volume))])
+
+    def position(self, volume):
+        names = self.snapshots(volume)
+        is_live = self.live_turn and self.live_turn == self.turn(volume)
+        return next_name(names, self.live_turn) if is_live else "".join(names[-1:])
+
+    def lineage(self, _volume):
+        return self.noted
+
+    def note_lineage(self, _volume, lineage):
+        self.noted = lineage
 
     def snapshots(self, _volume):
         return sorted_names(list(self.copies))
@@ -74,6 +86,10 @@ class Disk:
             self.live, self.live_turn = None, 0
             return "kept"
         return ""
+
+    def keep_snapshot(self, _volume, name):
+        self.kept.append(self.copies[name])
+        return "kept"
 
     def snapshot(self, volume, turn):
         names = self.snapshots(volume)
@@ -485,8 +501,9 @@ def test_the_messages_are_those_of_0_2_0():
         "record": [3, 1, "pi1", ["pi1", "pi2"]],
     }
     take = {"do": "take", "volume": "diary", "turn": 3, "name": "3-2", "parent": "3-1"}
-    assert by_wire(messages.read_request(take)) == take
-    assert by_wire(messages.Snapshots(("3-1",))) == {"have": ["3-1"]}
+    assert by_wire(messages.read_request(take)).items() > take.items()
+    assert by_wire(messages.Snapshots(("3-1",)))["have"] == ["3-1"]
+    assert messages.read_answer(messages.ListSnapshots("diary"), {"have": ["3-1"]}).reached == "3-1"
     for wrong in ({"do": "unknown"}, {"do": "take", "volume": "diary"}, {"do": "write", "volume": "diary", "record": 3}):
         with pytest.raises(VolumeError):
             messages.read_request(wrong)

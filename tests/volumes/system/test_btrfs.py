@@ -13,10 +13,12 @@ import pytest
 
 from picluster.core.model.containers import Volume
 from picluster.errors import VolumeError
+from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.system import btrfs
 from picluster.volumes.system.btrfs import VolumeFiles
 from picluster.volumes.system.kept_data import KEPT_S, KeptData
 from tests.loops import MISSING, loop_device
+from tests.volumes.daemon.test_daemon import until
 
 pytestmark = [
     pytest.mark.slow,
@@ -181,3 +183,35 @@ def test_a_copy_that_does_not_fit_says_so(pis):
     with pytest.raises(VolumeError, match=r"cannot receive 1-2.*No space left"):
         first.send(second, 1, "1-1")
     assert not (second.place / "diary/1-2").exists()
+
+
+def test_a_new_snapshot_of_an_old_folder_is_kept_for_a_week(tmp_path, last):
+    clocks = Clocks()
+    pi = Pi(tmp_path, last, kept=clocks.kept()).open(1)
+    live, rehearsal = pi.place / "diary/live", pi.place / "diary/kept/rehearsal"
+    until(lambda: time.time() > live.stat().st_ctime + 2)  # btrfs tells whole seconds
+    subprocess.run(["btrfs", "subvolume", "snapshot", live, rehearsal], check=True, capture_output=True)
+    clocks.wall_s = live.stat().st_ctime + KEPT_S + 0.5
+    pi.files.tidy(pi.volume)
+    assert rehearsal.exists()
+
+
+def test_a_copy_on_a_disk_keeps_its_position_and_takes_differences(tmp_path, last, monkeypatch, pis):
+    disk = last.enter_context(loop_device(tmp_path / "ssd", 300_000_000))
+    subprocess.run(["mkfs.btrfs", "--quiet", disk], check=True, capture_output=True)
+    monkeypatch.setattr(btrfs, "find_disk", lambda _serial: str(disk))
+    first, second = pis
+    last.callback(lambda: second.files.release(second.volume))
+    last.callback(lambda: second.files.close(second.volume))
+    first.write(b"second")
+    first.send(second, 1, "1-1")
+    second.files.note_lineage(second.volume, Lineage("3f9a"))
+    second.volume = replace(second.volume, disks=(("pi1", "S5Y1"),))
+    second.files.move(second.volume)
+    assert (second.files.position(second.volume), second.files.lineage(second.volume).identity) == ("1-2", "3f9a")
+    first.files.open(first.volume, 2)
+    parent = first.send(second, 2)
+    first.write(b"third")
+    first.send(second, 2, parent)
+    assert second.open(3).file.read_bytes() == b"third"
+    assert second.files.is_mounted(second.volume)

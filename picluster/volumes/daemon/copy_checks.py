@@ -1,0 +1,78 @@
+"""Finds out whether a service may use this node's snapshot copy of a volume (`picluster.volumes.rules.lineage`)."""
+
+from __future__ import annotations
+
+from picluster.core.model.containers import Volume
+from picluster.core.texts.copies import told_lost
+from picluster.errors import DataElsewhereError, DataLostError, VolumeError, VolumeWaitsError
+from picluster.volumes.daemon.node import LocalNode
+from picluster.volumes.rules.lineage import Holding, Obstacle, Refusal, refusal, valid_record
+from picluster.volumes.rules.messages import ListSnapshots
+from picluster.volumes.rules.record import Record
+
+__all__ = ["CopyChecks"]
+
+
+class CopyChecks:
+    """A card is only exchanged while the replicator is down. So a copy is compared with the others after its start, and a
+    takeover does not wait for the node that has just died."""
+
+    def __init__(self, node: LocalNode) -> None:
+        self._node = node
+        self._compared: dict[str, bool] = {}
+        """The volumes whose copy has passed a comparison, and whether all nodes took part."""
+        self._identities: dict[str, str] = {}
+
+    def holding(self, volume: Volume) -> Holding:
+        """Of this node. Raises VolumeError."""
+        files = self._node.files
+        return Holding(tuple(files.snapshots(volume)), files.position(volume), files.lineage(volume))
+
+    def trust(self, volume: Volume) -> None:
+        """The copy here has the newest data now."""
+        self._compared[volume.name] = True
+
+    def seen_identity(self, volume: Volume) -> str:
+        """That of another current copy. A writer with 0.3.0 leaves the record and its own copy without one."""
+        return self._identities.get(volume.name, "")
+
+    def check(self, volume: Volume, record: Record, *, is_urgent: bool) -> tuple[Record, Holding]:
+        """Returns the record that counts, and what this node has. Raises VolumeError unless a service may use that."""
+        name, own = self._node.name, self.holding(volume)
+        others: dict[str, Holding | None] = {other: None for other in volume.nodes if other != name}
+        is_compared = volume.name in self._compared if is_urgent else self._compared.get(volume.name, False)
+        found = refusal(name, record, own, others)
+        # The start of a copy that was struck out is refused at once.
+        is_struck = name not in record.current and is_urgent and bool(own.reached)
+        if (found and not is_struck) or (not found and not is_compared):
+            others = {other: self._ask(other, volume) for other in others}
+            own = self.holding(volume)  # a snapshot may have arrived meanwhile
+            found = refusal(name, record, own, others)
+            self._compared[volume.name] = None not in others.values()
+            seen = (holding.lineage.identity for other, holding in others.items() if holding and other in record.current)
+            self._identities[volume.name] = max(seen, default="")
+        if found:
+            self._compared.pop(volume.name, None)
+            raise _error(found, volume, is_start=is_urgent and name not in record.current)
+        return valid_record(record, {name: own, **others}), own
+
+    def _ask(self, other: str, volume: Volume) -> Holding | None:
+        try:
+            return self._node.call(other, ListSnapshots(volume.name))
+        except VolumeError:
+            return None
+
+
+def _error(found: Refusal, volume: Volume, *, is_start: bool) -> VolumeError:
+    nodes = " and ".join(found.nodes)
+    elsewhere = f"the newest data of {volume.name} is on {nodes}" if is_start else f"its newest data is on {nodes}"
+    match found.obstacle:
+        case Obstacle.ELSEWHERE:
+            return DataElsewhereError(elsewhere)
+        case Obstacle.SILENT:
+            return VolumeWaitsError(f"waits for {nodes}: this node has lost its data")
+        case Obstacle.OLD:
+            accept = f"sudo picluster volumes accept {volume.name}"
+            return DataElsewhereError(f"its newest data is lost. To use the older copy on {nodes}: {accept}")
+        case Obstacle.LOST:
+            return DataLostError(elsewhere if nodes else told_lost(volume.name))
