@@ -118,8 +118,9 @@ class SnapshotCopies:
         sender = self._senders.get(volume.name)
         if sender is not None and not sender.has_ended:
             sender.catch_up(heir, report)
-            if not sender.has_ended:
+            if sender.is_open:
                 return
+            sender.await_record(heir)
         if sender is not None and heir in sender.complete():
             return
         files = self._node.files

@@ -160,6 +160,13 @@ class Sender:
                     return
                 before_ns = copy.took_ns
 
+    def await_record(self, peer: str) -> None:
+        """That node has everything of the closed volume. Returns when the voters know it, or will not hear of it."""
+        end_ns = self._node.now_ns() + STALL_S * NS_PER_S
+        with self._change:
+            while not (self._ended or self.is_open or peer in self.complete() or self._node.now_ns() > end_ns):
+                self._change.wait(WATCH_S / 10)
+
     def state(self) -> dict[str, Any]:
         """For `picluster volumes`."""
         now_ns, copies = self._node.now_ns(), self._copies.items()
