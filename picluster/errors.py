@@ -23,10 +23,12 @@ from dataclasses import dataclass
 __all__ = [
     "AccessError",
     "ControlError",
+    "DamagedRepositoryError",
     "DataElsewhereError",
     "DataLostError",
     "DataMisplacedError",
     "ImageError",
+    "IncompleteVersionError",
     "InventoryError",
     "KernelError",
     "LabError",
@@ -120,6 +122,18 @@ class BackupError(PiclusterError, RuntimeError):
 
 class NoRepositoryError(BackupError):
     """There is no repository for backups yet at this place."""
+
+
+class DamagedRepositoryError(BackupError):
+    """Files of the repository are missing or changed. `files` are the IDs that restic names."""
+
+    files: frozenset[str] = frozenset()
+
+
+class IncompleteVersionError(BackupError):
+    """A version was made, and lacks files that could not be read. `version` is its ID."""
+
+    version = ""
 
 
 class DoesNotFitError(BackupError):
