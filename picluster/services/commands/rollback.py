@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -25,8 +25,9 @@ from picluster.services.commands.container_images import container_images
 from picluster.services.updates.changes import Group, groups_of
 from picluster.services.updates.rollout import Ending, Rollout
 
-__all__ = ["new_update_id", "rollback"]
+__all__ = ["left_out", "new_update_id", "rollback"]
 
+BY_HAND = "Write the earlier version into the inventory and run picluster up; picluster restore brings earlier data"
 Previous = Mapping[str, Any]
 """A node's answer to `previous` (`picluster.services.updates.system.program`)."""
 
@@ -41,26 +42,33 @@ def rollback(arguments: argparse.Namespace) -> int:
     names = [service.name for service in inventory.services]
     if arguments.service not in names:
         raise PiclusterError(f"there is no service {arguments.service} in {path}. {suggestion(arguments.service, names)}")
-    [group] = [one for one in groups_of(inventory.services) if arguments.service in (each.name for each in one.services)]
+    whole, smaller = (
+        group
+        for by_volumes_only in (False, True)
+        for group in groups_of(inventory.services, by_volumes_only=by_volumes_only)
+        if arguments.service in (service.name for service in group.services)
+    )
     with alone(path, "rollback"), session(path, inventory, watcher_for(inventory.nodes, quiet=arguments.json)) as there:
         rollout = Rollout(there.pool, inventory, who(), time.sleep)
-        known = _previous(rollout, inventory, group, arguments.service)
+        group, known = _last_update(rollout, inventory, (whole, smaller), arguments.service)
         node = _with_data(rollout, group, known, keeps_data=arguments.keep_data)
+        units = known[node].get("units", [service.unit for service in smaller.services])
+        left = [] if arguments.keep_data else left_out(whole, units, known[node].get("unsaved", ()))
         there.watcher.leave()
         if not arguments.json:
-            show_lines(*_plan(known[node], keeps_data=arguments.keep_data))
+            show_lines(*_plan(known[node], group, keeps_data=arguments.keep_data), *left)
         if arguments.dry_run:
             print(json.dumps(known[node], indent=2)) if arguments.json else None
             return 0
         if not confirmed("Roll it back?", arguments):
             tell("nothing was done")
             return 0
-        ending = Ending(tuple(known[node]["changed"]))
-        words = ("stage-rollback", group.name, new_update_id(), *["data"] * (not arguments.keep_data))
+        ending = Ending(tuple(known[node]["changed"]), new_update_id())
+        words = ("stage-rollback", group.name, ending.id, *["data"] * (not arguments.keep_data))
         rollout.on(list(known), lambda one, shell: rollout.call(one, shell, *words))
         rollout.decide(group, list(known), ending, rehearses=False, follows=known[node]["uses_data"])
         if not ending.failure:
-            ending.notes.append(_keep_images(rollout, path, group, node, known[node]))
+            ending.notes += [*left, _keep_images(rollout, path, group, node, known[node])]
         there.watcher.leave()
     told = ending.failure or f"{' and '.join(ending.names)} has its earlier version again"
     if arguments.json:
@@ -71,22 +79,40 @@ def rollback(arguments: argparse.Namespace) -> int:
     return 1 if ending.failure else 0
 
 
+def left_out(group: Group, units: Collection[str], unsaved: Sequence[str]) -> list[str]:
+    """A line about data that does not go back, if the update has saved that of these units, without the paths `unsaved`."""
+    others = (one for one in (*group.services, *group.outside) if one.unit not in units and (one.volumes or one.container))
+    names = " and ".join((*unsaved, *(service.name for service in others)))
+    line = f"the data of {names} is not put back, and the earlier version may not be able to read it. See picluster restore"
+    return [line] * bool(names)
+
+
+def _last_update(
+    rollout: Rollout, inventory: Inventory, groups: Sequence[Group], name: str
+) -> tuple[Group, dict[str, Previous]]:
+    """The first of these groups for which the nodes have recorded an update of the service, and their answers."""
+    for group in dict.fromkeys(groups):
+        if known := _previous(rollout, inventory, group, name):
+            return group, known
+    raise PiclusterError(f"the nodes have no earlier version of {name}. {BY_HAND}")
+
+
 def _previous(rollout: Rollout, inventory: Inventory, group: Group, name: str) -> dict[str, Previous]:
-    """By node. Raises PiclusterError unless all that could run the service can go back to the same version."""
-    first = group.services[0]
+    """By node; empty if none has one. Raises PiclusterError unless all that could run the service agree on the version."""
     nodes = [
-        one.name for one in inventory.nodes if first in services_of(inventory, one) and not first.data_elsewhere(one.name)
+        node.name
+        for node in inventory.nodes
+        if all(one in services_of(inventory, node) and not one.data_elsewhere(node.name) for one in group.services)
     ]
     seen = rollout.snapshot(nodes)
     reports = [one for view in seen.services if view.name == name for one in view.nodes] if seen else []
     lacking = {one.node for one in reports if one.note.startswith(("no /dev/", "needs "))}
     answers = rollout.on(nodes, lambda node, shell: rollout.call(node, shell, "previous", group.name))
     known = {node: answer or {} for node, answer in answers.items() if answer or node not in lacking}
-    by_hand = "Write the earlier version into the inventory and run picluster up; picluster restore brings earlier data"
     if not any(name in answer.get("changed", ()) for answer in known.values()):
-        raise PiclusterError(f"the nodes have no earlier version of {name}. {by_hand}")
+        return {}
     if len({answer.get("id") for answer in known.values()}) > 1:
-        raise PiclusterError(f"the nodes of {name} did not all get its last update at the same time. {by_hand}")
+        raise PiclusterError(f"the nodes of {name} did not all get its last update at the same time. {BY_HAND}")
     return known
 
 
@@ -107,16 +133,22 @@ def _with_data(rollout: Rollout, group: Group, known: Mapping[str, Previous], *,
     return node
 
 
-def _plan(previous: Previous, *, keeps_data: bool) -> Iterator[str]:
+def _plan(previous: Previous, group: Group, *, keeps_data: bool) -> Iterator[str]:
     ago = f" {duration(max(0.0, time.time() - previous['tried_s']))} ago" if previous["tried_s"] else ""
     yield f"{' and '.join(previous['changed'])} goes back to the version from before its update{ago}, and restarts"
     if previous["uses_data"] and keeps_data:
         yield "it keeps its present data, which the earlier version may not be able to read"
     elif previous["uses_data"]:
         count = previous["written"]
+        others = [
+            one.name
+            for one in group.services
+            if one.unit in previous.get("units", ()) and one.name not in previous["changed"]
+        ]
         yield f"its data goes back too. All changes since then are set aside for a week, in {count} file{'s' * (count != 1)}"
         yield from (f"    {name}" for name in previous["newest"])
         yield from [f"    and {count - len(previous['newest'])} more"] * (count > len(previous["newest"]))
+        yield from [f"this includes the data of {' and '.join(others)}"] * bool(others)
 
 
 def _keep_images(rollout: Rollout, path: Path, group: Group, node: str, previous: Previous) -> str:

@@ -23,6 +23,7 @@ from picluster.provision.steps import Step
 
 __all__ = [
     "LIST",
+    "REFILLING",
     "DropIn",
     "Everywhere",
     "Leftovers",
@@ -36,6 +37,8 @@ __all__ = [
 ]
 
 LIST = "services"
+REFILLING = ".picluster-refilling"
+"""A file in a mirrored volume while an update puts earlier data back. No service starts while it exists."""
 UNITS = "/etc/systemd/system"
 ORDERS = f"/run/picluster/{model.ORDERS_FILE_NAME}"
 
@@ -49,6 +52,7 @@ def drop_in_text(service: model.Service) -> str:
     the data. A refusal then skips the start. The commands run as root, outside the service's sandbox (the plus sign, man 5
     systemd.service): otherwise a service without access to /run could never start."""
     copied = [volume.name for volume in service.volumes if volume.is_copied]
+    mirrors = [volume.path.replace("%", "%%").replace("$", "$$") for volume in service.volumes if volume.mirrored]
     lines = (
         "[Service]",
         f"ExecCondition=+{model.start_condition(service.name)}",
@@ -56,6 +60,7 @@ def drop_in_text(service: model.Service) -> str:
         f"TimeoutStartSec={service.start_s}",
         f"TimeoutStopSec={service.stop_s}",
         *(f"ExecCondition=+{VOLUME_CLIENT} open {volume} {service.name}" for volume in copied),
+        *(f'ExecStartPre=+/usr/bin/test ! -e "{path}/{REFILLING}"' for path in mirrors),
         *(f"ExecStopPost=+{VOLUME_CLIENT} close {volume} {service.name}" for volume in copied),
     )
     return HEADING + "".join(f"{line}\n" for line in lines)

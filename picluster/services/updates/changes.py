@@ -1,6 +1,7 @@
 """Finds the changes of a plan that update installed services. They are held back, and applied so that they can be undone.
 
-Services that share a volume are updated together, since its data can only go back for all of them.
+Services that share a volume are updated together, since its data can only go back for all of them. So are the parts of an
+app, and services that `after` joins at one address: a new version may migrate a database that is another service.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from picluster.provision.steps import ChangeUnit, LoadImage, RefreshUnit, Restor
 from picluster.services.containers.install import unit_path
 from picluster.services.install.service_resources import LIST, drop_in_path, listed, unit_entry
 
-__all__ = ["NEXT", "Group", "Held", "groups_of", "hold_back"]
+__all__ = ["NEXT", "Group", "Held", "groups_of", "hold_back", "notes_of"]
 
 NEXT = ".next"
 """Ends the name under which a node keeps the image of a service's new version."""
@@ -29,6 +30,8 @@ class Group:
     """Services that share their data, in the order of their start."""
 
     services: tuple[Service, ...]
+    outside: tuple[Service, ...] = ()
+    """Other services that these start after, and that may have data. It cannot go back with theirs."""
 
     @property
     def name(self) -> str:
@@ -63,14 +66,26 @@ class Held:
         return states == {"reloaded"}
 
 
-def groups_of(services: Sequence[Service]) -> list[Group]:
-    """In the order of their start."""
+def groups_of(services: Sequence[Service], *, by_volumes_only: bool = False) -> list[Group]:
+    """In the order of their start. `by_volumes_only`: as picluster 0.3.0 has recorded its updates."""
     ordered = _in_order(services)
     sets: list[set[str]] = []
     for service in ordered:
         names = {other.name for other in services if other is service or {*other.volumes} & {*service.volumes}}
+        names |= {other.name for other in services if not by_volumes_only and _is_joined(service, other)}
         sets = [*(some for some in sets if not some & names), names.union(*(some for some in sets if some & names))]
-    return [Group(tuple(service for service in ordered if service.name in some)) for some in sets]
+    return [_group(ordered, some) for some in sets]
+
+
+def _is_joined(service: Service, other: Service) -> bool:
+    moves_along = service.run is other.run is Run.ONCE and service.address == other.address
+    return moves_along and (other.name in service.after or other.app == service.app != "")
+
+
+def _group(ordered: Sequence[Service], names: set[str]) -> Group:
+    members = tuple(service for service in ordered if service.name in names)
+    needed = {name for service in members for name in service.after} - names
+    return Group(members, tuple(other for other in ordered if other.name in needed and (other.volumes or other.container)))
 
 
 def hold_back(
@@ -92,6 +107,18 @@ def hold_back(
     later = [change for one in held.values() for change in one.changes]
     direct = (_preparation(change) if change in later else change for change in changes)
     return tuple(change for change in direct if change.steps), held
+
+
+def notes_of(groups: Sequence[Group], changes: Sequence[Change], facts: Facts) -> Iterator[str]:
+    """What the user should know before agreeing to the updates among these changes."""
+    held = hold_back(groups, changes, facts)[1]
+    for group in (group for group in groups if group.name in held and not held[group.name].reloads):
+        names = " and ".join(held[group.name].changed)
+        if others := " and ".join(one.name for one in group.services if one.name not in held[group.name].changed):
+            yield f"the update of {names} also restarts {others}, so that all of their data can go back if it fails"
+        if outside := " and ".join(service.name for service in group.outside):
+            wrong = f"if the update of {names} fails, the data of {outside} does not go back"
+            yield f"{wrong}, since they do not move with one address. Make a backup first"
 
 
 def _own_paths(service: Service) -> set[str]:

@@ -16,7 +16,7 @@ from picluster.provision.plan import Change, NodePlan, Plan
 from picluster.provision.steps import RemoveImages, Restore, Stamp
 from picluster.services.containers.install import image_marker
 from picluster.services.install.service_resources import LIST, file_entry, listed, unit_entry
-from picluster.services.updates.changes import Group, Held, groups_of, hold_back
+from picluster.services.updates.changes import Group, Held, groups_of, hold_back, notes_of
 from picluster.services.updates.record import PROGRAM
 from picluster.services.updates.rollout import Ending, Rollout, offer_of
 
@@ -43,6 +43,12 @@ class PlanUpdates:
     _tidying: dict[str, tuple[Change, ...]] = field(default_factory=dict)
     _facts: Mapping[str, Facts] = field(default_factory=dict)
     _left: dict[str, list[Change]] = field(default_factory=dict)
+
+    def with_notes(self, plan: Plan, facts: Mapping[str, Facts]) -> Plan:
+        """The plan, which also tells what else an update affects, and what an undo would not put back."""
+        groups = groups_of(self.inventory.services)
+        notes = {node.node: tuple(notes_of(groups, node.changes, facts[node.node])) for node in plan.nodes if node.steps}
+        return Plan(tuple(replace(node, notes=(*node.notes, *notes.get(node.node, ()))) for node in plan.nodes))
 
     def hold_back(self, plan: Plan, facts: Mapping[str, Facts], *, upgrades: bool) -> Plan:
         """The plan without updates. `upgrades`: whether it also brings this version of picluster to the nodes."""
@@ -84,7 +90,7 @@ class PlanUpdates:
         return endings
 
     def _update(self, group: Group, held: Mapping[str, Held], ready: Collection[str]) -> Ending:
-        ending = Ending(tuple(dict.fromkeys(name for some in held.values() for name in some.changed)))
+        ending = Ending(tuple(dict.fromkeys(name for some in held.values() for name in some.changed)), self.new_id)
         names, nodes = " and ".join(ending.names), [name for name in held if name in ready]
         copies = {name for one in group.services for volume in one.volumes if volume.is_copied for name in volume.nodes}
         if (absent := sorted(copies - {*ready})) and any(some.images for some in held.values()):
@@ -108,7 +114,7 @@ class PlanUpdates:
         """After a power cut in a trial a node has the new files, so the plan has nothing for it, and yet would go back."""
         if not any(unit_entry(service.unit) in listed(self._facts[node]) for service in group.services):
             return False
-        line = f"test -e /var/lib/picluster/updates/{group.name}/open.json"
+        line = "grep -qs . " + " ".join(f"/var/lib/picluster/updates/{one.name}/open.json" for one in group.services)
         with suppress(ProvisionError):
             return self.rollout.on([node], lambda _, shell: shell.run(line, lambda _line: None, root=True))[node] == 0
         return False

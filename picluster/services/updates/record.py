@@ -123,6 +123,10 @@ class Result:
     """The last ones of the program that failed."""
     notes: tuple[str, ...] = ()
     """What was skipped, and where data is kept."""
+    unsaved: tuple[str, ...] = ()
+    """The paths of volumes that an undo has left as the new version wrote them."""
+    is_down: bool = False
+    """Whether the earlier version has failed too."""
 
 
 def offer_name(name: str) -> str:

@@ -50,6 +50,8 @@ class Ending:
 
     names: tuple[str, ...]
     """Of the services that were to change."""
+    id: str = ""
+    """Of the update. Nodes refuse to try or conclude another one."""
     failure: str = ""
     """With the program's last lines; empty if it has succeeded."""
     notes: list[str] = field(default_factory=list)
@@ -98,23 +100,23 @@ class Rollout:
         places = self._places(group, nodes)
         waiting = list(nodes)
         for name in places:
-            result = self._try(group, name, rehearses=rehearses, is_first=not ending.updated)
+            result = self._try(group, name, ending, rehearses=rehearses)
             ending.notes += [f"{name}: {note}" for note in result.notes]
             if result.verdict is Verdict.IDLE:
                 continue
             waiting.remove(name)
             if result.verdict is not Verdict.PROVEN:
-                ending.failure, ending.is_undone = _told_failure(result, name, ending), True
-                self.finish(group, waiting, "old")
+                ending.failure, ending.is_undone = _told_failure(result, name, ending, group), True
+                self._finish(group, waiting, ending, "old")
                 return
             ending.updated.append(name)
         is_tried = bool(ending.updated)
-        self.finish(group, waiting, "follow" if follows and is_tried and group.run is Run.ONCE else "new")
+        self._finish(group, waiting, ending, "follow" if follows and is_tried and group.run is Run.ONCE else "new")
         ending.updated += waiting
         self._start(group, waiting, every=group.run is Run.EVERYWHERE or bool({*places} & {*waiting}))
 
-    def finish(self, group: Group, nodes: Sequence[str], how: str) -> None:
-        self.on(nodes, lambda node, shell: self.call(node, shell, "finish", group.name, how))
+    def _finish(self, group: Group, nodes: Sequence[str], ending: Ending, how: str) -> None:
+        self.on(nodes, lambda node, shell: self.call(node, shell, "finish", group.name, how, f"id={ending.id}"))
 
     def on(self, names: Sequence[str], task: Task[Value], silence_s: float = ANSWER_S) -> dict[str, Value | None]:
         nodes = [node for node in self._inventory.nodes if node.name in names]
@@ -147,8 +149,8 @@ class Rollout:
                 return self.on([name], lambda _, shell: ask_status(shell).cluster)[name]
         return None
 
-    def _try(self, group: Group, name: str, *, rehearses: bool, is_first: bool) -> Result:
-        words = ("try", group.name, *["rehearse"] * rehearses, *["first"] * is_first)
+    def _try(self, group: Group, name: str, ending: Ending, *, rehearses: bool) -> Result:
+        words = ("try", group.name, *["rehearse"] * rehearses, *["first"] * (not ending.updated), f"id={ending.id}")
         try:
             return rebuilt(Result, self.on([name], lambda node, shell: self.call(node, shell, *words), TRIAL_S)[name])
         finally:
@@ -186,10 +188,15 @@ class Rollout:
         self.on(nodes, task)
 
 
-def _told_failure(result: Result, node: str, ending: Ending) -> str:
+def _told_failure(result: Result, node: str, ending: Ending, group: Group) -> str:
     names = " and ".join(ending.names)
+    left = " and ".join((*result.unsaved, *(service.name for service in group.outside)))
     if result.verdict is Verdict.REFUSED:
         text = f"{names} stays as it was, since the new version failed in its rehearsal on {node}: {result.reason}"
+    elif left or result.is_down:
+        text = f"the new version of {names} failed on {node}: {result.reason}\nThe earlier version is installed again"
+        text += ", but does not work" * result.is_down
+        text += f". The data of {left} was not put back; if it was changed, see picluster restore" * bool(left)
     else:
         text = f"{names} is back as it was on {node}, since the new version failed: {result.reason}"
     others = [f"{' and '.join(ending.updated)} kept the new version, which works there"] * bool(ending.updated)

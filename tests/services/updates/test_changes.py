@@ -9,8 +9,9 @@ from picluster.inventory import load
 from picluster.provision.facts import FileFact, UnitFact
 from picluster.provision.node_context import NodeImage, Source
 from picluster.provision.steps import Blob, LoadImage, RefreshUnit, Restore, Stamp, Write
+from picluster.services.commands.rollback import left_out
 from picluster.services.containers.install import image_marker
-from picluster.services.updates.changes import groups_of, hold_back
+from picluster.services.updates.changes import groups_of, hold_back, notes_of
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S
 
 NOTES = """
@@ -94,3 +95,30 @@ def test_the_drop_in_of_an_earlier_release_does_not_prevent_the_trial():
     assert earlier != facts.files[path].content
     files = {**facts.files, path: replace(facts.files[path], digest="earlier", content=earlier)}
     assert list(split(COPIED, replace(facts, files=files), "2")[1]) == ["notes"]
+
+
+OWN_DATABASE = '[volumes.rows]\nnodes = ["pi1"]\n' + DATABASE.replace("notes:/data", "rows:/data")
+
+
+def noted(text):
+    changed = text.replace('files = { "/etc/notes.conf"', 'files = { "/etc/other.conf"')
+    return list(notes_of(*planned(changed, installed(text)), installed(text)))
+
+
+def test_a_database_at_the_same_address_goes_back_with_its_app():
+    text = f'{NOTES}after = ["database"]\n{OWN_DATABASE}'
+    [group] = planned(text, BOOKWORM)[0]
+    assert ([service.name for service in group.services], group.outside) == (["database", "notes"], ())
+    assert noted(text) == ["the update of notes also restarts database, so that all of their data can go back if it fails"]
+    assert left_out(group, [service.unit for service in group.services], ()) == []
+    assert "the data of database is not put back" in left_out(group, ["container-notes.service"], ())[0]
+    assert len(planned(NOTES + OWN_DATABASE, BOOKWORM)[0]) == 2
+
+
+def test_the_parts_of_an_app_are_one_update():
+    assert len(planned(f'{NOTES}app = "a"\n{OWN_DATABASE}app = "a"\n', BOOKWORM)[0]) == 1
+
+
+def test_a_database_that_does_not_move_with_the_app_is_named_before_the_update():
+    text = f'{NOTES}after = ["database"]\n{OWN_DATABASE}run = "everywhere"\n'
+    assert ["the data of database does not go back" in note for note in noted(text)] == [True]

@@ -1,13 +1,15 @@
 """The data during an update, on real file systems."""
 
+import os
 import subprocess
 from contextlib import ExitStack
 from dataclasses import replace
 
 import pytest
 
+from picluster.errors import VolumeError
 from picluster.services.updates.record import Update, UpdateVolume
-from picluster.services.updates.system.data import CopiedFiles, Snapshots
+from picluster.services.updates.system.data import CopiedFiles, Snapshots, version_for
 from tests.loops import MISSING
 from tests.volumes.system.test_btrfs import Pi
 
@@ -79,3 +81,56 @@ def test_a_folder_comes_back_and_what_the_new_version_wrote_is_kept(tmp_path):
     )
     back.begin()
     assert ((folder / "file").read_text(), (back.saved / "file").read_text()) == ("old", "later")
+
+
+@pytest.fixture
+def mirror(tmp_path):
+    """A mounted volume in which the new version has written, as the node of the trial and the other node see it."""
+    folder = tmp_path / "diary"
+    folder.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "mirror", folder], check=True)
+    try:
+        (folder / "file").write_text("old")
+        volume = UpdateVolume("diary", str(folder), mirrored=True)
+        here = CopiedFiles(volume, replace(UPDATE, proven_s=1.0), tmp_path / "here")
+        here.begin()
+        (folder / "file").write_text("new")
+        yield folder, here, CopiedFiles(volume, UPDATE, tmp_path / "there")
+    finally:
+        subprocess.run(["umount", folder], check=True)
+
+
+@pytest.mark.needs("root")
+def test_the_undo_of_a_mirror_is_not_repeated_on_what_the_other_node_wrote(mirror):
+    folder, here, _ = mirror
+    here.undo()
+    assert {file.name: file.read_text() for file in folder.iterdir()} == {"file": "old"}
+    (folder / "file").write_text("weeks later")
+    here.undo()
+    assert (folder / "file").read_text() == "weeks later"
+
+
+@pytest.mark.needs("root")
+def test_a_mirror_that_is_half_refilled_is_refused_until_the_undo_is_complete(mirror):
+    folder, here, there = mirror
+    (here.saved / "too large").write_bytes(os.urandom(2 << 20))
+    with pytest.raises(VolumeError):
+        here.undo()
+    assert not there.has_new_data()
+    for use in (there.check_whole, there.begin, there.undo):
+        with pytest.raises(VolumeError, match="only a part of its files"):
+            use()
+    (here.saved / "too large").unlink()
+    here.undo()
+    there.check_whole()
+    assert {file.name: file.read_text() for file in folder.iterdir()} == {"file": "old"}
+
+
+@pytest.mark.needs("root")
+def test_data_that_has_arrived_in_part_gets_the_later_version_and_a_warning(mirror, tmp_path):
+    arrived = mirror[2]
+    plain, behind = (CopiedFiles(UpdateVolume("b", str(tmp_path), mirrored=one), UPDATE) for one in (False, True))
+    assert version_for(UPDATE, [arrived, plain]) == (True, False)
+    assert version_for(UPDATE, [behind, plain]) == (False, False)
+    assert version_for(UPDATE, [arrived, behind]) == (True, True)
+    assert version_for(replace(UPDATE, rolls_back="earlier"), [arrived, behind]) == (False, True)

@@ -5,10 +5,12 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.errors import ProvisionError
 from picluster.provision.remote import apply
 from picluster.provision.steps import Restore, Stamp, Write, encoded
 from picluster.services.updates.record import Side, Update, step_texts
 from picluster.services.updates.system.files import UpdateFiles
+from picluster.services.updates.system.program import finish
 from tests.provision.remote.stage import Pretended
 
 HOOK = "/etc/systemd/system/home.service.d/picluster.update.conf"
@@ -85,3 +87,21 @@ def test_the_previous_version_outlasts_a_failed_update_but_not_a_direct_change(n
     assert files.is_in_place(files.previous())
     node.do(Write(PATHS[0], b"4"))
     assert not files.is_in_place(files.previous())
+
+
+def test_the_verdict_of_one_update_does_not_conclude_another(node):
+    files = UpdateFiles(node.node(), "home")
+    files.stage(replace(OFFER, id="second"))
+    with pytest.raises(ProvisionError, match="another controller"):
+        finish(files, "new", "first")
+    assert version(node) == OLD
+    assert finish(files, "new", "second")
+    assert version(node) == NEW
+
+
+def test_an_interrupted_update_is_continued_when_its_group_has_another_name(node):
+    before, files = UpdateFiles(node.node(), "home"), UpdateFiles(node.node(), "database")
+    before.switch(before.stage(OFFER), Side.NEW)
+    files.adopt(OFFER.units)
+    files.stage(replace(OFFER, name="database", id="second", new=()))
+    assert (version(node), before.open()) == (OLD, None)

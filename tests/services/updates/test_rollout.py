@@ -21,7 +21,7 @@ EVERYWHERE = replace(ONCE, run=Run.EVERYWHERE)
 PROVEN, UNDONE = {"result": plain(Result(Verdict.PROVEN))}, {"result": plain(Result(Verdict.UNDONE, "it ended", ("oops",)))}
 
 
-def decided(service, answers, calls, **more):
+def decided(service, answers, calls, outside=(), **more):
     """pi2 holds the address. `answers` are those of the trials, by node."""
     view = ServiceView("home", service.unit, service.run, "web", (ServiceNodeView("pi2", ServiceState.RUNNING),))
     web = FloatingView("web", "192.0.2.50", NODES, "pi2")
@@ -32,15 +32,16 @@ def decided(service, answers, calls, **more):
             if not line.startswith(PROGRAM[0]):
                 return 0, [json.dumps({"ok": True, "status": {"cluster": plain(cluster)}})]
             do, _name, *words = line.split()[len(PROGRAM) : -1]
+            assert words.pop() == "id=first"
             calls.append(" ".join((node.name, do, *words)))
             return 0, [json.dumps({"say": "busy"}), json.dumps(answers[node.name] if do == "try" else {"result": True})]
 
         return Answering(program=program)
 
-    ending = Ending(("home",))
+    ending = Ending(("home",), "first")
     with NodePool(enter, Heard().prompts()) as pool:
         Rollout(pool, inventory_of(*NODES), "me", pytest.fail).decide(
-            Group((service,)), NODES, ending, rehearses=True, **more
+            Group((service,), outside), NODES, ending, rehearses=True, **more
         )
     return ending
 
@@ -67,3 +68,18 @@ def test_without_a_verdict_no_other_node_is_told_anything():
     with pytest.raises(ProvisionError, match="pi2: its address has left"):
         decided(ONCE, {"pi2": {"error": "its address has left"}}, calls)
     assert len(calls) == 1
+
+
+@pytest.mark.parametrize(
+    ("result", "outside", "told"),
+    [
+        ({}, (), "home is back as it was"),
+        ({}, (replace(ONCE, name="database"),), "The data of database was not put back"),
+        ({"unsaved": ("/srv/films",)}, (), "The data of /srv/films was not put back"),
+        ({"is_down": True}, (), "installed again, but does not work"),
+    ],
+)
+def test_back_as_it_was_is_said_only_if_all_is_back(result, outside, told):
+    failure = decided(ONCE, {"pi2": {"result": plain(Result(Verdict.UNDONE, "it ended", **result))}}, [], outside).failure
+    assert told in failure
+    assert ("as it was" in failure) is ("as it was" in told)

@@ -10,18 +10,19 @@ import ctypes
 import os
 import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.system.programs import run, unmount
 from picluster.errors import VolumeError
-from picluster.services.updates.record import Update, UpdateVolume
+from picluster.services.install.service_resources import REFILLING
+from picluster.services.updates.record import Phase, Update, UpdateVolume
 from picluster.volumes.rules.snapshots import sorted_names
 from picluster.volumes.system.btrfs import PLACE
 from picluster.volumes.system.kept_data import BEFORE_UPDATE, KEPT_S
 
-__all__ = ["COPIES", "CopiedFiles", "Snapshots", "data_of", "written_since"]
+__all__ = ["COPIES", "CopiedFiles", "Snapshots", "data_of", "version_for", "written_since"]
 
 MARK = "trusted.picluster.update"
 """An extended attribute of the top folder, which only root can see (man 7 xattr). It is copied with the data."""
@@ -38,7 +39,7 @@ class Snapshots:
 
     def __init__(self, volume: UpdateVolume, update: Update, place: Path = PLACE) -> None:
         self._path, self._id, self._source = Path(volume.path), update.id, update.data_from
-        self._top = place / volume.name
+        self._top, self.has_marks = place / volume.name, True
         self._live, self.kept = self._top / "live", self._top / "kept"
         self.trial, self.saved = self.kept / f"update-{update.id}", self.kept / update.saved_name
 
@@ -52,6 +53,9 @@ class Snapshots:
         """Whether the newest copy on this node has the data of the new version."""
         names = [name for name in sorted_names(path.name for path in self._top.iterdir()) if self._is_complete(name)]
         return bool(names) and _mark(self._top / names[-1]) == self._id
+
+    def check_whole(self) -> None:
+        """A subvolume is exchanged in one step."""
 
     def is_on_trial(self) -> bool:
         return self.trial.exists() and self._path.samefile(self.trial)
@@ -101,7 +105,7 @@ class CopiedFiles:
         self._volume, self._path, self._id, self._source = volume, Path(volume.path), update.id, update.data_from
         self.kept = place / volume.name
         self.trial, self.saved = self.kept / f"update-{update.id}", self.kept / update.saved_name
-        self._is_tried_here = update.proven_s > 0
+        self._is_tried_here, self.has_marks = update.proven_s > 0, volume.mirrored
 
     def can_save(self) -> bool:
         """Whether it is small enough, and there is room for its data before and after the trial."""
@@ -116,6 +120,11 @@ class CopiedFiles:
         marks = (self._id,) if self._is_tried_here else (self._id, f"trial {self._id}")
         return self._volume.mirrored and _mark(self._path) in marks
 
+    def check_whole(self) -> None:
+        if self._volume.mirrored and (self._path / REFILLING).exists():
+            wrong = f"{self._path} has only a part of its files, since a node was interrupted while it put earlier data back"
+            raise VolumeError(f"{wrong}. Move the service to that node, or run picluster restore")
+
     def has_arrived(self) -> bool:
         return True
 
@@ -125,11 +134,11 @@ class CopiedFiles:
     def begin(self) -> None:
         self._check_mounted()
         if self._volume.saved and not self.saved.exists():
+            self.check_whole()
             self._copy_to(self.saved)
         self._set_mark(f"trial {self._id}")
         if self._source and self._volume.saved:
-            self._fill_from(self.kept / self._source)
-            self._set_mark(f"trial {self._id}")
+            self._fill_from(self.kept / self._source, f"trial {self._id}")
 
     def show_trial(self) -> None:
         """It works in place."""
@@ -144,9 +153,14 @@ class CopiedFiles:
                 shutil.rmtree(earlier)
 
     def undo(self) -> None:
+        """A mirror without the marks of this trial was used by the other node since, and has newer data."""
         self._check_mounted()
+        is_half = _mark(self._path) == f"refilling {self._id}" and (self._path / REFILLING).exists() and self.saved.exists()
+        if self._volume.mirrored and not is_half and not self.is_on_trial():
+            self.check_whole()
+            return
         if self.saved.exists():
-            if not self.trial.exists():
+            if not self.trial.exists() and not is_half:
                 with suppress(VolumeError):  # the earlier data matters more
                     self._copy_to(self.trial)
             self._fill_from(self.saved)
@@ -168,11 +182,25 @@ class CopiedFiles:
             shutil.rmtree(part, ignore_errors=True)
         run("sync", "--file-system", str(target), most_s=COPY_S)
 
-    def _fill_from(self, source: Path) -> None:
+    def _fill_from(self, source: Path, mark: str = "") -> None:
+        """`mark` is set before any start is allowed again."""
         if not source.is_dir():
             raise VolumeError(f"{source} is gone")
-        run("find", f"{self._path}/", "-xdev", "-mindepth", "1", "-delete", most_s=COPY_S)
+        others: tuple[str, ...] = ()
+        if self._volume.mirrored:  # the other node must not start on what it sees meanwhile
+            if _mark(source):
+                os.removexattr(source, MARK)  # it would be copied
+            if (self._path / REFILLING).is_symlink():
+                (self._path / REFILLING).unlink()
+            (self._path / REFILLING).touch()
+            self._set_mark(f"refilling {self._id}")
+            others = ("!", "-samefile", str(self._path / REFILLING))
+        run("find", f"{self._path}/", "-xdev", "-mindepth", "1", *others, "-delete", most_s=COPY_S)
         _copy(source, self._path)
+        if mark:
+            self._set_mark(mark)
+        if self._volume.mirrored:
+            (self._path / REFILLING).unlink()
 
     def _set_mark(self, mark: str) -> None:
         if self._volume.mirrored:
@@ -182,6 +210,15 @@ class CopiedFiles:
 
 def data_of(update: Update) -> list[Snapshots | CopiedFiles]:
     return [Snapshots(volume, update) if volume.snapshots else CopiedFiles(volume, update) for volume in update.volumes]
+
+
+def version_for(update: Update, volumes: Sequence[Snapshots | CopiedFiles]) -> tuple[bool, bool]:
+    """Whether the data is that of the new version, and whether only some of its volumes are: each is copied by itself. Only
+    the later version can read both kinds of data, and for a rollback that is the old one."""
+    marks = [data.has_new_data() for data in volumes if data.has_marks]
+    if update.phase is Phase.PROVEN or not any(marks) or all(marks):
+        return update.phase is Phase.PROVEN or any(marks), False
+    return not update.rolls_back, True
 
 
 def written_since(path: str, since_s: float) -> list[str]:

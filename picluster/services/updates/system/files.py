@@ -58,8 +58,20 @@ class UpdateFiles:
         self._node.at(RUN).mkdir(mode=0o700, parents=True, exist_ok=True)
         return self._node.at(f"{RUN}/{self.name}.{kind}")
 
-    def open(self) -> Update | None:
-        return self._read(OPEN)
+    def open(self, meant: str = "") -> Update | None:
+        """`meant` is the ID that it must have."""
+        update = self._read(OPEN)
+        if update is not None and meant not in ("", update.id):
+            raise ProvisionError(f"another controller has begun an update of {self.name} meanwhile")
+        return update
+
+    def adopt(self, units: Iterable[str]) -> None:
+        """Take over an interrupted update of these units from a time when their group had another name."""
+        for file in self._place.parent.glob(f"*/{OPEN}"):
+            other = UpdateFiles(self._node, file.parent.name).open()
+            if other is not None and self.open() is None and set(other.units) & set(units):
+                self.add_hooks(self.note(replace(other, name=self.name)))
+                file.unlink()
 
     def previous(self) -> Update | None:
         return self._read(PREVIOUS)

@@ -7,6 +7,8 @@
     prepare NAME                 for systemd, before each start
     previous NAME                what a rollback would do here
     stage-rollback NAME ID [data]
+
+`try` and `finish` may end with `id=ID`, and then refuse any other update.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ from picluster.services.updates.system.files import UpdateFiles
 from picluster.services.updates.system.units import state_of
 from picluster.services.updates.system.updater import ERRORS, Updater
 
-__all__ = ["main"]
+__all__ = ["finish", "main"]
 
 FAILED = 255
 """From a start condition, lower codes would only skip the start (man 5 systemd.service)."""
@@ -41,11 +43,12 @@ def main(do: str, name: str, *words: str) -> int:
     files = UpdateFiles(Node(), name)
     write = _writer(files.run_file("progress") if do == "attempt" else None)
     updater = Updater(files, lambda text: write({"say": text}))
+    meant = next((word.removeprefix("id=") for word in words if word.startswith("id=")), "")
     verbs: dict[str, Callable[[], object]] = {
         "stage": lambda: _stage(files, files.take_offer()),
         "stage-rollback": lambda: _stage(files, _reversed(files, words[0], with_data="data" in words)),
-        "attempt": lambda: updater.attempt(rehearses="rehearse" in words, is_first="first" in words),
-        "finish": lambda: _finish(files, words[0]),
+        "attempt": lambda: updater.attempt(meant, rehearses="rehearse" in words, is_first="first" in words),
+        "finish": lambda: finish(files, words[0], meant),
         "previous": lambda: _previous(files),
         "prepare": updater.prepare,
         "recover": updater.recover,
@@ -82,6 +85,7 @@ def _stage(files: UpdateFiles, update: Update) -> None:
     if state_of(_unit(files.name)).active not in ("inactive", "failed"):
         raise ProvisionError(f"an earlier update of {files.name} is still being tried. Run this again when it has ended")
     with files.locked():
+        files.adopt(update.units)
         earlier = files.open()
         if earlier is not None and earlier.phase is not Phase.PROVEN and earlier.data is not Data.UNTOUCHED:
             for volume, data in zip(earlier.volumes, data_of(earlier), strict=True):
@@ -110,7 +114,7 @@ def _try(files: UpdateFiles, words: tuple[str, ...]) -> None:
         time.sleep(1.0)
 
 
-def _finish(files: UpdateFiles, how: str) -> bool:
+def finish(files: UpdateFiles, how: str, meant: str) -> bool:
     """Whether it is concluded. Otherwise the next start of the service does that."""
     update, deadline_s = files.open(), time.monotonic() + ARRIVAL_S
     while how == "follow" and update is not None and not all(data.has_arrived() for data in data_of(update)):
@@ -118,7 +122,7 @@ def _finish(files: UpdateFiles, how: str) -> bool:
             return False
         time.sleep(LOOK_S)
     with files.locked():
-        update = files.open()
+        update = files.open(meant)
         if update is not None and update.phase is Phase.STAGED:
             files.conclude(update, Side.OLD if how == "old" else Side.NEW)
     return True
@@ -135,6 +139,8 @@ def _previous(files: UpdateFiles) -> dict[str, Plain]:
     return {
         "id": update.id,
         "changed": list(update.changed),
+        "units": list(update.units),
+        "unsaved": [volume.path for volume in update.volumes if not volume.saved],
         "tried_s": update.proven_s,
         "uses_data": bool(kept),
         "has_data": all(kept),

@@ -26,7 +26,7 @@ from picluster.inventory import load
 from picluster.provision.remote.failure import Failure
 from picluster.services.system.health_checks import problem_of
 from picluster.services.updates.record import Data, Phase, Result, Side, Update, Verdict
-from picluster.services.updates.system.data import CopiedFiles, data_of
+from picluster.services.updates.system.data import CopiedFiles, data_of, version_for
 from picluster.services.updates.system.files import UpdateFiles
 from picluster.services.updates.system.units import check_of, follow, journal_since, state_of, systemctl
 from picluster.services.updates.trial import Trial
@@ -77,13 +77,15 @@ class Updater:
 
     def _try_to_prepare(self, update: Update) -> bool:
         volumes = data_of(update)
-        is_new = update.phase is Phase.PROVEN or any(data.has_new_data() for data in volumes)
+        is_new, is_mixed = version_for(update, volumes)
         is_tried = update.phase is Phase.TRIAL and self.is_under_way()
         if is_tried and update.side is Side.NEW and (update.data is Data.ON_TRIAL or not volumes):
             for data in volumes:
                 data.show_trial()
             return True
-        if update.phase is Phase.STAGED and update.side is Side.OLD and not is_new:
+        for data in volumes if update.data is Data.UNTOUCHED else ():  # otherwise the undo completes it
+            data.check_whole()
+        if update.phase is Phase.STAGED and update.side is Side.OLD and not is_new and not is_mixed:
             return True
         if volumes and not all(state_of(unit).is_quiet for unit in update.units):
             return False
@@ -100,6 +102,9 @@ class Updater:
             self._files.conclude(update, Side.OLD)
             if update.phase is Phase.TRIAL:
                 _announce(update, "was interrupted, so the earlier version is back with its data", is_undone=True)
+        if is_mixed and not is_tried:
+            text = "has reached only some of its volumes, so the later version runs on data of two moments. Check its data"
+            _announce(update, text, is_undone=True)
         return True
 
     def _begin(self, update: Update) -> None:
@@ -119,9 +124,9 @@ class Updater:
                 return True
         return False
 
-    def attempt(self, *, rehearses: bool, is_first: bool) -> Result:
-        """Rehearse, restart, watch; then keep the new version, or undo it."""
-        update = self._files.open()
+    def attempt(self, meant: str, *, rehearses: bool, is_first: bool) -> Result:
+        """Rehearse, restart, watch; then keep the new version, or undo it. `meant` is the update's ID."""
+        update = self._files.open(meant)
         if update is None or update.phase is not Phase.STAGED:
             raise ProvisionError("no update is staged here; run picluster up again")
         services = [service for service in services_of(update) if _is_wanted(service)]
@@ -190,11 +195,13 @@ class Updater:
             _announce(update, "has succeeded")
             return Result(Verdict.PROVEN, notes=tuple(notes))
         lines = journal_since(unit or services[0].unit, update.proven_s)
-        notes += self._undo(services, earlier, reason)
+        kept, problem = self._undo(services, earlier, reason)
+        notes += [*kept, *[f"the earlier version does not work either: {problem}"] * bool(problem)]
         _announce(update, f"was undone: {reason}", is_undone=True)
         if reason == LEFT or (self._files.open() is not None and any(volume.mirrored for volume in update.volumes)):
             raise ProvisionError(reason)  # no verdict: the other nodes go by the data that they find
-        return Result(Verdict.UNDONE, reason, lines, tuple(notes))
+        unsaved = tuple(volume.path for volume in saved if not volume.saved)
+        return Result(Verdict.UNDONE, reason, lines, tuple(notes), unsaved, is_down=bool(problem))
 
     def _commit(self) -> str:
         """Why the new version cannot stay; empty if it does."""
@@ -210,13 +217,13 @@ class Updater:
             self._files.conclude(update, Side.NEW)
         return ""
 
-    def _undo(self, services: Sequence[Service], earlier: dict[str, Trial], reason: str) -> list[str]:
-        """Returns notes for the user."""
+    def _undo(self, services: Sequence[Service], earlier: dict[str, Trial], reason: str) -> tuple[list[str], str]:
+        """Returns notes for the user, and why the earlier version does not work."""
         self._say(f"{reason}; bringing the earlier version back")
         with self._files.locked():
             update = self._files.open()
             if update is None:
-                return []
+                return [], ""
             if update.phase is Phase.PROVEN or any(data.has_new_data() for data in data_of(update)):
                 raise ProvisionError(f"the new version works, but its update is not concluded: {reason}")
             # Already now, since systemd would not even prepare a unit whose new file it cannot read.
@@ -232,7 +239,7 @@ class Updater:
         kept = [
             f"what the new version wrote is in {data.trial} for a week" for data in data_of(update) if data.trial.exists()
         ]
-        return [*kept, *[f"the earlier version does not work either: {problem}"] * bool(problem)]
+        return kept, problem
 
 
 def services_of(update: Update, text: str = "") -> list[Service]:
