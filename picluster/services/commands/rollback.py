@@ -14,6 +14,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Run
 from picluster.core.texts.amounts import duration
 from picluster.errors import PiclusterError
+from picluster.inventory.apps import services_named
 from picluster.inventory.value_reader import suggestion
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
@@ -40,17 +41,18 @@ def new_update_id() -> str:
 def rollback(arguments: argparse.Namespace) -> int:
     path, inventory = opened(arguments)
     names = [service.name for service in inventory.services]
-    if arguments.service not in names:
+    parts = [service.name for service in services_named(inventory, arguments.service)]
+    if not parts:
         raise PiclusterError(f"there is no service {arguments.service} in {path}. {suggestion(arguments.service, names)}")
     whole, smaller = (
         group
         for by_volumes_only in (False, True)
         for group in groups_of(inventory.services, by_volumes_only=by_volumes_only)
-        if arguments.service in (service.name for service in group.services)
+        if parts[0] in (service.name for service in group.services)
     )
     with alone(path, "rollback"), session(path, inventory, watcher_for(inventory.nodes, quiet=arguments.json)) as there:
         rollout = Rollout(there.pool, inventory, who(), time.sleep)
-        group, known = _last_update(rollout, inventory, (whole, smaller), arguments.service)
+        group, known = _last_update(rollout, inventory, (whole, smaller), arguments.service, parts)
         node = _with_data(rollout, group, known, keeps_data=arguments.keep_data)
         units = known[node].get("units", [service.unit for service in smaller.services])
         left = [] if arguments.keep_data else left_out(whole, units, known[node].get("unsaved", ()))
@@ -88,16 +90,16 @@ def left_out(group: Group, units: Collection[str], unsaved: Sequence[str]) -> li
 
 
 def _last_update(
-    rollout: Rollout, inventory: Inventory, groups: Sequence[Group], name: str
+    rollout: Rollout, inventory: Inventory, groups: Sequence[Group], name: str, parts: Sequence[str]
 ) -> tuple[Group, dict[str, Previous]]:
     """The first of these groups for which the nodes have recorded an update of the service, and their answers."""
     for group in dict.fromkeys(groups):
-        if known := _previous(rollout, inventory, group, name):
+        if known := _previous(rollout, inventory, group, name, parts):
             return group, known
     raise PiclusterError(f"the nodes have no earlier version of {name}. {BY_HAND}")
 
 
-def _previous(rollout: Rollout, inventory: Inventory, group: Group, name: str) -> dict[str, Previous]:
+def _previous(rollout: Rollout, inventory: Inventory, group: Group, name: str, parts: Sequence[str]) -> dict[str, Previous]:
     """By node; empty if none has one. Raises PiclusterError unless all that could run the service agree on the version."""
     nodes = [
         node.name
@@ -105,11 +107,11 @@ def _previous(rollout: Rollout, inventory: Inventory, group: Group, name: str) -
         if all(one in services_of(inventory, node) and not one.data_elsewhere(node.name) for one in group.services)
     ]
     seen = rollout.snapshot(nodes)
-    reports = [one for view in seen.services if view.name == name for one in view.nodes] if seen else []
+    reports = [one for view in seen.services if view.name in parts for one in view.nodes] if seen else []
     lacking = {one.node for one in reports if one.note.startswith(("no /dev/", "needs "))}
     answers = rollout.on(nodes, lambda node, shell: rollout.call(node, shell, "previous", group.name))
     known = {node: answer or {} for node, answer in answers.items() if answer or node not in lacking}
-    if not any(name in answer.get("changed", ()) for answer in known.values()):
+    if not any(part in answer.get("changed", ()) for answer in known.values() for part in parts):
         return {}
     if len({answer.get("id") for answer in known.values()}) > 1:
         raise PiclusterError(f"the nodes of {name} did not all get its last update at the same time. {BY_HAND}")
