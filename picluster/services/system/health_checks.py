@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import random
+import re
 import socket
 import string
 import struct
+from collections.abc import Sequence
 from contextlib import closing
 from urllib.parse import quote, urlsplit
 
@@ -20,17 +22,35 @@ DNS_HEADER = struct.Struct("!6H")
 RECURSION_DESIRED, CODES = 0x0100, 0x000F
 TYPE_A, CLASS_IN = 1, 1
 LONGEST_NOTE = 90
+SEPARATORS = re.compile(r"""[\s=:@/?&;,'"]+""")
+SHORTEST_SECRET = 4
 
 
 def problem_of(check: Check) -> str:
-    """What is wrong, as a short sentence; empty if the service answers correctly."""
+    """What is wrong, as a short sentence; empty if the service answers correctly. Everybody on the network can read it."""
     ask = {CheckKind.TCP: _tcp, CheckKind.HTTP: _http, CheckKind.DNS: _dns, CheckKind.COMMAND: _command}[check.kind]
     try:
         return ask(check)[:LONGEST_NOTE]
     except TimeoutError:
-        return f"no answer within {check.timeout_s} s: {' '.join(check.target)}"[:LONGEST_NOTE]
+        return f"no answer within {check.timeout_s} s: {_subject(check)}"[:LONGEST_NOTE]
     except (OSError, UnicodeError) as error:
-        return f"{getattr(error, 'strerror', None) or error}: {' '.join(check.target)}"[:LONGEST_NOTE]
+        return f"{getattr(error, 'strerror', None) or error}: {_subject(check)}"[:LONGEST_NOTE]
+
+
+def _subject(check: Check) -> str:
+    """Without arguments, login, path and query: each may have a password or a token."""
+    if check.kind is not CheckKind.HTTP:
+        return check.target[0]
+    url = urlsplit(check.target[0])
+    return f"{url.scheme}://{url.netloc.rpartition('@')[2]}"
+
+
+def _without_arguments(said: str, arguments: Sequence[str]) -> str:
+    """Programs repeat their input in errors, also parts of it: the password of a URL, or what follows `-p`."""
+    secrets = {part for word in arguments for part in (word, word[2:] * word.startswith("-"), *SEPARATORS.split(word))}
+    for secret in sorted((secret for secret in secrets if len(secret) >= SHORTEST_SECRET), key=len, reverse=True):
+        said = said.replace(secret, "…")
+    return said
 
 
 def _tcp(check: Check) -> str:
@@ -60,8 +80,8 @@ def _http(check: Check) -> str:
             connection.request("GET", quote(page, safe=string.punctuation), headers=headers)
             status = connection.getresponse().status
         except http.client.HTTPException as error:
-            raise OSError(str(error)) from error
-    return "" if status < 400 else f"{check.target[0]} answers {status}"
+            raise OSError("no valid HTTP answer") from error  # its text may quote the request
+    return "" if status < 400 else f"{_subject(check)} answers {status}"
 
 
 def _dns(check: Check) -> str:
@@ -94,5 +114,5 @@ def _command(check: Check) -> str:
         raise TimeoutError from None
     if done.returncode == 0:
         return ""
-    said = (done.stderr or done.stdout).strip().splitlines()
+    said = _without_arguments(done.stderr or done.stdout, check.target[1:]).strip().splitlines()
     return f"{check.target[0]} exits with {done.returncode}{f': {said[-1]}' if said else ''}"

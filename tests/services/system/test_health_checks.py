@@ -88,9 +88,45 @@ def test_a_name_server_is_asked_for_a_name():
 
 def test_a_command_is_well_when_it_ends_with_0():
     assert check(CheckKind.COMMAND, sys.executable, "-c", "") == ""
-    said = check(CheckKind.COMMAND, sys.executable, "-c", "import sys; sys.exit('no such table')")
+    said = check(CheckKind.COMMAND, sys.executable, "-c", "import sys; sys.exit('elbat hcus on'[::-1])")
     assert said.endswith("exits with 1: no such table")
     assert "no answer within 1 s" in check(
         CheckKind.COMMAND, sys.executable, "-c", "import threading; threading.Event().wait()", timeout_s=1
     )
     assert "No such file" in check(CheckKind.COMMAND, "/nowhere/program")
+
+
+def test_no_failure_of_a_page_quotes_its_login_path_or_query(listener):
+    url = f"http://me:s3cret@127.0.0.1:{listener.getsockname()[1]}/s3cret?apikey=s3cret"
+
+    def answer(reply):
+        with listener.accept()[0] as connection:
+            request = connection.recv(4_096)
+            connection.sendall(reply or request)
+
+    said = []
+    for reply in (b"HTTP/1.0 401 No\r\n\r\n", b""):  # the second one repeats the request
+        serving = threading.Thread(target=answer, args=(reply,))
+        serving.start()
+        said.append(check(CheckKind.HTTP, url, timeout_s=30))
+        serving.join()
+    said.append(check(CheckKind.HTTP, url, timeout_s=1))
+    listener.close()
+    said.append(check(CheckKind.HTTP, url))
+    assert all("http://127.0.0.1:" in note and "s3cret" not in note for note in said), said
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        ("/nowhere/redis-cli", "-a", "s3cret"),
+        ("sh", "-c", "exec sleep 60", "s3cret"),
+        ("sh", "-c", 'echo "unknown option $0"; exit 2', "--password=s3cret"),
+        ("sh", "-c", 'echo "${0#-p} is wrong"; exit 2', "-ps3cret"),
+        ("sh", "-c", "echo cannot log in with s3cret; exit 1"),
+    ],
+)
+def test_no_failure_of_a_command_quotes_its_arguments(command):
+    said = check(CheckKind.COMMAND, *command, timeout_s=1)
+    assert command[0] in said
+    assert "s3cret" not in said
