@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network, ip_network
 
 from picluster.core.model.inventory import Inventory, IPAddress
+from picluster.core.secret_files import lines_of
 from picluster.errors import PiclusterError
 
 __all__ = [
@@ -102,7 +103,7 @@ def dns_address(inventory: Inventory) -> IPAddress | None:
 
 def device_configuration(template: str, source: str, inventory: Inventory, device: Device, keys: Keys) -> str:
     """The template may replace what follows from the inventory. Raises PiclusterError."""
-    allowed = setting(template, "AllowedIPs") or inventory.subnet
+    allowed = ", ".join(filter(None, _values(template, "AllowedIPs"))) or inventory.subnet
     if not allowed:
         raise PiclusterError(f"the inventory has no network.subnet. Add it, or AllowedIPs = 192.168.1.0/24 to {source}")
     if not re.fullmatch(r"\S+:\d+", setting(template, "Endpoint")):
@@ -113,7 +114,7 @@ def device_configuration(template: str, source: str, inventory: Inventory, devic
         "Interface": {
             "PrivateKey": keys.private,
             "Address": f"{device.address}/32",
-            "DNS": setting(template, "DNS") or dns_address(inventory),
+            "DNS": ", ".join(filter(None, _values(template, "DNS"))) or dns_address(inventory),
             "MTU": setting(template, "MTU"),
         },
         "Peer": {
@@ -123,11 +124,19 @@ def device_configuration(template: str, source: str, inventory: Inventory, devic
             **{key: setting(template, key) for key in ("Endpoint", "PersistentKeepalive")},
         },
     }
-    return "\n".join(
-        f"[{name}]\n" + "".join(f"{key} = {value}\n" for key, value in values.items() if value)
-        for name, values in sections.items()
-    )
+    lines = {name: [f"{key} = {value}" for key, value in values.items() if value] for name, values in sections.items()}
+    known, section = {key.lower() for values in sections.values() for key in values}, "Interface"
+    for number, line in lines_of(template):
+        key, equals, value = map(str.strip, line.partition("#")[0].partition("="))
+        if key.title() in ("[Interface]", "[Peer]"):
+            section = key.title()[1:-1]
+        elif not equals:
+            raise PiclusterError(f"line {number} of {source} is no setting. Write it like MTU = 1280, or begin it with #")
+        elif key.lower() not in known:
+            lines[section].append(f"{key} = {value}")
+    return "\n".join(f"[{name}]\n" + "".join(f"{line}\n" for line in own) for name, own in lines.items())
 
 
 def _values(text: str, key: str) -> list[str]:
-    return [value.strip() for value in re.findall(rf"^[ \t]*{key}[ \t]*=([^#\n]*)", text, re.MULTILINE | re.IGNORECASE)]
+    found = (re.match(rf"{key}\s*=([^#]*)", line, re.IGNORECASE) for _, line in lines_of(text))
+    return [line[1].strip() for line in found if line]

@@ -18,7 +18,7 @@ from picluster.inventory.files import read_inventory
 from picluster.lab.switch import Switch
 from picluster.sites.system.wireguard_keys import new_keys
 from picluster.sites.vpn.devices import Device, device_configuration, free_address, setting, with_device, without_device
-from picluster.sites.vpn.service import RULES, vpn_service
+from picluster.sites.vpn.service import RULES, TEMPLATE, vpn_service
 from tests.patience import until
 from tests.sites.outside import DNS, PUBLIC, ROUTER, ROUTER_MAC, SWITCH, VPN, interface_name, phone_beyond, run, tunnel
 
@@ -49,6 +49,7 @@ class Pi:
         rules.write_text(made_files[RULES].replace('"picluster"', f'"{self.name}"'))
         [unit] = [text for path, text in made_files.items() if path != RULES]
         self.unit, self.stack = unit.replace("%i", self.name).replace(RULES, str(rules)), stack
+        self.unit = self.unit.replace(TEMPLATE, str(directory / "wireguard/device.conf"))
         with self.network.entered():
             self.door = stack.enter_context(socket.create_server(("", 80)))
             only_neighbours = ["--local-service", "--bind-dynamic", "--no-resolv", f"--host-record=nas.home,{WEB}"]

@@ -1,0 +1,49 @@
+"""Reads the files of secrets that users write, all by the same rules. No error quotes a file.
+
+Encodings, line ends and empty lines never matter. A file with one password has nothing else, since a password may contain
+any character. Files with several values may also have comments, and quotes around a value.
+"""
+
+from __future__ import annotations
+
+import re
+
+from picluster.core.model.encoding import decode
+from picluster.errors import PiclusterError
+
+__all__ = ["lines_of", "password_in", "value_of", "variables_in"]
+
+LINE_END = re.compile(r"\r\n?|\n")
+QUOTED = re.compile(r"""(?:"(.*?)"|'(.*?)'|[\u201c\u201e](.*?)[\u201c\u201d])(?:\s+#.*)?""")
+"""Word processors, and TextEdit, turn quotes into typographic ones."""
+COMMENT = re.compile(r"\s+#(?:\s.*)?$|\s\s+#.*")
+"""Not the end of a password such as `room #12`."""
+VARIABLE = re.compile(r"(?:export\s+)?([A-Za-z_]\w*)\s*=([^\0]*)", re.ASCII)
+
+
+def password_in(content: bytes, source: str) -> str:
+    """Raises InventoryError."""
+    return decode(content, source).text.strip("\r\n")
+
+
+def lines_of(text: str) -> list[tuple[int, str]]:
+    """With their numbers; without empty lines and those that are comments."""
+    lines = enumerate(map(str.strip, LINE_END.split(text)), 1)
+    return [(number, line) for number, line in lines if line and not line.startswith("#")]
+
+
+def value_of(written: str) -> str:
+    """Without the blanks and quotes around it, and a comment after it."""
+    if found := QUOTED.fullmatch(written.strip()):
+        return "".join(filter(None, found.groups()))
+    return COMMENT.sub("", written).strip()
+
+
+def variables_in(content: bytes, source: str, example: str) -> dict[str, str]:
+    """A line `NAME=value` each. Raises PiclusterError."""
+    variables = {}
+    for number, line in lines_of(decode(content, source).text):
+        if not (found := VARIABLE.fullmatch(line)):
+            raise PiclusterError(f"line {number} of {source} is not NAME=value. Write it like {example}")
+        variables[found[1]] = value_of(found[2])
+    return variables

@@ -1,0 +1,18 @@
+"""Keeps other machines from the ports that containers do not publish.
+
+Podman turns on IP forwarding, so a machine with a route through a Pi, or a device of the VPN, could reach every port of its
+containers. Connections to published ports are those that Podman's rules have translated.
+"""
+
+from __future__ import annotations
+
+__all__ = ["CLOSE_UNPUBLISHED"]
+
+TABLE = "inet picluster_containers"
+RULES = (
+    f"table {TABLE}; delete table {TABLE}; table {TABLE} {{ chain to_containers {{ type filter hook forward priority 0; "
+    'oifname != "podman*" accept; iifname "podman*" accept; ct state { established, related } accept; '
+    "ct status dnat accept; drop; }; }"
+)
+CLOSE_UNPUBLISHED = f"nft list table {TABLE} >/dev/null 2>&1 || nft '{RULES}'"
+"""A line for the shell, before each start of a container: changing rules takes longer than looking at them."""
