@@ -16,9 +16,9 @@ from pathlib import Path
 from types import TracebackType
 from typing import Protocol, Self, TypeVar
 
-from picluster.core.model.encoding import decode
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.portable.permissions import how_to_write, require_private
+from picluster.core.secret_files import password_in
 from picluster.errors import PiclusterError, PowerError
 from picluster.provision.nodes.pool import MOST_AT_ONCE, Outcome
 
@@ -202,7 +202,7 @@ def read_secret(directory: Path, name: str) -> str:
     path = directory / "power" / name
     try:
         require_private(path)
-        return decode(path.read_bytes(), str(path)).text
+        return password_in(path.read_bytes(), str(path))
     except FileNotFoundError:
         make = how_to_write(path)
         raise PiclusterError(f"the inventory names {path}, which does not exist; create it: {make}") from None

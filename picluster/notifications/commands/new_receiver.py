@@ -12,6 +12,8 @@ from urllib.parse import urlsplit
 
 from picluster.core.console.dialogue import show_lines, typed
 from picluster.core.console.qr_code import show_qr_code
+from picluster.core.model.encoding import decode
+from picluster.core.secret_files import lines_of, value_of
 from picluster.errors import AccessError, PiclusterError
 from picluster.inventory.value_reader import NAME
 from picluster.notifications.settings import Kind, Receiver, check_receiver
@@ -44,7 +46,7 @@ def new_receiver(kind: Kind, cluster: str, taken: Collection[str], arguments: ar
 
 def _from_file(file: str) -> tuple[str, str]:
     content = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
-    lines = [line.strip() for line in content.decode("utf-8-sig", errors="replace").splitlines() if line.strip()]
+    lines = [value_of(line) for _, line in lines_of(decode(content, file).text)]
     if len(lines) not in (1, 2):
         raise PiclusterError(f"{file} has {len(lines)} lines. Write the URL into the first, and a token into the second")
     return lines[0], "".join(lines[1:])

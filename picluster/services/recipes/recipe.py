@@ -23,7 +23,7 @@ from __future__ import annotations
 import re
 import tomllib
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 
 from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError, Mistake, PiclusterError
@@ -90,10 +90,13 @@ def parse_service_recipe(text: str, source: str) -> ServiceRecipe:
         questions = tuple(RecipeQuestion(name, **asked) for name, asked in table.get("questions", {}).items())
         texts = (table["title"], table["inventory"], table["then"])
         files, secrets = ({**table.get(name, {})} for name in ("files", "secrets"))
-    except (ValueError, LookupError, TypeError) as error:
+    except (ValueError, LookupError, TypeError, AttributeError) as error:
         raise _mistake(source, f"this is not a recipe for a service: {error}") from None
     if not all(isinstance(one, str) for one in (*texts, *files.values(), *secrets.values())):
         raise _mistake(source, "this is not a recipe for a service: title, inventory, then, files and secrets are texts")
+    for question in questions:
+        if wrong := [name for name, value in asdict(question).items() if not isinstance(value, str)]:
+            raise _mistake(source, f"{wrong[0]} of the question {question.name} is not a text. Put it in quotes")
     if unknown := [name for name in table if name not in KEYS]:
         raise InventoryError([Mistake(source, None, "", f"unknown key {quoted(unknown[0])}", suggestion(unknown[0], KEYS))])
     recipe = ServiceRecipe(key, texts[0], texts[1], texts[2], questions, files, secrets, bool(table.get("untested")))

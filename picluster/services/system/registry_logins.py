@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from picluster.core.model.encoding import decode
+from picluster.core.secret_files import lines_of, value_of
 from picluster.errors import ImageError, InventoryError
 
 __all__ = ["SECRET", "Login", "Logins"]
@@ -51,10 +52,8 @@ class Logins:
         return self._own(registry) or next(filter(None, others), None)
 
     def _own(self, registry: str) -> Login | None:
-        for number, line in enumerate(_text(self.path).splitlines() if self.path.exists() else (), start=1):
-            words = line.strip().split(maxsplit=2)
-            if not words or words[0].startswith("#"):
-                continue
+        for number, line in lines_of(_text(self.path)) if self.path.exists() else ():
+            words = [value_of(word) for word in line.split(maxsplit=2)]
             if len(words) < 3:
                 raise ImageError(f"{self.path}, line {number}: expected a registry, a user and a password, with blanks")
             if _host(words[0]) == _host(registry):

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from picluster.errors import PiclusterError
+from picluster.core.secret_files import variables_in
 
 __all__ = [
     "LETS_ENCRYPT",
@@ -34,7 +33,6 @@ PEER_KEY_SECRET = f"sites/{PEER_KEY}"
 LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 RESOLVERS = ("9.9.9.9:53", "1.1.1.1:53")
 """The home's own DNS server may answer the domain itself, and then hides the provider's name servers from lego."""
-CREDENTIAL = re.compile(r"(?:export\s+)?([A-Za-z_]\w*)\s*=\s*(['\"]?)([^\0]*)\2", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,11 +82,4 @@ def credentials_file(domain: str) -> str:
 
 def read_credentials(content: bytes, source: str) -> dict[str, str]:
     """The provider's variables, a line `NAME=value` each. Raises PiclusterError, which quotes nothing of the file."""
-    credentials = {}
-    encoding = "utf-16" if content.startswith(b"\xff\xfe") else "utf-8-sig"  # as Windows PowerShell writes files
-    for number, line in enumerate(map(str.strip, content.decode(encoding, errors="replace").splitlines()), 1):
-        if found := CREDENTIAL.fullmatch(line):
-            credentials[found[1]] = found[3]
-        elif line and not line.startswith("#"):
-            raise PiclusterError(f"line {number} of {source} is not NAME=value. Write it like DESEC_TOKEN=your-token")
-    return credentials
+    return variables_in(content, source, "DESEC_TOKEN=your-token")

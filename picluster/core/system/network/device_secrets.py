@@ -12,11 +12,12 @@ import re
 from collections.abc import Iterable
 from urllib.parse import quote, quote_plus
 
+from picluster.core.secret_files import lines_of, value_of
 from picluster.errors import PowerError
 
 __all__ = ["options_of", "withheld"]
 
-OPTION = re.compile(r"(?P<name>[A-Za-z][A-Za-z0-9_-]*)(?P<blanks>\s*)=(?P<value>.*)")
+OPTION = re.compile(r"(?P<name>[A-Za-z][A-Za-z0-9_-]*)\s*=(?P<value>.*)")
 SHORT = 4
 """A shorter value, such as that of `ssl=1`, is only removed where it is a separate word."""
 
@@ -25,14 +26,11 @@ def options_of(secret: str, source: str) -> tuple[str, ...]:
     """The lines `name=value` of a file for a fence agent, without blanks around the `=`. Raises PowerError for another line,
     without showing it."""
     options = []
-    for number, line in enumerate(secret.splitlines(), start=1):
-        if not line.strip() or line.lstrip().startswith("#"):
-            continue
-        found = OPTION.fullmatch(line.strip())
+    for number, line in lines_of(secret):
+        found = OPTION.fullmatch(line)
         if found is None:
             raise PowerError(f"{source}, line {number}: expected name=value, such as password=…")
-        value = found["value"].strip() if found["blanks"] else found["value"]
-        options.append(f"{found['name']}={value}")
+        options.append(f"{found['name']}={value_of(found['value'])}")
     return tuple(options)
 
 
