@@ -265,7 +265,7 @@ def test_a_secret_is_read_from_its_place(tmp_path: Path) -> None:
     (tmp_path / "power").mkdir()
     (tmp_path / "power" / "plugs").write_text("sesame\n")
     (tmp_path / "power" / "plugs").chmod(0o600)
-    assert read_secret(tmp_path, "plugs") == "sesame\n"
+    assert read_secret(tmp_path, "plugs") == "sesame"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
