@@ -12,7 +12,7 @@ from typing import TypeVar
 
 Value = TypeVar("Value")
 
-PATIENCE_S = 15.0
+PATIENCE_S = 60.0
 PAUSE_S = 0.005
 
 

@@ -37,11 +37,11 @@ from picluster.lab.namespaces import NamespaceWorld
 from picluster.lab.processes import start
 from tests.conftest import ROWS
 from tests.lab.stand_ins import filters_refused
+from tests.patience import PATIENCE_S
 from tests.support.isolation import reason_to_skip
 
-WHOLE_S = 60.0
+WHOLE_S = 180.0
 """How long a scenario may take."""
-PATIENCE_S = 15.0
 LONGEST_OUTAGE_MS = 5_000.0
 WINDOW_S = 1.1
 AFTERMATH_S = 0.4
@@ -175,8 +175,9 @@ class Stage:
     ) -> Outage:
         """Do something to the stack, and count until the address is answered again: by another Pi if it `moves`, by nobody
         but the same one if it does not; None where the rules promise neither."""
-        self.until(lambda: bool(self.holder), "the address is answered before it begins")
-        held, since_ns, double_ms = self.holder, time.monotonic_ns(), self.ledger.double_ms
+        held = self.director.awaited_holder(PATIENCE_S)
+        assert held, "the address is not answered before it begins"
+        since_ns, double_ms = time.monotonic_ns(), self.ledger.double_ms
         deed()
         self.go_on(for_s)
         self.until(lambda: self._is_over(since_ns, held, moves), f"{title}: answered again", LONGEST_OUTAGE_MS / 1e3)

@@ -12,7 +12,8 @@ import pytest
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import limit_memory, read_only
 from picluster.errors import LabError
-from tests.scenarios.stage import PATIENCE_S, WEB, Stage, scenario
+from tests.patience import PATIENCE_S
+from tests.scenarios.stage import WEB, Stage, scenario
 
 FOREIGN = ("foreign", "02:00:00:00:00:66")
 

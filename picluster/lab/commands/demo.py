@@ -220,7 +220,7 @@ def play_script(world: World, choice: Choice, *, as_json: bool, picture: Path | 
     director = Director(world)
     try:
         started_s = director.start()
-        say(f"ready after {started_s:.1f} s: {director.holder} holds web; a client asks 1,000 times a second\n")
+        say(f"ready after {started_s:.1f} s: {director.awaited_holder()} holds web; a client asks 1,000 times a second\n")
         say(demo_report.HEADING)
         for scene in SCENES:
             if out.isatty():

@@ -27,7 +27,8 @@ from picluster.lab.world import Fault, World
 
 __all__ = ["SCENES", "Director", "Result", "Scene"]
 
-STARTING_S = 20.0
+STARTING_S = 60.0
+"""Agents start within a second or two, but a busy machine has taken 14."""
 TAKEOVER_S = 5.0
 SERVICE_S = 15.0
 """The lease of its address takes seconds, so that it can end before another node starts it."""
@@ -100,9 +101,26 @@ class Director:
         """The Pi that answers the client now."""
         return self._world.client.answering()
 
-    def title(self, scene: Scene) -> str:
+    def awaited_holder(self, most_s: float = TAKEOVER_S) -> str:
+        """The Pi that answers, as soon as one does; empty if none does in time."""
+        return self._awaited(lambda: self.holder, most_s)
+
+    def _awaited(self, look: Callable[[], str], most_s: float) -> str:
+        """The first name that a look finds: on a busy machine the next look may find no fresh sign of it."""
+        seen = [""]
+
+        def is_seen() -> bool:
+            seen[0] = look()
+            return bool(seen[0])
+
+        self.wait(is_seen, most_s)
+        return seen[0]
+
+    def title(self, scene: Scene, holder: str = "", runner: str = "") -> str:
         return scene.title.format(
-            holder=self.holder or "nobody", other=self._dark or "the other", runner=self._runner or "the Pi"
+            holder=holder or self.holder or "nobody",
+            other=self._dark or "the other",
+            runner=runner or self._runner or "the Pi",
         )
 
     @property
@@ -118,9 +136,9 @@ class Director:
         if scene.name == "service":
             return self._play_service(scene)
         self.wait(lambda: False, CALM_S)
-        if not self.wait(lambda: bool(self.holder), TAKEOVER_S):
+        if not (held := self.awaited_holder()):
             return Result(scene.name, self.title(scene), failure="nobody answers, even before it began")
-        title, held = self.title(scene), self.holder
+        title = self.title(scene, holder=held)
         began_ns, doubles_ms = time.monotonic_ns(), self._world.client.ledger.double_ms
         end = self._begin(scene, held)
         self.wait(lambda: False, WINDOW_S)
@@ -139,22 +157,15 @@ class Director:
 
     def _play_service(self, scene: Scene) -> Result:
         """Play the scene of the service. The result comes from what the service has written on all Pis."""
-        seen: list[str] = []
-
-        def is_seen() -> bool:
-            seen.append(self._runner)  # on a busy machine a second look may find no fresh sign of it
-            return bool(seen[-1])
-
-        if not self.wait(is_seen, SERVICE_S):
+        if not (held := self._awaited(lambda: self._runner, SERVICE_S)):
             return Result(scene.name, self.title(scene), failure="the service runs nowhere, even before it began")
-        title, held, began_ns = self.title(scene), seen[-1], time.monotonic_ns()
+        title, began_ns = self.title(scene, runner=held), time.monotonic_ns()
         self._world.cut(held)
-        self.wait(lambda: self._runner not in ("", held), SERVICE_S)
-        took_over = self._runner
+        took_over = self._awaited(lambda: "" if (runner := self._runner) == held else runner, SERVICE_S)
         self._world.plug(held)
         well = self.wait(self.all_well, STARTING_S)
         runs = sample_service.read(self._world.diary)
-        failure = "" if took_over not in ("", held) else "the service started nowhere else"
+        failure = "" if took_over else "the service started nowhere else"
         if runs.twice_ms():
             failure = f"the service ran twice for {runs.twice_ms():.0f} ms"
         elif not failure and not well:
