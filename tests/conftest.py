@@ -30,6 +30,7 @@ def pytest_configure() -> None:
 def pytest_sessionstart() -> None:
     """By now pytest has set up its own output by the person's settings."""
     surroundings.tidy(os.environ)
+    os.umask(0o022)  # the files that tests make stand for those of other accounts and machines
     # By default an example fails if it takes 200 ms, as any may on a busy machine.
     settings.register_profile("patient", deadline=None, suppress_health_check=[HealthCheck.too_slow])
     settings.load_profile("patient")

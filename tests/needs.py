@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+import socket
 
 import pytest
 
@@ -25,6 +26,14 @@ def need(*names):
     """For fixtures and helpers: leaves out the running test where one of them is missing."""
     if reason := lack(*names):
         pytest.skip(reason)
+
+
+def need_ipv6():
+    """Leaves out the running test on a kernel that was built or started without it."""
+    try:
+        socket.socket(socket.AF_INET6).close()
+    except OSError:
+        pytest.skip("this kernel has no IPv6")
 
 
 def program(name):

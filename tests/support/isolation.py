@@ -14,6 +14,7 @@ from picluster.core.system.network.namespaces import run_isolated, why_not
 __all__ = ["isolated", "reason_to_skip", "unprivileged"]
 
 NOBODY = 65_534
+LEFT_OUT = 77
 
 
 @functools.cache
@@ -33,6 +34,9 @@ def isolated(body: Callable[[], None]) -> Callable[[], None]:
         def guarded() -> int:
             try:
                 body()
+            except pytest.skip.Exception as skip:
+                os.write(writing, skip.msg.encode())
+                return LEFT_OUT
             except BaseException:  # an assertion as well as an error belongs into the report of the process outside
                 os.write(writing, traceback.format_exc().encode()[-60_000:])
                 return 1
@@ -42,6 +46,8 @@ def isolated(body: Callable[[], None]) -> Callable[[], None]:
         os.close(writing)
         with os.fdopen(reading, encoding="utf-8", errors="replace") as pipe:
             report = pipe.read()
+        if code == LEFT_OUT:
+            pytest.skip(report)
         if code != 0:
             pytest.fail(report or f"the isolated process ended with code {code}", pytrace=False)
 

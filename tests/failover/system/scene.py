@@ -27,6 +27,7 @@ from picluster.core.system.network.netlink import NLM_F_DUMP, Netlink, attribute
 from picluster.core.system.network.nftables import NETLINK_NETFILTER, NFNL_SUBSYS_NFTABLES
 from picluster.failover.system.address_keeper import KernelAddressKeeper
 from picluster.failover.system.arp_ndp import Neighbours
+from tests.needs import need_ipv6
 from tests.patience import until
 
 __all__ = [
@@ -210,6 +211,7 @@ FEWEST_LATE = 10
 
 class Scene:
     def __init__(self) -> None:
+        need_ipv6()
         self.clock = BootClock()
         self.outside = NetworkNamespace.create()
         self.switch = Links(self.outside)
