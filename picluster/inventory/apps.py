@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import zlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -9,7 +11,9 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.errors import Mistake, PiclusterError
 
-__all__ = ["App", "DataFolder", "apps_of", "data_service", "services_named"]
+__all__ = ["LONGEST_NAME", "App", "DataFolder", "apps_of", "data_service", "part_name", "services_named"]
+
+LONGEST_NAME = 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,14 +53,20 @@ def apps_of(inventory: Inventory) -> dict[str, App]:
     return {app.name: app for app in inventory.settings if isinstance(app, App)}
 
 
+def part_name(app: str, part: str) -> str:
+    """The name of the service for a container of the Compose file. It depends on no other container."""
+    word = re.sub(r"[^a-z0-9]+", "-", part.lower()).strip("-")
+    whole = word if f"{word}-".startswith(f"{app}-") else f"{app}-{word}".strip("-")
+    return whole if len(whole) <= LONGEST_NAME else f"{whole[: LONGEST_NAME - 5]}-{zlib.crc32(whole.encode()) & 0xFFFF:04x}"
+
+
 def services_named(inventory: Inventory, name: str) -> tuple[Service, ...]:
     """All services of the app with this name, else the one service; `immich/database` is a part of an app. Each comes after
     those that it waits for."""
     app, slash, part = name.partition("/")
     parts = [service for service in inventory.services if service.app and service.app == app]
     if slash:
-        part = part.lower().replace("_", "-").replace(".", "-")
-        return tuple(service for service in parts if service.name in (part, f"{app}-{part}"))[:1]
+        return tuple(service for service in parts if service.name == part_name(app, part))
     waiting, ordered = parts or [service for service in inventory.services if service.name == name], []
     while waiting:
         names = {service.name for service in waiting}

@@ -6,7 +6,8 @@ import argparse
 import json
 import math
 import os
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -39,6 +40,11 @@ from picluster.services.recipes.recipe import ServiceRecipe
 GIGABYTE = 1_000 * MEGABYTE
 UNKNOWN_GB, LEAST_GB, ROOM = 4, 2, 3
 """The volume gets so many times its data: for snapshots, for the data from before an update, and for growth."""
+MEDIA = re.compile(
+    r"(?<![a-z])(?:nas|nfs|smb|cifs|shares?|media|movies|films|tv|series|shows|videos?|music|(?:audio|e)?books|downloads)(?![a-z])",
+    re.IGNORECASE,
+)
+OWN_DATA = re.compile(r"docker|appdata|config|database|postgres|mysql|mariadb|mongo|redis|/db\b", re.IGNORECASE)
 WITHOUT_QUESTION = ("name", "size", "keep", "shares")
 
 
@@ -68,7 +74,7 @@ def add_app(arguments: argparse.Namespace) -> int:
     after = load(whole, str(path))
     survival = told_survival(after, name, services_named(after, name))
     if arguments.dry_run:
-        show_lines(section + sites, *notes_of(imported), *space_lines(inventory, after)[:-1], survival)
+        show_lines(section + sites, *notes_of(imported), *_share_lines(shares, _mounted_somewhere(imported)), survival)
         return 0
     old = replace_file(path, document.encode(whole))
     if arguments.json:
@@ -81,6 +87,7 @@ def add_app(arguments: argparse.Namespace) -> int:
         *(f"    {line}" for line in (section + sites).splitlines()),
         *notes_of(imported),
         *space_lines(inventory, after)[:-1],
+        *_share_lines(shares, _mounted_somewhere(imported)),
         *_next_steps(name, keys, data_bytes),
         survival,
     )
@@ -102,9 +109,13 @@ def _from_inventory(project: ComposeProject, inventory: Path) -> str:
 
 
 def _shares(imported: Imported, given: Mapping[str, str]) -> list[str]:
-    """Folders in the places where people mount shares, unless the user names them."""
+    """Those that the user names. Else folders of media where people mount shares; many keep an app's own data there too."""
     if "shares" in given:
         return [path for path in given["shares"].split(",") if path]
+    return [path for path in _mounted_somewhere(imported) if MEDIA.search(path) and not OWN_DATA.search(path)]
+
+
+def _mounted_somewhere(imported: Imported) -> list[str]:
     return [volume.origin for volume in imported.volumes if REMOVABLE.match(volume.origin)]
 
 
@@ -183,10 +194,16 @@ def _proposed_size(data_bytes: int | None) -> str:
     return f"{max(LEAST_GB, math.ceil(ROOM * data_bytes / GIGABYTE)) if data_bytes else UNKNOWN_GB} GB"
 
 
-def _next_steps(name: str, keys: Mapping[str, object], data_bytes: int | None) -> Iterator[str]:
-    if isinstance(shares := keys.get("shares"), list):
-        yield f"Taken for shares, which each Pi mounts and nothing copies: {', '.join(shares)}"
+def _share_lines(shares: Sequence[str], others: Sequence[str]) -> Iterator[str]:
+    if shares:
+        yield f"Taken for shares, which each Pi has to mount, and nothing copies or backs up: {', '.join(shares)}"
         yield "  Delete a path from shares if its data belongs on the Pis."
+    if others:
+        yield f"Taken for its own data, which goes into its volume: {', '.join(others)}"
+        yield f'  If one is on a NAS, add it to the key shares, as in shares = ["{others[0]}"]'
+
+
+def _next_steps(name: str, keys: Mapping[str, object], data_bytes: int | None) -> Iterator[str]:
     if "volumes" in keys:
         yield "It replaces the imported services, and keeps their volumes. Keys that you added to them are in the old file."
     yield "Next:"

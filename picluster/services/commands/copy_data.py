@@ -47,7 +47,7 @@ def copy_data(arguments: argparse.Namespace) -> int:
     used = {volumes[data.volume] for data in found}
     if len(used) > 1 or not all(volume.is_copied for volume in used) or not all(data.path for data in found):
         wrong = f"the key volumes of [apps.{app.name}] puts some of this data into other volumes"
-        raise PiclusterError(f"{wrong}. Copy that by hand, as docs/guides/volumes.md shows")
+        raise PiclusterError(f"{wrong}. Copy it with `picluster ssh` and tar")
     [volume] = used
     show_lines(*(f"{old.path}  {size(old.size_bytes)}  → {volume.path}/{data.path}" for data, old in found.items()))
     if arguments.dry_run:

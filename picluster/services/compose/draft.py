@@ -11,6 +11,7 @@ from itertools import chain, count
 from typing import Protocol
 
 from picluster.core.model import containers
+from picluster.inventory.apps import LONGEST_NAME, part_name
 from picluster.services.compose.section import Notes
 
 __all__ = [
@@ -28,7 +29,6 @@ __all__ = [
 ]
 
 Value = str | bool | int | list[str] | Mapping[str, str | int | list[str]]
-LONGEST_NAME = 32
 FIRST_CONTAINER = IPv4Address("10.88.128.1")
 """In the middle of Podman's default network, 10.88.0.0/16. Containers without a fixed address get the lowest ones."""
 
@@ -191,7 +191,7 @@ class Stack:
 
     def add_service(self, name: str, *, alone: bool) -> None:
         """Choose its name in the inventory."""
-        wanted = joined(self.target.name, "" if alone and not self.target.is_app else name)
+        wanted = part_name(self.target.name, name) if self.target.is_app else joined(self.target.name, "" if alone else name)
         self.names[name] = unused(wanted, {*self.target.services, *self.names.values()})
 
     def beside_inventory(self, path: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import itertools
 import os
 import shutil
 import tempfile
@@ -69,6 +70,18 @@ def test_a_command_says_what_it_says_and_ends_as_it_ends(shell: SshShell) -> Non
 def test_a_command_has_no_input(shell: SshShell) -> None:
     assert lines(shell, "cat; echo over") == (["over"], 0)
     assert lines(shell, "cat; echo over", root=True) == (["over"], 0)
+
+
+def test_a_command_of_root_is_fed_more_than_a_window_of_input(shell: SshShell) -> None:
+    pieces, lines = [bytes([number]) * 100_000 for number in range(50)], list[str]()
+    assert shell.feed(str(shutil.which("sha256sum")), pieces, lines.append) == 0
+    assert lines == [f"{hashlib.sha256(b''.join(pieces)).hexdigest()}  -"]
+
+
+def test_feeding_ends_with_the_command(shell: SshShell) -> None:
+    lines: list[str] = []
+    assert shell.feed("echo full; exit 3", itertools.repeat(b"x" * 100_000), lines.append) == 3
+    assert lines == ["full"]
 
 
 def test_output_comes_while_the_command_runs(shell: SshShell, place: Path) -> None:

@@ -1,13 +1,19 @@
 """`picluster services add FOLDER`, `remove`, and the last line of `check`."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from picluster.cli.main import main
+from picluster.core.model.services import ServiceState
+from picluster.core.model.snapshot import ServiceNodeView, ServiceView
 from picluster.inventory.files import read_inventory
+from picluster.services.commands.services import entries_of
 from tests.services.compose.folder import HOME
 from tests.services.compose.test_apps import NEWS, Desk
 
 ADD = ["services", "add", "news", "--yes", "--set", "address=192.168.1.60"]
+RUNNING = ServiceState.RUNNING
 WEB = '[addresses.web]\naddress = "192.168.1.200"\n'
 
 
@@ -56,8 +62,9 @@ def test_the_last_line_says_why_it_would_not_survive(desk, capsys, words, compos
 
 
 def test_a_share_is_recognised_and_a_name_of_traefik_becomes_a_site(desk):
+    mounts = ["/mnt/nas/a:/a", "/mnt/docker/media:/b"]
     labels = "['traefik.http.routers.a.rule=Host(`news.home`)', traefik.http.services.a.loadbalancer.server.port=8080]"
-    desk.write({"news/compose.override.yml": f"services: {{web: {{labels: {labels}, volumes: ['/mnt/nas/a:/a']}}}}"})
+    desk.write({"news/compose.override.yml": f"services: {{web: {{labels: {labels}, volumes: {mounts}}}}}"})
     assert main(ADD) == 0
     web = desk.services()["news-web"]
     assert (web.sites, web.container.shares) == (("http://news.home/",), ("/mnt/nas/a",))
@@ -92,3 +99,18 @@ def test_a_service_leaves_with_its_address_and_volume_unless_another_needs_it(de
     assert [main(["services", "remove", name, "--yes"]) for name in ("other", "notes")] == [0, 0]
     assert "The data of notes stays on pi3, in /srv/notes." in capsys.readouterr().out
     assert desk.path.read_text() == HOME + WEB
+
+
+def test_the_list_has_one_entry_for_an_app_until_a_container_fails(desk):
+    assert main(ADD) == 0
+
+    def names(state):
+        views = tuple(
+            ServiceView(
+                one.name, one.unit, one.run, one.address, nodes=(ServiceNodeView("pi1", state if one.ports else RUNNING),)
+            )
+            for one in desk.services().values()
+        )
+        return [name for name, _ in entries_of(SimpleNamespace(services=views), desk.services())]
+
+    assert (names(RUNNING), names(ServiceState.UNWELL)) == (["news"], ["news/web", "news/db"])

@@ -1,0 +1,63 @@
+"""Existing data on its way into a volume, with the real shell and tar."""
+
+import os
+import subprocess
+
+import pytest
+
+from picluster.errors import PiclusterError
+from picluster.services import incoming_data
+from picluster.services.system.old_data import OldMachine
+
+pytestmark = pytest.mark.needs("root", "unshare")
+
+
+def on_node(volume, script, content=b""):
+    """The volume is a mount point, as while it is open."""
+    command = ["unshare", "--mount", "sh", "-c", f'mount --bind "$0" "$0" && {script}', volume]
+    return subprocess.run(command, input=content, capture_output=True, timeout=60, check=False).returncode
+
+
+@pytest.fixture
+def old(tmp_path):
+    (tmp_path / "old app/my data").mkdir(parents=True, mode=0o700)
+    (tmp_path / "old app/my data/rows").write_bytes(os.urandom(50_000))
+    for path in ("my data", "my data/rows"):
+        os.chown(tmp_path / "old app" / path, 999, 998)
+    return OldMachine("the old machine", (), str(tmp_path / "old app"))
+
+
+@pytest.fixture
+def volume(tmp_path):
+    (tmp_path / "volume/a/my data").mkdir(parents=True)
+    (tmp_path / "volume/a/my data/first").write_text("start")
+    return tmp_path / "volume"
+
+
+def test_folders_arrive_with_their_owners_and_what_they_replace_is_kept(old, volume):
+    found, missing = old.find(["./my data", "./none/at all"], ["app"])
+    assert (found.size_bytes >= 50_000, missing) == (True, None)
+    assert on_node(volume, incoming_data.unpacking(str(volume), 0), b"".join(old.archive(found.path))) == 0
+    assert on_node(volume, incoming_data.swapping(str(volume), ["a/my data"], ".replaced")) == 0
+    folder, file = (volume / "a/my data").stat(), (volume / "a/my data/rows").stat()
+    assert (folder.st_uid, folder.st_mode & 0o777, file.st_gid, file.st_size) == (999, 0o700, 998, 50_000)
+    assert (volume / ".replaced/a/my data/first").read_text() == "start"
+    assert sorted(path.name for path in volume.iterdir()) == [".replaced", "a"]
+
+
+def test_a_cut_archive_a_closed_volume_and_a_link_change_nothing(old, volume, tmp_path):
+    whole = b"".join(old.archive("./my data"))
+    assert on_node(volume, incoming_data.unpacking(str(volume), 0), whole[:20_000]) != 0
+    assert subprocess.run(["sh", "-c", incoming_data.unpacking(str(volume), 1)], input=whole, check=False).returncode != 0
+    (volume / "link").symlink_to(tmp_path / "old app")
+    assert on_node(volume, incoming_data.swapping(str(volume), ["link/my data"], ".replaced")) != 0
+    assert on_node(volume, incoming_data.discarding(str(volume))) == 0
+    assert sorted(path.name for path in volume.iterdir()) == ["a", "link"]
+    assert (tmp_path / "old app/my data/rows").exists()
+
+
+def test_a_folder_that_cannot_be_read_is_an_error(old, tmp_path):
+    with pytest.raises(PiclusterError, match="could not be read whole"):
+        list(old.archive("./gone"))
+    with pytest.raises(PiclusterError, match="cannot be read"):
+        OldMachine("the old machine", (), str(tmp_path / "gone")).find(["."], ["app"])
