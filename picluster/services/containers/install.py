@@ -21,6 +21,7 @@ from picluster.provision.restarts import Effect
 from picluster.services.containers.container_mounts import STARTER, device_option, mounts_of, option_values
 from picluster.services.containers.inventory import IMAGE_CHECK
 from picluster.services.containers.limits import limits_of
+from picluster.services.install.container_firewall import CLOSE_UNPUBLISHED
 
 __all__ = [
     "PACKAGES",
@@ -185,6 +186,7 @@ def unit_text(
         "Environment=PODMAN_SYSTEMD_UNIT=%n",
         *([] if container.host_network else [f"ExecStartPre=-{_line(*SHELL, BESIDE_DOCKER)}"]),
         *([f"ExecStartPre={_line(*SHELL, IS_MOUNTED, service.name, *container.shares)}"] if container.shares else []),
+        *([] if container.host_network else [f"ExecStartPre=-{_line(*SHELL, CLOSE_UNPUBLISHED)}"]),
         f"ExecStartPre=-{_line(*SHELL, AFTER_A_KILL, service.name)}",
         f"ExecStart={_line(*((*SHELL, ONESHOT, service.name) if container.oneshot else ()), *run)}",
         *([f"ExecStartPost={_line(*SHELL, UNTIL_READY, service.name, *ready)}"] if ready else []),
