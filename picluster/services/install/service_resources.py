@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from picluster.core.model import services as model
+from picluster.core.model.backup import restore_conditions
 from picluster.core.model.containers import VOLUME_CLIENT, service_of
 from picluster.provision import steps
 from picluster.provision.facts import Facts, Question, UnitFact
@@ -60,6 +61,7 @@ def drop_in_text(service: model.Service) -> str:
         f"TimeoutStartSec={service.start_s}",
         f"TimeoutStopSec={service.stop_s}",
         *(f"ExecCondition=+{VOLUME_CLIENT} open {volume} {service.name}" for volume in copied),
+        *restore_conditions(service.name, (volume.path for volume in service.volumes)),
         *(f'ExecStartPre=+/usr/bin/test ! -e "{path}/{REFILLING}"' for path in mirrors),
         *(f"ExecStopPost=+{VOLUME_CLIENT} close {volume} {service.name}" for volume in copied),
     )
