@@ -7,10 +7,10 @@ app, and services that `after` joins at one address: a new version may migrate a
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from picluster.core.model.containers import MOUNTS, VOLUME_CLIENT, is_within, place_of
+from picluster.core.model.containers import MOUNTS, VOLUME_CLIENT, Volume, is_within, place_of
 from picluster.core.model.services import Run, Service, start_condition
 from picluster.provision.facts import Facts
 from picluster.provision.plan import Change
@@ -31,11 +31,27 @@ class Group:
 
     services: tuple[Service, ...]
     outside: tuple[Service, ...] = ()
-    """Other services that these start after, and that may have data. It cannot go back with theirs."""
+    """Other services that these need, and that may have data. It cannot go back with theirs."""
+    running: tuple[Service, ...] = ()
+    """Members that an update leaves alone."""
 
     @property
     def name(self) -> str:
-        return min(service.name for service in self.services)
+        return min(service.name for service in (*self.services, *self.running))
+
+    @property
+    def volumes(self) -> tuple[Volume, ...]:
+        """Those that can be saved and put back."""
+        in_use = {volume for service in self.running for volume in service.volumes}
+        return tuple(dict.fromkeys(volume for one in self.services for volume in one.volumes if volume not in in_use))
+
+    def narrowed(self, held: Collection[Held]) -> Group:
+        """If an app gets no new image on any node, only its changed containers restart."""
+        if any(some.images for some in held) or not all(service.app for service in self.services):
+            return self
+        changed = tuple(service for service in self.services if any(service.name in some.changed for some in held))
+        running = tuple(service for service in self.services if service not in changed)
+        return Group(changed, (*self.outside, *(service for service in running if service.volumes)), running)
 
     @property
     def run(self) -> Run:
@@ -112,13 +128,13 @@ def hold_back(
 def notes_of(groups: Sequence[Group], changes: Sequence[Change], facts: Facts) -> Iterator[str]:
     """What the user should know before agreeing to the updates among these changes."""
     held = hold_back(groups, changes, facts)[1]
-    for group in (group for group in groups if group.name in held and not held[group.name].reloads):
+    for group in (one.narrowed([held[one.name]]) for one in groups if one.name in held and not held[one.name].reloads):
         names = " and ".join(held[group.name].changed)
         if others := " and ".join(one.name for one in group.services if one.name not in held[group.name].changed):
             yield f"the update of {names} also restarts {others}, so that all of their data can go back if it fails"
         if outside := " and ".join(service.name for service in group.outside):
-            wrong = f"if the update of {names} fails, the data of {outside} does not go back"
-            yield f"{wrong}, since they do not move with one address. Make a backup first"
+            why = "which keeps running" if group.running else "which does not move with it"
+            yield f"if the update of {names} fails, the data of {outside}, {why}, is not put back"
 
 
 def _own_paths(service: Service) -> set[str]:

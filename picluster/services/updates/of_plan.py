@@ -82,7 +82,7 @@ class PlanUpdates:
         endings = []
         for group in groups_of(self.inventory.services):
             if held := self._held.get(group.name):
-                endings.append(ending := self._update(group, held, ready))
+                endings.append(ending := self._update(group.narrowed(held.values()), held, ready))
                 for name in held.keys() - ending.updated:
                     self._left.setdefault(name, []).extend((*held[name].changes, *self._tidying[name]))
         with suppress(ProvisionError):  # the check afterwards finds what is left
@@ -114,7 +114,8 @@ class PlanUpdates:
         """After a power cut in a trial a node has the new files, so the plan has nothing for it, and yet would go back."""
         if not any(unit_entry(service.unit) in listed(self._facts[node]) for service in group.services):
             return False
-        line = "grep -qs . " + " ".join(f"/var/lib/picluster/updates/{one.name}/open.json" for one in group.services)
+        members = (*group.services, *group.running)
+        line = "grep -qs . " + " ".join(f"/var/lib/picluster/updates/{one.name}/open.json" for one in members)
         with suppress(ProvisionError):
             return self.rollout.on([node], lambda _, shell: shell.run(line, lambda _line: None, root=True))[node] == 0
         return False

@@ -62,14 +62,13 @@ class Ending:
 
 
 def offer_of(group: Group, held: Held, new_id: str, inventory: str, inventory_before: str) -> Update:
-    volumes = dict.fromkeys(volume for service in group.services for volume in service.volumes)
     links = ({"do": "image_link", "service": step.service} for step in held.images)
     return Update(
         group.name,
         new_id,
         tuple(service.unit for service in group.services),
         held.changed,
-        tuple(UpdateVolume(one.name, one.path, one.copy_s > 0, one.mirrored) for one in volumes),
+        tuple(UpdateVolume(one.name, one.path, one.copy_s > 0, one.mirrored) for one in group.volumes),
         step_texts((*links, *map(encoded, held.steps))),
         inventory=inventory,
         inventory_before=inventory_before,

@@ -121,4 +121,13 @@ def test_the_parts_of_an_app_are_one_update():
 
 def test_a_database_that_does_not_move_with_the_app_is_named_before_the_update():
     text = f'{NOTES}after = ["database"]\n{OWN_DATABASE}run = "everywhere"\n'
-    assert ["the data of database does not go back" in note for note in noted(text)] == [True]
+    assert ["database, which does not move with it, is not put back" in note for note in noted(text)] == [True]
+
+
+def test_a_setting_of_an_app_restarts_one_container_and_an_image_all():
+    text = f'{NOTES}app = "a"\n{DATABASE}app = "a"\n'
+    [group], facts = planned(text, BOOKWORM)[0], installed(text)
+    assert group.narrowed(split(text, facts, "2")[1].values()) == group
+    part = group.narrowed(split(text.replace("/etc/notes.conf", "/etc/other.conf"), facts)[1].values())
+    assert (part.name, [service.name for service in part.services], part.volumes) == ("database", ["notes"], ())
+    assert noted(text) == ["if the update of notes fails, the data of database, which keeps running, is not put back"]
