@@ -34,6 +34,8 @@ __all__ = ["SnapshotCopies"]
 class SnapshotCopies:
     """All volumes of a node that are copied by snapshots."""
 
+    sender_kind = Sender
+
     def __init__(self, node: LocalNode, record: MajorityRecord) -> None:
         self._node, self._record = node, record
         self._locks: dict[str, threading.RLock] = defaultdict(threading.RLock)
@@ -65,7 +67,7 @@ class SnapshotCopies:
             before = replace(before, identity=before.identity or own.lineage.identity or self._checks.seen_identity(volume))
             writer = self._record.begin(volume, before, node.files.turn(volume))
             node.files.note_lineage(volume, own.lineage.continued(own.position, writer.identity))
-            sender = Sender(node, self._record, volume, writer)
+            sender = self.sender_kind(node, self._record, volume, writer)
             about = self._mount(volume, sender)
             self._checks.trust(volume)
             self._senders[name] = sender

@@ -47,8 +47,8 @@ class Record:
 
     @property
     def had_data(self) -> bool:
-        """False for a new volume, also if its first start has failed."""
-        return bool(self.floor) or self.count > 1 or len(self.current) > 1
+        """False for a new volume, also if its first start has failed. Records of 0.3.0 tell that only in the first turn."""
+        return bool(self.floor) or self.count > 1 or len(self.current) > 1 or (self.turn > 1 and not self.identity)
 
     def plain(self) -> list[Any]:
         """For files and messages. Voters of 0.3.0 take exactly four values, and keep the third whatever it is."""

@@ -91,6 +91,9 @@ class Disk:
         self.kept.append(self.copies[name])
         return "kept"
 
+    def begin_empty(self, _volume, lineage):
+        self.live, self.live_turn, self.noted = [], lineage.replaces_turn, lineage
+
     def snapshot(self, volume, turn):
         names = self.snapshots(volume)
         if not (names and turn_of(names[-1]) == turn and self.copies[names[-1]] == self.live):

@@ -1,0 +1,94 @@
+"""No seed of the simulation breaks a promise; and for each rule, a world in which just that one is broken is found out."""
+
+from dataclasses import replace
+
+import pytest
+
+from picluster.volumes.daemon.copy_checks import CopyChecks
+from picluster.volumes.rules.lineage import Holding
+from tests.volumes.daemon.simulation import FAULTS, Breach, SteppedCopies, SteppedRecord, SteppedSender, World
+
+WITHOUT_ROT = tuple(fault for fault in FAULTS if fault != "rot")
+"""Then the service has to come back without a user."""
+
+
+@pytest.mark.parametrize(
+    "faults", [FAULTS, WITHOUT_ROT, ("power", "lost_votes", "failing_starts", "stalled_start")], ids=len
+)
+@pytest.mark.parametrize("first_seed", [0, 110])
+def test_no_walk_breaks_a_promise(first_seed, faults):
+    assert sum(World(seed, faults).run().openings for seed in range(first_seed, first_seed + 10)) > 20
+
+
+class WritesWithoutLease(SteppedRecord):
+    def _check_lease(self, volume):
+        pass
+
+
+class SkipsTurns(SteppedRecord):
+    """It begins a turn above one that only a minority has."""
+
+    def read_to_open(self, volume):
+        return self.read(volume)
+
+
+class NeverOvertakes(SteppedRecord):
+    def begin(self, volume, before, least_turn=0):
+        writer = super().begin(volume, before, least_turn)
+        writer.overtake = lambda _answers: None
+        return writer
+
+
+class RecordsNoFloor(SteppedCopies):
+    class sender_kind(SteppedSender):  # noqa: N801  it overrides an attribute
+        def _floor(self, _current):
+            return ""
+
+
+class KeepsNothing(SteppedCopies):
+    def _keep_abandoned(self, volume, request):
+        pass
+
+
+class AsksNobody(CopyChecks):
+    def _ask(self, other, volume):
+        return replace(super()._ask(other, volume) or Holding(), have=())
+
+
+class TrustsTheRecord(CopyChecks):
+    """A node that is named as current opens whatever it has."""
+
+    def check(self, volume, record, *, is_urgent):
+        if self._node.name in record.current:
+            return record, self.holding(volume)
+        return super().check(volume, record, is_urgent=is_urgent)
+
+
+def checking_by(kind):
+    class Copies(SteppedCopies):
+        def __init__(self, node, record):
+            super().__init__(node, record)
+            self._checks = kind(node)
+
+    return Copies
+
+
+@pytest.mark.parametrize(
+    ("record", "copies", "faults", "breach"),
+    [
+        pytest.param(WritesWithoutLease, SteppedCopies, ("stalled_start",), "without the lease", id="lease"),
+        pytest.param(SkipsTurns, SteppedCopies, ("power", "failing_starts"), "were promised", id="settled turn"),
+        pytest.param(NeverOvertakes, SteppedCopies, ("power", "stalled_start_of_0_3_0"), "were promised", id="overtaking"),
+        pytest.param(SteppedRecord, RecordsNoFloor, ("old_card",), "were promised", id="floor"),
+        pytest.param(SteppedRecord, checking_by(AsksNobody), ("old_card",), "were promised", id="comparison"),
+        pytest.param(SteppedRecord, checking_by(TrustsTheRecord), ("power", "rot"), "starts with 0", id="no data"),
+        pytest.param(SteppedRecord, KeepsNothing, ("power", "accept"), "lost writes by a transfer", id="setting aside"),
+    ],
+)
+def test_a_broken_rule_is_found_out(record, copies, faults, breach):
+    class Broken(World):
+        record_kind, copies_kind = record, copies
+
+    with pytest.raises(Breach, match=breach):  # noqa: PT012  one seed after the other
+        for seed in range(200):
+            Broken(seed, faults).run()
