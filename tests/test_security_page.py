@@ -1,0 +1,62 @@
+"""The page on security names the daemons, ports and secrets that the code has."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from picluster.core.model.inventory import DEFAULT_PORT
+from picluster.inventory import load
+from picluster.notifications import places
+from picluster.provision.secrets import Secrets
+from picluster.services.system import registry_logins
+from picluster.sites import haproxy
+from picluster.sites.acme import section, settings
+from picluster.sites.backends import agent_port
+from picluster.sites.certificates.page import SERVED
+from picluster.sites.settings import HTTP_PORTS
+from tests.provision.example_nodes import INVENTORY
+
+ROOT = Path(__file__).parents[1]
+PAGE = (ROOT / "docs/concepts/security.md").read_text(encoding="utf-8")
+SOURCE = "".join(file.read_text(encoding="utf-8") for file in ROOT.glob("picluster/**/*.py") if "lab" not in file.parts[-4:])
+RECIPES = "".join(file.read_text(encoding="utf-8") for file in ROOT.glob("inventory/services/*.toml"))
+
+
+def part(heading):
+    return PAGE.partition(f"## {heading}\n")[2].partition("\n## ")[0]
+
+
+def test_every_unit_is_listed_with_its_user():
+    units = {file.name: file.read_text(encoding="utf-8") for file in ROOT.glob("picluster/*/systemd/*.service")}
+    units[section.UNIT] = section.UNIT_TEXT
+    users = {name: (re.findall(r"(?m)^User=(.*)", text) or ["root"])[0] for name, text in units.items()}
+    assert dict(re.findall(r"\| `(\S+\.service)` \| [`*]+([\w-]+)", part("What runs as root"))) == users
+
+
+def test_every_port_is_listed():
+    inventory = load(INVENTORY, "home.toml")
+    own = {DEFAULT_PORT + int(step) for step in ("0", *re.findall(r"(?m)^PORT_STEP = (\d+)", SOURCE))}
+    own |= {agent_port(inventory.nodes[0]), haproxy.NAMES_PORT}
+    assert {int(port) for port in re.findall(r"(?m)^\| (?:TCP|UDP) (76\d\d) \|", part("Ports"))} == own
+    of_recipes = re.findall(r'"(\d+)', " ".join(re.findall(r"(?m)^ports = (\[.*?\])", RECIPES)))
+    assert len(of_recipes) > 5
+    assert {*of_recipes, *map(str, HTTP_PORTS)} <= set(re.findall(r"\d+", part("Ports")))
+
+
+def secrets_of_the_code():
+    secrets = Secrets(Path())
+    written = re.findall(r'(?:secrets\.directory|self\._secrets|place_of\(\w+\)) / f?"(\w[\w.-]*)', SOURCE)
+    named = (places.SECRET, registry_logins.SECRET, settings.PEER_KEY_SECRET, settings.credentials_file("example.org"))
+    paths = (secrets.cluster_key_path, secrets.controller_key_path, secrets.host_key_path("pi1").parent)
+    return sorted({*written, *named, *map(str, paths), "volumes.pem", "power", "wireguard.conf"})
+
+
+@pytest.mark.parametrize("name", secrets_of_the_code())
+def test_every_secret_is_listed_and_can_be_replaced(name):
+    for heading in ("Secrets", "If secrets are stolen"):
+        assert re.search(f"`{re.escape(name)}/?`", part(heading)), heading
+
+
+def test_files_that_are_not_secret_are_listed_too():
+    assert all(f"`{name}" in part("Secrets") for name in (SERVED, Secrets(Path()).known_hosts_path))
