@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from picluster.core.secret_files import variables_in
@@ -22,6 +22,7 @@ __all__ = [
     "credentials_file",
     "is_within",
     "read_credentials",
+    "with_patience",
 ]
 
 SERVICE = "certificates"
@@ -33,6 +34,10 @@ PEER_KEY_SECRET = f"sites/{PEER_KEY}"
 LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 RESOLVERS = ("9.9.9.9:53", "1.1.1.1:53")
 """The home's own DNS server may answer the domain itself, and then hides the provider's name servers from lego."""
+SLOW_PROVIDERS = {"desec": "DESEC", "ionos": "IONOS", "netcup": "NETCUP"}
+"""With the beginning of their variables."""
+PROPAGATION_S = 900
+"""lego 4.9 waits one or two minutes for them; its makers have since raised that to this for IONOS and netcup."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,3 +88,9 @@ def credentials_file(domain: str) -> str:
 def read_credentials(content: bytes, source: str) -> dict[str, str]:
     """The provider's variables, a line `NAME=value` each. Raises PiclusterError, which quotes nothing of the file."""
     return variables_in(content, source, "DESEC_TOKEN=your-token")
+
+
+def with_patience(provider: str, credentials: Mapping[str, str]) -> dict[str, str]:
+    """The variables for lego, with a time limit for the record unless the user has set one."""
+    prefix = SLOW_PROVIDERS.get(provider)
+    return {**({f"{prefix}_PROPAGATION_TIMEOUT": str(PROPAGATION_S)} if prefix else {}), **credentials}

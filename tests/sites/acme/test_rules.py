@@ -11,7 +11,7 @@ from picluster.sites.acme.rules.history import Attempt, History, Issued, Outcome
 from picluster.sites.acme.rules.lego_output import problem_in, without_secrets
 from picluster.sites.acme.rules.notes import lacks_certificate, note_of
 from picluster.sites.acme.rules.schedule import allowed_from_s, is_due
-from picluster.sites.acme.settings import LETS_ENCRYPT, Domain
+from picluster.sites.acme.settings import LETS_ENCRYPT, Domain, with_patience
 
 HOUR_S, DAY_S, NOW_S = 3_600, 86_400, 2_000_000_000
 DOMAIN = Domain("example.org", ("*.example.org",), "desec", "me@example.org")
@@ -107,3 +107,13 @@ def test_no_token_gets_from_legos_output_into_the_log_or_the_note():
     cleaned = without_secrets(output, variables)
     assert "cret" not in cleaned
     assert problem_in(cleaned) == "duckdns: no route to 10.0.0.1:53 for *** and ***"
+
+
+def test_slow_providers_get_more_time_unless_the_user_has_set_it():
+    assert with_patience("ionos", {"IONOS_API_KEY": "a"}) == {"IONOS_API_KEY": "a", "IONOS_PROPAGATION_TIMEOUT": "900"}
+    assert with_patience("desec", {"DESEC_PROPAGATION_TIMEOUT": "5"}) == {"DESEC_PROPAGATION_TIMEOUT": "5"}
+
+
+def test_a_failure_after_a_cname_record_names_it():
+    output = '[INFO] Found CNAME entry for "_acme-challenge.example.org.": "home.example.net."\nno start of authority\n'
+    assert problem_in(output) == "lego followed a CNAME record: no start of authority"

@@ -37,4 +37,6 @@ def problem_in(output: str) -> str:
         problem = shorter
     if found := re.match(r"unrecognized DNS provider: (\S+)", problem):
         return f"this build of lego lacks the provider {found[1]}"
+    if "Found CNAME entry" in output:
+        problem = f"lego followed a CNAME record: {problem}"
     return "".join(filter(str.isprintable, problem.replace(" :: ", ": ")))[:LONGEST_PROBLEM]

@@ -11,7 +11,7 @@ from pathlib import Path
 from picluster.errors import PiclusterError
 from picluster.sites.acme.rules.history import Issued
 from picluster.sites.acme.rules.lego_output import problem_in, without_secrets
-from picluster.sites.acme.settings import Domain
+from picluster.sites.acme.settings import Domain, with_patience
 
 __all__ = ["request_certificate"]
 
@@ -32,7 +32,11 @@ def request_certificate(
         result.unlink(missing_ok=True)
         done = subprocess.run(
             [*command, *domain.options, "run"],
-            env={"PATH": os.environ.get("PATH", os.defpath), "HOME": str(directory), **credentials},
+            env={
+                "PATH": os.environ.get("PATH", os.defpath),
+                "HOME": str(directory),
+                **with_patience(domain.provider, credentials),
+            },
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
