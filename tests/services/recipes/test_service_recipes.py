@@ -291,3 +291,13 @@ def test_half_a_file_does_not_keep_the_shared_folder_away(tmp_path, left):
     assert program["saved"]() == {}
     program["allow"]({"pi1": ["192.0.2.1"]})
     assert program["saved"]() == {"pi1": ["192.0.2.1"]}
+
+
+def test_mosquitto_tells_the_journal_why_it_cannot_start(home):
+    add("mosquitto")
+    debian = f"user root\nlog_dest file {home.parent}/mosquitto.log\n"
+    own = home.parent / "own.conf"
+    own.write_text(debian + (home.parent / "mosquitto/mosquitto.conf").read_text().replace("/run/mosquitto/", "/missing/"))
+    done = subprocess.run([program("mosquitto"), "-c", own], capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode
+    assert "/missing/users" in done.stderr
