@@ -10,6 +10,7 @@ from dataclasses import replace
 from picluster.core.model.containers import Container
 from picluster.core.model.inventory import Configuration, FloatingAddress, Inventory
 from picluster.core.model.services import Check, CheckKind, Run, Service
+from picluster.inventory.apps import services_named
 from picluster.inventory.section import Section
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.services.containers.container_mounts import option_values
@@ -113,13 +114,21 @@ def _read_site(name: str, section: Table, inventory: Inventory) -> Site | None:
     elif service is None:
         if "service" not in section:
             section.missing("service", f'{quoted("photos")} and port = 8080, or to = "192.168.1.20:5000"')
-    elif (known := next((one for one in inventory.services if one.name == service), None)) is None:
+    elif (known := _service_for(service, section, inventory)) is None:
         names = [one.name for one in inventory.services]
         mend = suggestion(service, names) if names else f"Add a section [services.{service}]"
         section.add("service", f"{quoted(service)} names no service", mend)
     elif port := _read_port(section, known):
-        return Site(name, port, service, None, sticky, listen, visitor_address, https)
+        return Site(name, port, known.name, None, sticky, listen, visitor_address, https)
     return None
+
+
+def _service_for(name: str, section: Table, inventory: Inventory) -> Service | None:
+    """Of an app, the container that has the site's port, or else the only one with ports."""
+    parts = services_named(inventory, name)
+    wanted = section.whole("port", 1, HIGHEST_PORT, 8080) if "port" in section else 0
+    serving = [one for one in parts if one.tcp_port and (not wanted or any(port.number == wanted for port in one.ports))]
+    return serving[0] if len(serving) == 1 else next((one for one in parts if len(parts) == 1 or one.name == name), None)
 
 
 def _read_http_flag(section: Table, key: str) -> bool:

@@ -94,7 +94,10 @@ def _own_sections(content: Mapping[str, Any], name: str, inventory: Inventory | 
         targets = {str(keys.get("service")) for keys in _sections(content, "sites").values()}
         names = {target for target in targets - services.keys() if f"{target}-".startswith(f"{name}-")}
     sites = _sections(content, "sites")
-    paths = [own, *(("sites", site) for site, keys in sites.items() if keys.get("service") in names)]
+    paths = [
+        own,
+        *(("sites", site) for site, keys in sites.items() if str(keys.get("service")).partition("/")[0] in {name, *names}),
+    ]
     if sites and len(paths) > len(sites):
         paths = [own, ("sites",)]
     return [*paths, *(_unused(content, inventory, names, name) if inventory else ())]

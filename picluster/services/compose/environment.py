@@ -117,7 +117,7 @@ def _sort(section: Section, keys: Keys, stack: Stack, found: Mapping[str, str | 
             stack.notes.leave(path, "this is not a variable name", "Use letters, digits and underscores")
         elif set(value) & set("\n\r\0"):
             stack.notes.mistake(path, "its value has several lines", "Put it into a file, if the program can read one")
-        elif is_secret(name, value):
+        elif is_secret(name, value) or (stack.target.is_app and has_secret(value, stack.notes.variables)):
             secrets[name] = value
         else:
             keys.environment[name] = with_new_addresses(value, stack.replaced)

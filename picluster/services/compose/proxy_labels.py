@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from picluster.inventory.value_reader import DOMAIN
 from picluster.services.compose.draft import Keys, Stack
+from picluster.services.containers.install import WORDS_FILE
 
 __all__ = ["ProxiedName", "read_proxy_labels"]
 
@@ -36,7 +37,8 @@ def read_proxy_labels(services: Mapping[str, Keys], stack: Stack) -> list[Proxie
         if not rules or "--label=traefik.enable=false" in keys.options:
             continue
         hosts = list(dict.fromkeys(host.lower() for rule in rules for host in HOST.findall(rule)))
-        is_plain = not any(HOST.sub("", rule).strip("| ") for rule in rules) and not any(map(SPECIAL.match, keys.options))
+        is_plain = WORDS_FILE not in keys.secrets  # a label may be hidden there
+        is_plain &= not any(HOST.sub("", rule).strip("| ") for rule in rules) and not any(map(SPECIAL.match, keys.options))
         ports = {int(port[1]) for port in map(PORT.fullmatch, keys.options) if port}
         is_clear = is_plain and len(ports) == 1 and hosts and all(map(DOMAIN.fullmatch, hosts))
         place = ("services", name, "labels")

@@ -11,7 +11,7 @@ from picluster.inventory.value_reader import quoted
 from picluster.services.compose.amounts import file_mode
 from picluster.services.compose.command_words import split_command
 from picluster.services.compose.draft import Keys, Shared, Stack, joined
-from picluster.services.compose.environment import has_password, has_secret, read_environment, with_new_addresses
+from picluster.services.compose.environment import has_password, has_secret, is_secret, read_environment, with_new_addresses
 from picluster.services.compose.health_check import read_health_check
 from picluster.services.compose.mounts import read_mounts
 from picluster.services.compose.options import read_options
@@ -19,6 +19,7 @@ from picluster.services.compose.order import read_order
 from picluster.services.compose.ports import read_ports
 from picluster.services.compose.resources import read_resources
 from picluster.services.compose.section import Reasons, Section
+from picluster.services.containers.install import WORDS_FILE
 from picluster.services.containers.inventory import IMAGE, is_argument
 
 __all__ = ["read_service"]
@@ -55,7 +56,7 @@ def read_service(name: str, section: Section, keys: Keys, stack: Stack) -> None:
     if section.text("network_mode") == "host":
         keys.host_network = True
     section.own(*WITHOUT_NEED)
-    _read_command(section, keys)
+    _read_command(section, keys, stack)
     read_ports(section, keys, stack)
     read_mounts(section, keys, stack)
     _read_files(section, keys, stack)
@@ -66,12 +67,14 @@ def read_service(name: str, section: Section, keys: Keys, stack: Stack) -> None:
     read_order(name, section, keys, stack)
     read_health_check(name, section, keys, stack)
     _replace_addresses(keys, stack)
+    if stack.target.is_app:
+        _hide_passwords(keys, stack)
     _note_lost_data(section, keys)
     section.skip("volumes_from")  # when all services are read
     section.finish(LEFT)
 
 
-def _read_command(section: Section, keys: Keys) -> None:
+def _read_command(section: Section, keys: Keys, stack: Stack) -> None:
     for key in ("entrypoint", "command"):
         words = list(section.texts(key))
         if key in section and not any(words) and len(words) < 2:
@@ -85,9 +88,36 @@ def _read_command(section: Section, keys: Keys) -> None:
             keys.others["command"] = words
         elif words:
             keys.options.append(f"--entrypoint={json.dumps(words, ensure_ascii=False)}")
-        if has_password(words):
+        if has_password(words) and not stack.target.is_app:
             wrong = "a password stands in the command, and so in the inventory"
             section.notes.change(section.at(key), wrong, "Let the program read it from a variable or a file, if it can")
+
+
+def _hide_passwords(keys: Keys, stack: Stack) -> None:
+    """Words of the command and options with a password move to a file among the secrets (man 5 systemd.exec)."""
+    lines: list[str] = []
+    known = {**stack.notes.variables, **keys.passwords}
+
+    def hidden(word: str) -> str:
+        name, escaped = f"PICLUSTER_WORD_{len(lines)}", re.sub(r'["\\`$]', r"\\\g<0>", word)
+        lines.append(f'{name}="{escaped}"\n')
+        return f"${{{name}}}"
+
+    def is_private(option: str) -> bool:
+        kind, _, value = option.partition("=")
+        if kind == "--entrypoint":
+            return bool(value) and (has_password(json.loads(value)) or has_secret(value, known))
+        if value.startswith("traefik.") and "auth" not in value:
+            return False  # they are read later
+        return kind in ("--label", "--annotation") and (is_secret(*value.partition("=")[::2]) or has_secret(value, known))
+
+    command = keys.others.get("command")
+    if isinstance(command, list) and (has_password(command) or has_secret(" ".join(command), known)):
+        keys.others["command"] = [hidden(word) for word in command]
+    keys.options = [hidden(option) if is_private(option) else option for option in keys.options]
+    if lines:
+        keys.secrets[WORDS_FILE] = f"{keys.name}.words"
+        stack.private[keys.secrets[WORDS_FILE]] = "".join(lines)
 
 
 def _split(section: Section, key: str, text: str) -> list[str]:

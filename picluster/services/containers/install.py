@@ -27,6 +27,7 @@ __all__ = [
     "PACKAGES",
     "STOPPING_S",
     "UNKNOWN",
+    "WORDS_FILE",
     "ContainerImage",
     "DataDirectory",
     "image_marker",
@@ -45,6 +46,10 @@ PODMAN = "/usr/bin/podman"
 UNKNOWN = NodeImage("", "", b"", "", ())
 """Stands for an image that has not been looked up yet, in questions to the node."""
 PLAIN_WORD = re.compile(r"[A-Za-z0-9_@+=:,./-]+")
+WORDS_FILE = "/run/secrets/picluster-words"
+SECRET_WORD = re.compile(r"\$\{PICLUSTER_WORD_[0-9]+\}")
+"""Stands for a word of a command with a password. systemd takes it from the secret at `WORDS_FILE`, since every user of a
+node can read its inventory and its units."""
 IPV4 = re.compile(r"[0-9]{1,3}(?:\.[0-9]{1,3}){3}")
 STOPPED = "129 130 141 143"
 """The exit codes of a program that SIGHUP, SIGINT, SIGPIPE or SIGTERM has ended. For units without a container systemd
@@ -184,6 +189,7 @@ def unit_text(
         "Type=notify",
         "NotifyAccess=all",
         "Environment=PODMAN_SYSTEMD_UNIT=%n",
+        *(f"EnvironmentFile={mount.source}" for mount in container.mounts if mount.target == WORDS_FILE),
         *([] if container.host_network else [f"ExecStartPre=-{_line(*SHELL, BESIDE_DOCKER)}"]),
         *([f"ExecStartPre={_line(*SHELL, IS_MOUNTED, service.name, *container.shares)}"] if container.shares else []),
         *([] if container.host_network else [f"ExecStartPre=-{_line(*SHELL, CLOSE_UNPUBLISHED)}"]),
@@ -252,6 +258,8 @@ def _line(*words: str) -> str:
 
 
 def _quoted(word: str) -> str:
+    if SECRET_WORD.fullmatch(word):
+        return word
     word = word.replace("%", "%%").replace("$", "$$")
     if PLAIN_WORD.fullmatch(word):
         return word

@@ -22,6 +22,8 @@ COMPOSE = f"""\
 services:
   miniflux:
     image: {MINIFLUX.image}
+    entrypoint: [/bin/sh, -c, 'test "$$0" = ''${{DB_PASSWORD}}\\"'' && exec miniflux']
+    command: ['${{DB_PASSWORD}}\\"']
     ports: ["80:8080"]
     depends_on: {{db: {{condition: service_healthy}}}}
     environment:
@@ -133,7 +135,7 @@ def test_an_app_is_added_with_its_data_loses_its_pi_is_edited_and_removed(stage)
         database = start_of(stage.pi(other), "news-db")
         (folder / ".env").write_text(f"DB_PASSWORD={PASSWORD}\nMESSAGE=second\n")
         with inventory.open("a") as text:
-            text.write('[sites."news.home"]\nservice = "news-miniflux"\n')
+            text.write('[sites."news.home"]\nservice = "news"\n')
         stage.picluster("up", "--yes", most_s=400.0)
         assert start_of(stage.pi(other), "news-db") == database
         shown = stage.picluster("services", "exec", "news/miniflux", "--", "sh", "-c", "echo is $MAINTENANCE_MESSAGE")

@@ -10,6 +10,7 @@ from picluster.inventory.export import exported
 from picluster.inventory.files import read_for_nodes, read_inventory
 from picluster.inventory.loader import warnings_of
 from picluster.provision.secrets import Secrets
+from picluster.services.containers.install import unit_text
 from picluster.services.install.service_files import read_service_files
 from tests.services.compose.folder import HOME
 
@@ -84,6 +85,23 @@ def test_nodes_get_the_same_services_without_the_compose_file_and_its_passwords(
         "news-db.env": b"POSTGRES_PASSWORD=sesame\n"
     }
     assert read_for_nodes(desk.path) == (inventory, text)
+
+
+def test_passwords_in_commands_and_labels_reach_neither_inventory_nor_unit(desk):
+    keys = """command: [redis, --requirepass, '${PASSWORD}"$$b'], entrypoint: [run, '${PASSWORD}']"""
+    keys += ", labels: [widget.key=k3y, a=b]"
+    desk.write({"news/compose.yml": f"services: {{web: {{image: a, {keys}, environment: ['ARGS=-p ${{PASSWORD}}']}}}}"})
+    inventory, text = read_for_nodes(desk.path)
+    [web] = inventory.services
+    unit = unit_text(web, web.container, "id")
+    assert not [word for word in ("sesame", "$b", "k3y") if word in text.decode() + unit]
+    assert "id ${PICLUSTER_WORD_0} ${PICLUSTER_WORD_1} ${PICLUSTER_WORD_2}\n" in unit
+    assert 'PICLUSTER_WORD_2="sesame\\"\\$b"\n' in apps_of(inventory)["news"].secrets["news-web.words"]
+
+
+def test_a_site_takes_the_name_of_an_app(desk):
+    desk.keys('[addresses.web]\naddress = "192.168.1.9"\n[sites."news.home"]\nservice = "news"')
+    assert desk.services()["news-web"].sites == ("http://news.home/",)
 
 
 def test_one_variable_changes_one_service_and_another_app_none(desk):
