@@ -67,7 +67,9 @@ def with_leases(
     """The addresses with what their services require: timers of their own, and the nodes that keep the data."""
     alone = {service.address for service in services if service.run is Run.ONCE}
     copied = {service.address for service in services if service.moving_volumes}
-    firsts = {service.address: volume.nodes[0] for service in services for volume in service.volumes if volume.is_copied}
+    firsts = {
+        one.address: node for one in services for volume in one.volumes if volume.is_copied for node in volume.nodes[:1]
+    }
     return tuple(
         replace(
             floating,

@@ -15,7 +15,7 @@ from picluster.inventory.section import Section
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.services.containers.container_mounts import option_values
 from picluster.sites.acme.section import read_domains, renewing_service
-from picluster.sites.backends import candidates, servers
+from picluster.sites.backends import agent_port, candidates, servers
 from picluster.sites.haproxy import CERTIFICATES, CONFIGURATION, HANDED_OUT, OVERVIEW, configuration, unit_settings
 from picluster.sites.names import with_names
 from picluster.sites.settings import FRONT_DOOR, HTTP_PORTS, Site, Sites
@@ -182,7 +182,9 @@ def _is_address(host: str) -> bool:
         address = ipaddress.ip_address(bare)
     except ValueError:
         return False
-    return host == (f"[{address}]" if address.version == 6 else str(address))
+    return (
+        "%" not in host and not address.is_unspecified and host == (f"[{address}]" if address.version == 6 else str(address))
+    )
 
 
 def _read_address(own: Table, inventory: Inventory) -> FloatingAddress | None:
@@ -220,9 +222,13 @@ def _check_ports(
 ) -> None:
     """Each port of the door must be free on all of its nodes."""
     wanted = dict.fromkeys(HTTP_PORTS, own)
+    # HAProxy would not start with such a port, and so serve no site at all.
+    of_nodes = {port for node in inventory.nodes for port in (node.access.port, node.port, node.port + 1, agent_port(node))}
     for site in sites.sites:
         if site.listen in wanted:
             sections[site.name].add("listen", f"the front door already uses port {site.listen}", "Choose another port")
+        elif site.listen in of_nodes:
+            sections[site.name].add("listen", f"SSH or picluster uses port {site.listen} on the Pis", "Choose another port")
         elif site.listen is not None:
             wanted[site.listen] = sections[site.name]
     for service in inventory.services:

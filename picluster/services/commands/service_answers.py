@@ -14,6 +14,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.local_network import high_addresses
 from picluster.core.portable.console import has_keyboard
 from picluster.core.portable.permissions import how_to_close, is_private
+from picluster.core.secret_files import password_in
 from picluster.core.system.time_zones import time_zone
 from picluster.discovery.system.local_network import occupied, uplink
 from picluster.errors import PiclusterError
@@ -131,9 +132,9 @@ def _kept(path: Path) -> str:
     try:
         if not is_private(path):
             raise PiclusterError(f"others may read {path}. Run: {how_to_close(path)}")
-        return path.read_text(encoding="utf-8-sig").rstrip("\r\n")
-    except (OSError, UnicodeError) as error:
-        raise PiclusterError(f"{path} cannot be read: {getattr(error, 'strerror', None) or 'it is not text'}") from error
+        return password_in(path.read_bytes(), str(path))
+    except OSError as error:
+        raise PiclusterError(f"{path} cannot be read: {error.strerror}") from error
 
 
 def free_address(inventory: Inventory) -> str:

@@ -236,12 +236,16 @@ def _run_command(service: Service, container: Container, number: str, declared: 
     user = ["", *option_values(container.options, "--user", "-u")][-1]
     folders = [path for mount in mounts.filled for path in (mount.source, mount.target)]
     folders += [path for mount in mounts.parts for path in (mount.source, "")]
+    asks_podman = service.check is not None and "healthcheck" in " ".join(service.check.target).split()
+    uses_health = asks_podman or any(option.startswith("--health") for option in container.options)
     waiting = ("--sdnotify=ignore",) if container.oneshot else ("--detach", "--sdnotify=conmon")
     log = "none" if container.oneshot else "journald"  # in the foreground its output is the unit's
     return (
         *([STARTER, service.name, number, user, *folders, "--"] if folders else []),
         *(PODMAN, "run", f"--name={service.name}", "--replace", "--rm", *waiting, "--cgroups=disabled"),
         *("--pull=never", f"--log-driver={log}", "--image-volume=ignore"),
+        # Podman would run the image's check by a timer, and write each result to the card.
+        *["--no-healthcheck"] * (not uses_health),
         *_network_options(service, container),
         *(f"--volume={mount.source}:{mount.target}{':ro' * mount.read_only}" for mount in mounts.bound),
         *map(device_option, service.devices),

@@ -70,6 +70,7 @@ def test_the_unit_runs_the_container_in_its_own_control_group():
         "--pull=never",
         "--log-driver=journald",
         "--image-volume=ignore",
+        "--no-healthcheck",
         "--hostname=notes",
         "--publish=80:8080/tcp",
         "--publish=53:53/udp",
