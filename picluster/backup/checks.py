@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
-from contextlib import suppress
 from statistics import median_low
 
 from picluster.backup.places import backed_up
-from picluster.backup.versions import AHEAD_S, Record, newest_record
+from picluster.backup.versions import AHEAD_S, ALSO, PlaceRecord, Record, newest_record, read_records
 from picluster.core.model.backup import LATE_S, RECORDS
 from picluster.core.model.inventory import Inventory
-from picluster.core.model.serialization import rebuilt
 from picluster.core.model.services import Service
 from picluster.core.texts.amounts import duration
 from picluster.monitoring.doctor.checks import Check, Checks
@@ -35,7 +32,16 @@ def look(evidence: Evidence) -> Iterator[Finding]:
             f"the data of {names} has no backup", f'Add [backup] with to = "{inventory.nodes[-1].name}" to the inventory'
         )
         return
-    known = {patient.node: _records(patient) for patient in evidence.patients}
+    known = {patient.node: _records(patient)[0] for patient in evidence.patients}
+    places = [item for patient in evidence.patients for item in _records(patient)[1].items()]
+    for damage in {
+        place: noted.damage for place, noted in places if noted.damage and place in inventory.backup.places
+    }.values():
+        wrong, _, mend = damage.rpartition(". ")
+        yield warning(wrong, mend)
+    if inventory.backup.node and not inventory.backup.also:
+        mend = 'A surge, fire or theft would take all. Add also = "rest:https://nas.lan/home" or a disk to [backup]'
+        yield hint("every copy of the data and every backup is in these Pis", mend)
     now_s = median_low([patient.asked_s or patient.facts.clock_s for patient in evidence.patients] or [0.0])
     views = [view for patient in evidence.patients if patient.snapshot for view in patient.snapshot.services]
     for service in services:
@@ -45,7 +51,11 @@ def look(evidence: Evidence) -> Iterator[Finding]:
         noted = {node: records[service.name] for node, records in known.items() if service.name in records}
         record = newest_record(noted, now_s, holders)
         yield from _judged(service.name, record, now_s, on)
-        if _is_beside(inventory, service):
+        second = {node: records[service.name + ALSO] for node, records in known.items() if service.name + ALSO in records}
+        if inventory.backup.also and (failure := newest_record(second, now_s, holders).failure):
+            told = f"the last backup of {service.name} to {inventory.backup.also} failed: {failure}"
+            yield warning(told, "Then try again", f"picluster backup {service.name}{on}")
+        if _is_beside(inventory, service) and not inventory.backup.also:
             told = f"the backup of {service.name} is on the node that has its data, {inventory.backup.node}"
             yield warning(told, "If that card fails, both are lost. Name another node, or a disk, in [backup]")
 
@@ -63,6 +73,9 @@ def _judged(name: str, record: Record, now_s: float, on: str) -> Iterator[Findin
         yield warning(
             f"the last backup of {name} is {duration(age_s)} old", "See systemctl status picluster-backup", command
         )
+    elif record.doubts:
+        told = f"the last backup of {name} is marked: {', '.join(record.doubts)}"
+        yield warning(told, "If data is missing, restore an earlier version", f"picluster backup {name} --list{on}")
     elif not record.rehearsed_s or now_s - record.rehearsed_s > REHEARSAL_S:
         ago = f"{duration(now_s - record.rehearsed_s)} ago" if record.rehearsed_s else "never"
         told = f"{name}: last backup {duration(age_s)} ago, rehearsed {ago}"
@@ -81,11 +94,9 @@ def _is_beside(inventory: Inventory, service: Service) -> bool:
     return bool(node) and [one.name for one in inventory.nodes if service in backed_up(inventory, one.name)] == [node]
 
 
-def _records(patient: ExaminedNode) -> dict[str, Record]:
+def _records(patient: ExaminedNode) -> tuple[dict[str, Record], dict[str, PlaceRecord]]:
     found = patient.facts.files.get(RECORDS)
-    with suppress(ValueError, TypeError, AttributeError):
-        return {name: rebuilt(Record, one) for name, one in json.loads((found and found.content) or b"{}").items()}
-    return {}
+    return read_records((found and found.content) or b"")
 
 
 PART = Checks((Check("backups", "services", "a file that is deleted here is deleted in every copy", look),))

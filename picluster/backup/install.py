@@ -16,6 +16,7 @@ from picluster.backup.places import (
     HOME,
     KEY,
     KNOWN_HOSTS,
+    MOST_PARTS,
     PASSWORD,
     REPOSITORY,
     SERVICE,
@@ -37,7 +38,6 @@ ACCOUNT_LINE = f'u {ACCOUNT} {REPOSITORY} "picluster backups" {HOME}\n'
 """If there is a repository from before, the account gets the user ID that its files belong to (man 5 sysusers.d)."""
 ROOT = "root:root"
 ONLY_FILES = 'restrict,command="internal-sftp"'
-MOST_PARTS = 8
 TIMER_TEXT = """\
 [Unit]
 Description=picluster: backs up the data of services every day

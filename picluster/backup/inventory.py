@@ -31,7 +31,13 @@ def read_backup(section: Table | None, nodes: Sequence[str], services: Sequence[
     if to == "":
         section.warn("to", "it is empty, so nothing is backed up", "Name a node, a directory or a repository of restic")
     elif to:
-        _check_target(section, to, nodes)
+        _check_target(section, "to", to, nodes)
+    also = section.text("also", '"rest:https://nas.lan/home"') or ""
+    if also and (also == to or Backup(also).node):
+        mend = 'Name a disk such as "/mnt/usb", or a repository of restic such as "rest:https://nas.lan/home"'
+        section.add("also", f"{quoted(also)} is {'the first place too' if also == to else 'not a disk or a server'}", mend)
+    elif also:
+        _check_target(section, "also", also, nodes)
     at = section.text("at", quoted(USUAL.at)) or USUAL.at
     if not CLOCK.fullmatch(at):
         section.add("at", f"{quoted(at)} is not a time of day", f"Write one such as {quoted(USUAL.at)}")
@@ -45,23 +51,33 @@ def read_backup(section: Table | None, nodes: Sequence[str], services: Sequence[
         if name not in names:
             mend = suggestion(name, names) if names else "Delete the line"
             section.add("without", f"{quoted(name)} names no service", mend)
-    return Backup(to, at, days, weeks, months, without) if to else None
+    return Backup(to, at, days, weeks, months, without, also) if to else None
 
 
-def _check_target(section: Table, to: str, nodes: Sequence[str]) -> None:
+def _check_target(section: Table, key: str, to: str, nodes: Sequence[str]) -> None:
     kind, colon, rest = to.partition(":")
     if not colon and "/" not in to:
         if to not in nodes:
-            section.add("to", f"{quoted(to)} is not a node", suggestion(to, nodes))
+            section.add(key, f"{quoted(to)} is not a node", suggestion(to, nodes))
     elif to.startswith("/"):
         if not is_path(to) or not to.strip("/"):
-            section.add("to", f"{quoted(to)} is not a directory path", 'Write one such as "/mnt/usb"')
+            section.add(key, f"{quoted(to)} is not a directory path", 'Write one such as "/mnt/usb"')
     elif kind not in KINDS or not rest or not to.isprintable() or " " in to:
         mend = 'Name a node, a directory such as "/mnt/usb", or a repository of restic such as "rest:https://nas.lan/home"'
-        section.add("to", f"{quoted(to)} is not a place for backups", mend)
-    elif "@" in rest and ":" in urlsplit(rest).netloc.rpartition("@")[0]:
+        section.add(key, f"{quoted(to)} is not a place for backups", mend)
+    elif (host := _host(rest)) is None:
+        section.add(key, f"{quoted(to)} has no valid host", "Write an IPv6 address in brackets, such as [fd00::1]")
+    elif ":" in host.rpartition("@")[0]:
         mend = "Leave it out here, and write RESTIC_REPOSITORY=… with it into backup/environment in the directory of secrets"
-        section.add("to", "it contains a password, and every node has a copy of this file", mend)
+        section.add(key, "it contains a password, and every node has a copy of this file", mend)
+
+
+def _host(url: str) -> str | None:
+    """With its login and port; None if it cannot be read."""
+    try:
+        return urlsplit(url).netloc
+    except ValueError:
+        return None
 
 
 def complete(root: Table, inventory: Inventory) -> Inventory:
@@ -69,4 +85,6 @@ def complete(root: Table, inventory: Inventory) -> Inventory:
     return replace(inventory, backup=read_backup(root.table("backup"), nodes, inventory.services))
 
 
-PART = Section(keys={"": ("backup",), "backup": ("to", "at", "days", "weeks", "months", "without")}, complete=complete)
+PART = Section(
+    keys={"": ("backup",), "backup": ("to", "also", "at", "days", "weeks", "months", "without")}, complete=complete
+)

@@ -7,18 +7,33 @@ everywhere, since each node has data of its own.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
 from picluster.backup.places import FETCHED
 from picluster.backup.repository import TAG, forgetting
-from picluster.backup.versions import AHEAD_S, BEFORE_RESTORE, NUMBER, Record, Version, late_count, protected, read_versions
+from picluster.backup.versions import (
+    AHEAD_S,
+    BEFORE_RESTORE,
+    INCOMPLETE,
+    NUMBER,
+    Content,
+    PlaceRecord,
+    Record,
+    Version,
+    compared,
+    content_pattern,
+    late_count,
+    name_of,
+    protected,
+    read_versions,
+)
 from picluster.core.model.backup import Backup
 from picluster.core.model.containers import Volume
 from picluster.core.model.services import Run, Service
-from picluster.errors import BackupError, FilesVanishedError, NoRepositoryError
+from picluster.errors import BackupError, FilesVanishedError, IncompleteVersionError, NoRepositoryError
 
 __all__ = ["Data", "Job", "JobDependencies", "Restic", "Result"]
 
@@ -42,6 +57,9 @@ class Restic(Protocol):
     def restore(self, version: str, target: str, *words: str) -> None: ...
     def measure(self, version: str, path: str) -> tuple[int, list[str]]: ...
     def write_sparse(self, version: str, path: str, files: Sequence[str], target: str) -> None: ...
+    def names(self, kind: str) -> set[str]: ...
+    def salvage(self, packs: Sequence[str]) -> None: ...
+    def set_aside(self, files: Sequence[str]) -> None: ...
 
 
 class Data(Protocol):
@@ -51,17 +69,23 @@ class Data(Protocol):
     def snapshots(self, volumes: Iterable[Volume]) -> AbstractContextManager[dict[str, str]]: ...
     def changed_since(self, paths: Iterable[str], since_s: float) -> bool: ...
     def paused(self, service: Service, most_s: int) -> AbstractContextManager[Callable[[], bool]]: ...
-    def check_present(self, service: Service) -> None: ...
+    def locked(self, service: Service) -> AbstractContextManager[None]: ...
+    def check_present(self, service: Service, mounts: Collection[str] = ()) -> None: ...
+    def mounts(self, service: Service) -> tuple[str, ...]: ...
+    def content(self, volume: Volume) -> Content: ...
     def too_large(self, path: str, most: int) -> bool: ...
     def file_system(self, path: str) -> str: ...
     def room_without(self, volumes: Sequence[Volume]) -> int: ...
     def await_room(self, path: str, size: int) -> None: ...
-    def clear(self, path: str) -> None: ...
+    def clear(self, volume: Volume) -> None: ...
+    def mark(self, service: Service, volumes: Iterable[Volume]) -> None: ...
+    def unmark(self, service: Service, volumes: Iterable[Volume]) -> None: ...
+    def download_place(self, volume: Volume) -> str: ...
     def room(self, path: str) -> int: ...
     def empty(self, path: str) -> str: ...
     def empty_or_new(self, path: str) -> None: ...
     def remove(self, path: str) -> None: ...
-    def exchange(self, path: str) -> None: ...
+    def exchange(self, volume: Volume, source: str) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +104,10 @@ class JobDependencies:
     write_record: Callable[[str, Record], None]
     cluster_files: tuple[str, ...] = ()
     """The inventory and the cluster's secrets, encrypted. Every version has them."""
+    read_places: Callable[[], Mapping[str, PlaceRecord]] = dict
+    write_place: Callable[[str, PlaceRecord], None] = lambda _place, _record: None
+    has_backups: Callable[[], bool] = lambda: False
+    """Whether any node is known to have made one. It counts while this node has noted no place."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +123,7 @@ class Result:
     """How much the repository grew."""
     note: str = ""
     failure: str = ""
+    doubts: tuple[str, ...] = ()
 
 
 class Job:
@@ -103,41 +132,65 @@ class Job:
 
     # ── backups ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def back_up(self, service: Service) -> Result:
-        """Make a version, and note it. A failure is a result too: the other services go on."""
+    @property
+    def place(self) -> str:
+        return self._backup.to
+
+    def back_up(self, service: Service, *, everything: bool = False) -> Result:
+        """Make a version, and note it. A failure is a result too: the other services go on. With `everything`, unchanged
+        files are read too."""
         node, began_s = self._node, self._node.now_s()
-        before = node.read_record(service.name)
         try:
-            result = self.store(service)
+            with node.data.locked(service):
+                node.data.check_present(service, node.read_record(service.name).mounts)
+                result = self._store(service, *(["--force"] if everything else []))
         except BackupError as error:
-            node.write_record(service.name, replace(before, failed_s=node.now_s(), failure=str(error)))
+            node.write_record(
+                service.name, replace(node.read_record(service.name), failed_s=node.now_s(), failure=str(error))
+            )
             return Result(service.name, node.now_s() - began_s, failure=str(error))
-        node.write_record(service.name, replace(before, backed_up_s=began_s, failed_s=0.0, failure=""))
+        record = replace(node.read_record(service.name), backed_up_s=began_s, failed_s=0.0, failure="")
+        node.write_record(service.name, replace(record, doubts=result.doubts, mounts=node.data.mounts(service)))
         return result
 
-    def store(self, service: Service, *tags: str) -> Result:
-        """Raises BackupError."""
-        node, began_s = self._node, self._node.now_s()
-        node.data.check_present(service)
+    def begin_repository(self) -> None:
+        """A user wants a new one where the earlier one has vanished. One that exists stays. Raises BackupError."""
+        if not self._exists():
+            self._node.restic.make()
+            self._node.write_place(self.place, PlaceRecord())
+
+    def _exists(self) -> bool:
         try:
-            before = self._versions([service])
+            self._node.restic.run("cat", "config")
         except NoRepositoryError:
-            node.restic.make()
-            before = ()
+            return False
+        return True
+
+    def _store(self, service: Service, *words: str) -> Result:
+        """`words` are for restic. Raises BackupError."""
+        node, began_s = self._node, self._node.now_s()
+        before = self.versions([service])
+        if self.place not in node.read_places() and not before:
+            self.begin_repository()
         number = max([len(before), *(version.number for version in before)]) + 1
         node.data.dump(service)
         paths = [volume.path for volume in service.volumes]
+        earlier = self._with_contents(before)
+        contents = tuple(compared(node.data.content(volume), earlier, began_s) for volume in service.volumes)
+        words = (*words, *(f"--exclude={content_pattern(content)}" for content in contents))
         summary: Message = {}
         vanished = False
         with node.data.snapshots(service.volumes) as shown:
             read_s = node.now_s()
             try:
-                summary = self._copy(service, paths, tags, number, shown=shown)
+                summary = self._copy(service, paths, words, number, shown=shown)
             except FilesVanishedError as error:
                 summary, vanished = error.args[1], True
         notes = []
         if vanished or node.data.changed_since([path for path in paths if path not in shown], read_s):
-            notes.append(self._copy_again(service, paths, tags, number + 1))
+            notes.append(self._copy_again(service, paths, [word for word in words if word != "--force"], number + 1))
+        if doubts := Version("", service.name, read_s, (), contents=contents).doubts:
+            notes.append(f"this version is marked: {', '.join(doubts)}. If data is missing, restore an earlier one")
         if before and before[-1].time_s > read_s + AHEAD_S:
             notes.append(f"the version before has a later date: the clock of {node.name} is wrong, or a clock was then")
         most = int(summary.get("total_bytes_processed", 0))
@@ -154,9 +207,28 @@ class Job:
             int(summary.get("files_new", 0)) + int(summary.get("files_changed", 0)),
             int(summary.get("data_added", 0)),
             note,
+            doubts=doubts,
         )
 
-    def _copy_again(self, service: Service, paths: Sequence[str], tags: Sequence[str], number: int) -> str:
+    def _with_contents(self, versions: Sequence[Version]) -> Sequence[Version]:
+        """If the last of them is from before 0.4.0, its files are counted now."""
+        if not versions or versions[-1].contents:
+            return versions
+        with suppress(BackupError):  # a damaged version must not keep a new one from being made
+            return [*versions[:-1], replace(versions[-1], contents=self.count(versions[-1]))]
+        return versions
+
+    def count(self, version: Version) -> tuple[Content, ...]:
+        """What each of its volumes has, by the repository. Raises BackupError."""
+        found = {path: [0, 0] for path in version.data_paths}
+        for entry in self._node.restic.lines("ls", version.id):
+            for path, sums in found.items():
+                if entry.get("path", "").startswith(f"{path}/") and entry["type"] != "dir":
+                    sums[0] += 1
+                    sums[1] += entry.get("size", 0)
+        return tuple(Content(path, files, size) for path, (files, size) in found.items())
+
+    def _copy_again(self, service: Service, paths: Sequence[str], words: Sequence[str], number: int) -> str:
         """Files changed while they were read: read these again while the service pauses. Returns what to know about it."""
         moving = (
             "some files changed while they were read. If that is a database, give the service a dump (docs/guides/backup.md)"
@@ -165,7 +237,7 @@ class Job:
             if not is_paused():
                 return moving
             try:
-                self._copy(service, paths, tags, number, most_s=PAUSE_S - 2)
+                self._copy(service, paths, words, number, most_s=PAUSE_S - 2)
             except BackupError:
                 return moving
             return "" if is_paused() else moving
@@ -174,7 +246,7 @@ class Job:
         self,
         service: Service,
         paths: Sequence[str],
-        tags: Sequence[str],
+        more: Sequence[str],
         number: int,
         *,
         shown: Mapping[str, str] | None = None,
@@ -187,13 +259,20 @@ class Job:
         words = (
             "backup",
             f"--host={self.host(service)}",
-            *self._tags(service.name, *tags),
+            f"--tag={TAG}",
+            f"--tag={service.name}",
+            *more,
             *unwanted,
             f"--exclude={NUMBER}{number}",
             *paths,
             *self._node.cluster_files,
         )
-        found = self._node.restic.run(*words, shown=shown, heard=heard, most_s=most_s)
+        try:
+            found = self._node.restic.run(*words, shown=shown, heard=heard, most_s=most_s)
+        except IncompleteVersionError as error:
+            if error.version:
+                self._node.restic.run("tag", f"--add={INCOMPLETE}", error.version)
+            raise
         return next((one for one in found if isinstance(one, dict) and one.get("message_type") == "summary"), {})
 
     def forget(self) -> None:
@@ -211,10 +290,6 @@ class Job:
         if unwanted:
             restic.run("forget", "--prune", *sorted(unwanted))
 
-    @staticmethod
-    def _tags(*tags: str) -> tuple[str, ...]:
-        return tuple(f"--tag={tag}" for tag in (TAG, *tags))
-
     def host(self, service: Service) -> str:
         return self._node.cluster if service.run is Run.ONCE else self._node.name
 
@@ -222,24 +297,48 @@ class Job:
 
     def versions(self, services: Iterable[Service]) -> tuple[Version, ...]:
         """Those of each service in the order in which they were made. Raises BackupError."""
-        try:
-            return self._versions(services)
-        except NoRepositoryError:
-            return ()
-
-    def _versions(self, services: Iterable[Service]) -> tuple[Version, ...]:
         lines = self._lines()
         return tuple(version for service in services for version in lines.get((self.host(service), service.name), ()))
 
-    def _lines(self) -> dict[tuple[str, str], tuple[Version, ...]]:
-        """All versions, by host and service."""
-        found: dict[tuple[str, str], list[Message]] = {}
-        for snapshots in self._node.restic.run("snapshots", f"--tag={TAG}"):
-            for one in snapshots:
-                name = next((tag for tag in one["tags"] if tag not in (TAG, BEFORE_RESTORE)), "")
-                found.setdefault((one["hostname"], name), []).append(one)
-        return {key: read_versions(own, self._node.now_s()) for key, own in found.items()}
+    def all_versions(self) -> list[Version]:
+        return [version for line in self._lines().values() for version in line]
 
-    def keep(self, service: Service) -> None:
-        """Make a version of the data that will be replaced, while the service is stopped. Raises BackupError."""
-        self.store(replace(service, dump=""), BEFORE_RESTORE)
+    def by_name(self, services: Collection[Service], nodes: Collection[str]) -> dict[str, tuple[Version, ...]]:
+        """The versions of these services, and those under names that none of them has any more. If the host of these is
+        another one, or the name is in use again, they are called `HOST/NAME`. Raises BackupError."""
+        node, hosts = self._node, {service.name: self.host(service) for service in services}
+        lines, found = self._lines(), {}
+        for (host, name), line in sorted(lines.items()):
+            if host in nodes and host not in (node.name, node.cluster):
+                continue  # that node lists them
+            usual = hosts.get(name, node.cluster if (node.cluster, name) in lines else node.name)
+            called = name if host == usual else f"{host}/{name}"
+            found[called] = tuple(replace(version, service=called) for version in line)
+        return found
+
+    def _lines(self) -> dict[tuple[str, str], tuple[Version, ...]]:
+        """All versions, by host and service. Raises BackupError if the repository has vanished."""
+        node, places = self._node, self._node.read_places()
+        try:
+            answers = node.restic.run("snapshots", f"--tag={TAG}")
+        except NoRepositoryError as error:
+            if self.place not in places and (places or not node.has_backups()):
+                return {}
+            mend = "Bring it back, or begin an empty one with picluster backup --new-repository"
+            raise BackupError(f"the repository at {self.place} has vanished, with all its versions. {mend}") from error
+        if self.place not in places:
+            node.write_place(self.place, PlaceRecord())
+        found: dict[tuple[str, str], list[Message]] = {}
+        for snapshots in answers:
+            for snapshot in filter(name_of, snapshots):
+                found.setdefault((snapshot["hostname"], name_of(snapshot)), []).append(snapshot)
+        return {key: read_versions(own, node.now_s()) for key, own in found.items()}
+
+    def keep(self, service: Service) -> str:
+        """Make a version of the data that will be replaced, while the service is stopped. Returns what could not be read.
+        Raises BackupError."""
+        try:
+            self._store(replace(service, dump=""), f"--tag={BEFORE_RESTORE}")
+        except IncompleteVersionError as error:
+            return str(error)
+        return ""

@@ -15,6 +15,7 @@ __all__ = [
     "HOME",
     "KEY",
     "KNOWN_HOSTS",
+    "MOST_PARTS",
     "PASSWORD",
     "REPOSITORY",
     "SERVICE",
@@ -27,9 +28,10 @@ FILES = "/etc/picluster/backup"
 PASSWORD, KEY, KNOWN_HOSTS, ENVIRONMENT = (f"{FILES}/{name}" for name in ("password", "key", "known_hosts", "environment"))
 CLUSTER_FILES = f"{FILES}/cluster.enc"
 """The inventory and the cluster's secrets, encrypted: this file, and more with `.1`, `.2` after it if they are long."""
+MOST_PARTS = 8
 CACHE = "/var/cache/picluster-backup"
 FETCHED = ".picluster-restore"
-"""In each volume: where an older version is put together, on the same file system."""
+"""Where an older version is put together: beside a volume or in it, on the same file system."""
 SPARE = f"{CACHE}/rehearsal"
 """Restored data for a second copy of a service."""
 SERVICE, TIMER = "picluster-backup.service", "picluster-backup.timer"

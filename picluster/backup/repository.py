@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from picluster.backup.places import ACCOUNT, KEY, KNOWN_HOSTS, REPOSITORY
 from picluster.core.model.backup import Backup
 from picluster.core.model.inventory import Inventory
-from picluster.errors import BackupError, NoRepositoryError, RepositoryBusyError
+from picluster.errors import BackupError, DamagedRepositoryError, NoRepositoryError, RepositoryBusyError
 
 __all__ = ["ANSWER_S", "FOLDER", "TAG", "Repository", "error_of", "forgetting", "repository_of", "variables"]
 
@@ -37,6 +37,12 @@ ERRORS = (
         NoRepositoryError,
         "{place} has no backups yet",
         "picluster backup makes the first one",
+    ),
+    (
+        "config or key .* is damaged",
+        BackupError,
+        "the key of the repository at {place} is damaged, so nothing in it can be read",
+        "Move its directory aside, then run picluster backup --new-repository",
     ),
     (
         r"\(40[13]\)|Unauthorized|Forbidden|Access ?Denied",
@@ -71,6 +77,13 @@ ERRORS = (
         "{place} does not answer",
         "Check that it is on, then run picluster backup",
     ),
+    (
+        "repository contains errors|LoadIndex returned errors|invalid data returned|ciphertext verification failed"
+        "|not found in (the )?(index|repository)|blob .*not found|wrong hash|hash mismatch",
+        DamagedRepositoryError,
+        "the repository at {place} is damaged",
+        "Check that disk or card, then run picluster backup --repair",
+    ),
 )
 
 
@@ -82,8 +95,11 @@ class Repository:
     options: tuple[str, ...] = ()
 
 
-def repository_of(backup: Backup, inventory: Inventory, address: Callable[[str], str], environment: str) -> Repository:
-    """`address` finds that of a node; `environment` is the text of the user's file with credentials."""
+def repository_of(
+    backup: Backup, inventory: Inventory, address: Callable[[str], str], environment: str, *, own_url: bool = True
+) -> Repository:
+    """`address` finds that of a node; `environment` is the text of the user's file with credentials. With `own_url`, a
+    RESTIC_REPOSITORY in it means this place."""
     node = inventory.node(backup.node)
     if node is not None:
         login = (
@@ -91,7 +107,8 @@ def repository_of(backup: Backup, inventory: Inventory, address: Callable[[str],
         )
         found = {"RESTIC_REPOSITORY": f"sftp:{ACCOUNT}@{node.name}:{REPOSITORY}"}
         return Repository(node.name, found, ("-o", f"sftp.command={SSH} {login} -s sftp"))
-    found = {"RESTIC_REPOSITORY": f"{backup.path}/{FOLDER}" if backup.path else backup.to, **variables(environment)}
+    named, given = {"RESTIC_REPOSITORY": f"{backup.path}/{FOLDER}" if backup.path else backup.to}, variables(environment)
+    found = named | given if own_url else given | named
     options: tuple[str, ...] = ()
     if there := SFTP.match(found["RESTIC_REPOSITORY"]):
         # What goes there is encrypted, so the first host key that is seen may be trusted.
@@ -128,11 +145,19 @@ def _lines(said: str) -> list[str]:
     return lines
 
 
+def _is_fault(line: str) -> bool:
+    """restic also names files that only an interrupted backup or an early release has left."""
+    return not re.search("not referenced in any index|contained in several indexes|contains a mix", line)
+
+
 def error_of(said: str, place: str) -> BackupError:
     """What restic's last words mean, and what to do."""
     lines = _lines(said)
     for pattern, kind, wrong, mend in ERRORS:
         for line in lines:
             if re.search(pattern, line, re.IGNORECASE):
-                return kind(f"{wrong.format(place=place)} ({line.removeprefix('Fatal: ')}). {mend}")
+                error = kind(f"{wrong.format(place=place)} ({line.removeprefix('Fatal: ')}). {mend}")
+                if isinstance(error, DamagedRepositoryError):
+                    error.files = frozenset(re.findall(r"\b[0-9a-f]{64}\b", "\n".join(filter(_is_fault, lines))))
+                return error
     return BackupError(f"restic failed at {place}: {'; '.join(lines[-3:]) or 'it said nothing'}")

@@ -1,22 +1,23 @@
 """Brings the files of a version back: where they fit, and in which order. `restore` and `rehearse` both go this way.
 
-Where there is room for both, the version is fetched beside the present data while the service runs. Otherwise the present
-data has to go first, after both it and the version have been read back from the repository.
+Where there is room for both, the version is fetched beside the present data. Otherwise the present data has to go first,
+after both it and the version have been read back from the repository. The volumes are marked from before their first change
+until all of them are complete, so that half of a restore is never taken for data.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
 from picluster.backup.job import Job, JobDependencies
-from picluster.backup.places import FETCHED
 from picluster.backup.versions import Version
+from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.services import Service
 from picluster.errors import BackupError, DoesNotFitError
 
-__all__ = ["Plan", "Restoring"]
+__all__ = ["Plan", "Restoring", "targets_of"]
 
 BLOCK = 4_096
 ROOM_SHARE = 0.9
@@ -25,7 +26,7 @@ ROOM_SHARE = 0.9
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What a version needs, by the path of each volume."""
+    """What a version needs, by the paths that its volumes had."""
 
     version: Version
     bytes: Mapping[str, int]
@@ -33,6 +34,34 @@ class Plan:
     """Files that only fit with holes where they have zeros."""
     beside: bool = True
     """Whether it fits beside what is there."""
+    targets: Mapping[str, Volume] = field(default_factory=dict)
+    """The volumes that get the data."""
+
+
+def targets_of(service: Service, version: Version, into: Mapping[str, str] | None = None) -> dict[str, Volume]:
+    """The volume that gets each path of the version: the one with that path, or the only one there is. `into` names volumes
+    by path; an empty name leaves a path out. Raises DoesNotFitError."""
+    named, paths, into = {volume.name: volume for volume in service.volumes}, version.data_paths, into or {}
+    for path, name in into.items():
+        if path not in paths:
+            raise DoesNotFitError(f"this version has no {path}, only {' and '.join(paths)}")
+        if name and name not in named:
+            raise DoesNotFitError(f"{service.name} has no volume {name}, only {' and '.join(named)}")
+    found = {path: named[name] for path, name in into.items() if name}
+    if len(set(found.values())) < len(found):
+        raise DoesNotFitError("two paths cannot go into one volume. Extract one of them with --to DIR")
+    free = [volume for volume in service.volumes if volume not in found.values()]
+    found |= {volume.path: volume for volume in free if volume.path in paths and volume.path not in into}
+    left = [path for path in paths if path not in found and path not in into]
+    free = [volume for volume in free if volume not in found.values()]
+    if left and len(paths) == len(named) == 1:
+        return {left[0]: free[0]}
+    if left and free:
+        mend = f"Name its volume with --into {left[0]}={free[0].name}, or leave it out with --into {left[0]}="
+        raise DoesNotFitError(f"this version has {left[0]}, which is no volume of {service.name} any more. {mend}")
+    if not found:
+        raise DoesNotFitError(f"nothing of this version goes into a volume of {service.name}. Extract it with --to DIR")
+    return found
 
 
 class Restoring:
@@ -41,59 +70,68 @@ class Restoring:
     def __init__(self, node: JobDependencies, job: Job) -> None:
         self._restic, self._data, self._job = node.restic, node.data, job
 
-    def plan(self, service: Service, version: Version) -> Plan:
+    def plan(self, service: Service, version: Version, into: Mapping[str, str] | None = None) -> Plan:
         """How the version gets into the service's volumes. Changes nothing."""
-        places = {volume.path: volume.path for volume in service.volumes}
-        for path in places.keys() - version.paths:
-            raise DoesNotFitError(f"this version has no {path}. It is from before the volume got its name; see restore --to")
-        plan = self._measured(version, places)
+        targets = targets_of(service, version, into)
+        plan = replace(self._measured(version, {path: volume.path for path, volume in targets.items()}), targets=targets)
         if not plan.beside:
             self._check_emptied(service, plan, "this version")
         return plan
 
-    def extract(self, service: Service, version: Version, target: str) -> None:
-        """Write the version's files below `target`, which exists."""
-        plan = self._measured(version, {volume.path: target for volume in service.volumes if volume.path in version.paths})
+    def is_out_of_reach(self, plan: Plan) -> bool:
+        """Whether it can be fetched while the service runs."""
+        return not any(is_within(self._data.download_place(volume), volume.path) for volume in plan.targets.values())
+
+    def extract(self, version: Version, target: str) -> int:
+        """Write the version's files below `target`, which exists, at the paths that they had. Returns how many they are."""
+        plan = self._measured(version, dict.fromkeys(version.data_paths, target))
         if not plan.beside:
             wrong = f"{target} has {_mb(self._data.room(target))} free, and the data needs {_mb(sum(plan.bytes.values()))}"
             raise BackupError(f"{wrong}. Free space there, or name a larger disk")
         for path in plan.bytes:
             self._write(plan, path, target)
+        return sum(self._data.content(Volume("", f"{target}{path}", ())).files for path in plan.bytes)
 
     def fetch(self, plan: Plan) -> None:
-        """Put the version into its volumes, in a directory of its own."""
+        """Download the version to the file systems of its volumes."""
         try:
-            for path in plan.bytes:
-                self._write(plan, path, self._data.empty(f"{path}/{FETCHED}"))
+            for path, volume in plan.targets.items():
+                self._write(plan, path, self._data.empty(self._data.download_place(volume)))
         except BackupError:
-            self.discard(plan)
+            self.discard(plan.targets.values())
             raise
 
-    def discard(self, plan: Plan) -> None:
-        for path in plan.bytes:
-            self._data.remove(f"{path}/{FETCHED}")
+    def discard(self, volumes: Iterable[Volume], *, in_use: bool = False) -> None:
+        """Delete downloads. If a service may run, only those that are out of its reach."""
+        for volume in volumes:
+            if not is_within(place := self._data.download_place(volume), volume.path) or not in_use:
+                self._data.remove(place)
 
-    def exchange(self, plan: Plan) -> None:
+    def exchange(self, service: Service, plan: Plan) -> None:
         """Replace the present data by the fetched version."""
-        for path in plan.bytes:
-            self._data.exchange(path)
+        self._data.mark(service, plan.targets.values())
+        for path, volume in plan.targets.items():
+            self._data.exchange(volume, path)
+        self._data.unmark(service, plan.targets.values())
 
-    def way_back(self, service: Service) -> Plan:
+    def way_back(self, service: Service, plan: Plan) -> Plan:
         """Before the present data is deleted: its version, which `Job.keep` has just made, can be read and fits."""
-        plan = self._read(self._job.versions([service])[-1], [volume.path for volume in service.volumes])
-        self._check_emptied(service, plan, "the present data, if it had to come back,")
-        return plan
+        targets = {volume.path: volume for volume in plan.targets.values()}
+        back = replace(self._read(self._job.versions([service])[-1], list(targets)), targets=targets)
+        self._check_emptied(service, back, "the present data, if it had to come back,")
+        return back
 
-    def clear(self, plan: Plan) -> None:
-        for path in plan.bytes:
-            self._data.clear(path)
+    def clear(self, service: Service, plan: Plan) -> None:
+        self._data.mark(service, plan.targets.values())
+        for volume in plan.targets.values():
+            self._data.clear(volume)
 
-    def refill(self, plan: Plan) -> None:
+    def refill(self, service: Service, plan: Plan) -> None:
         """After `clear`."""
-        for path, size in plan.bytes.items():
-            self._data.await_room(path, size)
+        for path, volume in plan.targets.items():
+            self._data.await_room(volume.path, plan.bytes[path])
         self.fetch(plan)
-        self.exchange(plan)
+        self.exchange(service, plan)
 
     def _measured(self, version: Version, places: Mapping[str, str]) -> Plan:
         """`places`: where the files of each volume go. The data itself is only read where its length does not fit."""
@@ -121,10 +159,11 @@ class Restoring:
         )
 
     def _check_emptied(self, service: Service, plan: Plan, what: str) -> None:
-        for paths in self._by_file_system({path: path for path in plan.bytes}):
-            room = self._data.room_without([volume for volume in service.volumes if volume.path in paths])
-            if (size := sum(plan.bytes[path] for path in paths)) > room:
-                wrong = f"{what} needs {_mb(size)} in {' and '.join(paths)}, where {_mb(room)} would be free"
+        for paths in self._by_file_system({path: volume.path for path, volume in plan.targets.items()}):
+            volumes = [plan.targets[path] for path in paths]
+            if (size := sum(plan.bytes[path] for path in paths)) > (room := self._data.room_without(volumes)):
+                where = " and ".join(volume.path for volume in volumes)
+                wrong = f"{what} needs {_mb(size)} in {where}, where {_mb(room)} would be free"
                 elsewhere = f"picluster restore {service.name} --to DIR"
                 raise DoesNotFitError(f"{wrong}. Make more room there (size_mb), or extract it elsewhere: {elsewhere}")
 

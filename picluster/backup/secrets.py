@@ -13,15 +13,19 @@ import io
 import tarfile
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from os.path import normpath
 from pathlib import Path
 
+from picluster.backup.places import MOST_PARTS
 from picluster.core.model.encoding import decode
 from picluster.core.model.inventory import Inventory
 from picluster.core.portable.host import WINDOWS
 from picluster.core.portable.permissions import require_private
 from picluster.errors import PiclusterError
+from picluster.inventory.apps import apps_of
 from picluster.provision.node_context import BackupMaterial
 from picluster.provision.secrets import KeyMaker, Secrets
+from picluster.provision.steps import SMALL_BYTES
 from picluster.provision.trust.known_hosts import KnownHosts
 
 __all__ = ["Makers", "backup_material"]
@@ -53,12 +57,18 @@ def backup_material(inventory: Inventory, path: Path, secrets: Secrets, makers: 
             raise PiclusterError(f"{place / 'password'} has {len(words)} words, expected the two that picluster wrote there")
         environment = _read(place / "environment") if (place / "environment").exists() else ""
         _check_environment(place / "environment", environment)
+        cluster = makers.encrypt(_archive(inventory, path, secrets), " ".join(words))
+        if len(cluster) > MOST_PARTS * SMALL_BYTES:
+            largest = max(_entries(inventory, path, secrets).values(), key=lambda file: file.stat().st_size)
+            wrong = f"the inventory, its files and its secrets take {len(cluster) // 1024} KiB in a backup"
+            most = f"at most {MOST_PARTS * SMALL_BYTES // 1024} KiB fit"
+            raise PiclusterError(f"{wrong}, and {most}. Move large files elsewhere, such as {largest}")
         return BackupMaterial(
             password=f"{words[0]}\n".encode(),
             key=_read(place / "key").encode(),
             public_key=_read(Path(f"{place / 'key'}.pub")).strip(),
             environment=environment.encode(),
-            cluster=makers.encrypt(_archive(inventory, path, secrets), " ".join(words)),
+            cluster=cluster,
             host_keys=lambda node: _host_keys(secrets, node),
         )
     except OSError as error:
@@ -103,12 +113,27 @@ def _archive(inventory: Inventory, path: Path, secrets: Secrets) -> bytes:
     """The inventory, its secrets, and the files that it names, as a tar file that only depends on their content."""
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w") as archive:
-        for file in _files(inventory, path, secrets):
-            entry = tarfile.TarInfo(file.relative_to(path.parent).as_posix())
+        for name, file in _entries(inventory, path, secrets).items():
+            entry = tarfile.TarInfo(name)
             entry.size, entry.mode = file.stat().st_size, file.stat().st_mode & (0o700 if WINDOWS else 0o777)
             with file.open("rb") as content:
                 archive.addfile(entry, content)
     return gzip.compress(packed.getvalue(), mtime=0)
+
+
+def _entries(inventory: Inventory, path: Path, secrets: Secrets) -> dict[str, Path]:
+    """The files by their names in the archive, with Compose files and what they read. Those outside the inventory's folder
+    have their whole path below `outside`, since tar extracts no name with `..`."""
+    folder, found = path.parent.resolve(), {}
+    sources = (Path(source) for app in apps_of(inventory).values() for source in app.sources)
+    own = (
+        folder / file.relative_to(path.parent) if file.is_relative_to(path.parent) else file
+        for file in _files(inventory, path, secrets)
+    )
+    for file in (Path(normpath(file)) for file in (*own, *sources)):
+        name = file.relative_to(folder) if file.is_relative_to(folder) else Path("outside", *file.parts[1:])
+        found[name.as_posix()] = file
+    return found
 
 
 def _files(inventory: Inventory, path: Path, secrets: Secrets) -> Iterator[Path]:

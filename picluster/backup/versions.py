@@ -6,26 +6,54 @@ order; its date is believed where it agrees with that order.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
+from urllib.parse import quote, unquote
 
+from picluster.backup.places import CLUSTER_FILES
 from picluster.backup.repository import TAG, UNDO_DAYS
+from picluster.core.model.serialization import plain, rebuilt
 from picluster.errors import BackupError
 
 __all__ = [
     "AHEAD_S",
+    "ALSO",
+    "DAMAGED",
+    "INCOMPLETE",
     "NUMBER",
+    "Content",
+    "PlaceRecord",
     "Record",
     "Version",
     "chosen",
+    "compared",
+    "content_pattern",
     "late_count",
+    "name_of",
     "newest_record",
     "ordered",
     "protected",
+    "read_records",
     "read_versions",
 ]
+
+
+@dataclass(frozen=True, slots=True)
+class Content:
+    """What a volume had when a version was made."""
+
+    path: str
+    files: int = 0
+    bytes: int = 0
+    identity: str = ""
+    """Of a copied volume's data. It changes when the volume is started empty. Empty: unknown."""
+    smaller: bool = False
+    """Whether it has much less than the versions before."""
+    begun_anew: bool = False
+    """Whether the versions before have data of another identity."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +68,43 @@ class Version:
     number: int = 0
     """Counts the versions of the service; 0 for those of 0.2.0."""
     wrong_date: bool = False
+    contents: tuple[Content, ...] = ()
+    """Empty before 0.4.0."""
+    incomplete: bool = False
+    """Whether it lacks files that could not be read."""
+    damaged: bool = False
+    """Whether the repository has lost some of it."""
+
+    @property
+    def data_paths(self) -> tuple[str, ...]:
+        """Where its volumes were."""
+        return tuple(path for path in self.paths if not path.startswith(CLUSTER_FILES))
+
+    @property
+    def doubts(self) -> tuple[str, ...]:
+        """Why it may not be the data that its owner wants back, for people."""
+        found = {
+            "damaged": self.damaged,
+            "incomplete": self.incomplete,
+            "much smaller than before": any(content.smaller for content in self.contents),
+            "after an empty start": any(content.begun_anew for content in self.contents),
+        }
+        return tuple(words for words, applies in found.items() if applies)
+
+    @property
+    def marks(self) -> tuple[str, ...]:
+        return (*(["before a restore"] if self.before_restore else []), *self.doubts)
+
+
+@dataclass(frozen=True, slots=True)
+class PlaceRecord:
+    """What a node noted of a place where it has seen a repository. 0: never."""
+
+    checked_s: float = 0.0
+    share: int = 0
+    """How many shares of its data were read."""
+    damage: str = ""
+    """What is wrong with it, and the cure, as a sentence."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,9 +119,22 @@ class Record:
     rehearsal: str = ""
     """What came of the last rehearsal, as a sentence."""
     rehearsed_well: bool = False
+    doubts: tuple[str, ...] = ()
+    """Those of the last version."""
+    mounts: tuple[str, ...] = ()
+    """Where the file systems of its uncopied volumes were mounted at the last backup."""
 
 
+ALSO = "+also"
+"""After a service's name, for its record of the second place."""
 BEFORE_RESTORE = "before-restore"
+INCOMPLETE, DAMAGED = "picluster:incomplete", "picluster:damaged"
+"""Tags that are added to a version afterwards. No service's name has a colon."""
+CONTENTS = "/.picluster-contents-"
+"""Stored like `NUMBER`, with JSON after it."""
+COMPARED_S = 14 * 86_400
+"""A loss of data is marked for so long: it may take a holiday until somebody notices it."""
+LEAST_LOSS = 1_000_000
 NUMBER = "/.picluster-version-"
 """With the number after it, a pattern that restic is told to exclude, and stores with the snapshot. A tag would put each
 version into a group of its own, from which nothing is ever deleted."""
@@ -65,17 +143,52 @@ AHEAD_S = 3_600.0
 UNDO_S = UNDO_DAYS * 86_400.0
 
 
+def name_of(snapshot: Mapping[str, Any]) -> str:
+    """The service that a snapshot of restic belongs to."""
+    return next((tag for tag in snapshot.get("tags") or () if tag not in (TAG, BEFORE_RESTORE) and ":" not in tag), "")
+
+
 def read_versions(snapshots: Iterable[Mapping[str, Any]], now_s: float) -> tuple[Version, ...]:
     """From `restic snapshots --json` of one service and host, the oldest first."""
     found = []
-    for one in snapshots:
-        tags = [tag for tag in one.get("tags") or () if tag not in (TAG, BEFORE_RESTORE)]
-        numbers = [int(word.removeprefix(NUMBER)) for word in one.get("excludes") or () if word.startswith(NUMBER)]
-        if tags:
-            time_s = datetime.fromisoformat(one["time"]).timestamp()
-            about = (tuple(one["paths"]), BEFORE_RESTORE in one["tags"], max(numbers, default=0))
-            found.append(Version(one["id"], tags[0], time_s, *about))
+    for snapshot in filter(name_of, snapshots):
+        tags, patterns = snapshot["tags"], snapshot.get("excludes") or ()
+        numbers = [int(word.removeprefix(NUMBER)) for word in patterns if word.startswith(NUMBER)]
+        noted = [json.loads(unquote(word.removeprefix(CONTENTS))) for word in patterns if word.startswith(CONTENTS)]
+        version = Version(
+            snapshot["id"],
+            name_of(snapshot),
+            datetime.fromisoformat(snapshot["time"]).timestamp(),
+            tuple(snapshot["paths"]),
+            BEFORE_RESTORE in tags,
+            max(numbers, default=0),
+            contents=tuple(rebuilt(Content, words) for words in noted),
+            incomplete=INCOMPLETE in tags,
+            damaged=DAMAGED in tags,
+        )
+        found.append(version)
     return ordered(found, now_s)
+
+
+def content_pattern(content: Content) -> str:
+    return CONTENTS + quote(json.dumps(plain(content), separators=(",", ":")), safe=":,")
+
+
+def compared(content: Content, before: Sequence[Version], now_s: float) -> Content:
+    """With its marks, from a comparison with these ordered versions: the recent ones since the last restore."""
+    restored = max((place for place, version in enumerate(before) if version.before_restore), default=-1)
+    since = before[restored + 1 :]
+    recent = [version for version in since if version.time_s > now_s - COMPARED_S]
+    recent += [version for version in since[-1:] if not version.doubts]
+    earlier = [other for version in recent for other in version.contents if other.path == content.path]
+    return replace(
+        content,
+        smaller=any(
+            (other.files and not content.files) or other.bytes - content.bytes > max(content.bytes, LEAST_LOSS)
+            for other in earlier
+        ),
+        begun_anew=any(other.identity not in ("", content.identity) for other in earlier if content.identity),
+    )
 
 
 def ordered(versions: Iterable[Version], now_s: float) -> tuple[Version, ...]:
@@ -118,7 +231,8 @@ def protected(versions: Sequence[Version], days: int) -> set[str]:
     believed = [version for version in versions if not version.wrong_date]
     if len(believed) > 1 and believed[-1].time_s - believed[-2].time_s > UNDO_S:
         recent += [one for one in believed if one.time_s >= believed[-2].time_s - UNDO_S]
-    return {one.id for one in (*recent, *versions[-1:])}
+    sound = [version for version in versions if not version.marks]
+    return {one.id for one in (*recent, *versions[-1:], *sound[-1:])}
 
 
 def chosen(versions: Iterable[Version], service: str, until_s: float | None = None) -> Version:
@@ -137,6 +251,16 @@ def chosen(versions: Iterable[Version], service: str, until_s: float | None = No
     raise BackupError(f"there is no version of {service} from then; the oldest one is of {oldest:%Y-%m-%d %H:%M}")
 
 
+def read_records(content: bytes) -> tuple[dict[str, Record], dict[str, PlaceRecord]]:
+    """A node's file, by service and by place. The keys of places begin with `@`."""
+    try:
+        found = json.loads(content).items()
+        services = {name: rebuilt(Record, words) for name, words in found if not name.startswith("@")}
+        return services, {name[1:]: rebuilt(PlaceRecord, words) for name, words in found if name.startswith("@")}
+    except (ValueError, TypeError, AttributeError):
+        return {}, {}
+
+
 def newest_record(records: Mapping[str, Record], now_s: float, holders: Collection[str] = ()) -> Record:
     """What several nodes know of one service, since it may have moved. A date in the future counts for nothing, and no date
     hides a failure on one of the `holders`, which have the data now."""
@@ -150,4 +274,5 @@ def newest_record(records: Mapping[str, Record], now_s: float, holders: Collecti
     latest = max(failed, key=lambda one: past(one.failed_s), default=Record())
     rehearsed = max(all_records, key=lambda one: (past(one.rehearsed_s), one.rehearsed_s))
     backed_up_s = backed_up_s or max(one.backed_up_s for one in all_records)
-    return replace(rehearsed, backed_up_s=backed_up_s, failed_s=latest.failed_s, failure=latest.failure)
+    doubts = max(all_records, key=lambda record: past(record.backed_up_s)).doubts
+    return replace(rehearsed, backed_up_s=backed_up_s, failed_s=latest.failed_s, failure=latest.failure, doubts=doubts)

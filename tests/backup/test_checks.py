@@ -25,7 +25,7 @@ volumes = ["home"]
 NOW_S, DAY_S = 2e9, 86_400.0
 
 
-def told(record=None, backup='[backup]\nto = "pi2"\n'):
+def told(record=None, backup='[backup]\nto = "pi2"\nalso = "/mnt/usb"\n'):
     """The findings, with what two nodes noted: the second one nothing."""
     files = {} if record is None else {RECORDS: a_file(json.dumps({"home": plain(record)}))}
     facts = replace(BOOKWORM, clock_s=NOW_S, files=files)
@@ -59,3 +59,15 @@ def test_without_a_section_there_is_a_hint():
 
 def test_a_backup_beside_the_data_is_none():
     assert any("If that card fails" in words for _, words, _ in told(backup='[backup]\nto = "pi1"\n'))
+
+
+def test_damage_and_marks_are_told():
+    noted = {"home": plain(Record(NOW_S, doubts=("incomplete",))), "@pi2": {"damage": "pi2 is damaged. Repair it"}}
+    facts = replace(BOOKWORM, clock_s=NOW_S, files={RECORDS: a_file(json.dumps(noted))})
+    found = look(Evidence([ExaminedNode("pi1", facts)], load(f'{INVENTORY}{DATA}[backup]\nto = "pi2"\n', "home.toml")))
+    warnings = [finding.seen for finding in found if finding.verdict is Verdict.WARNING]
+    assert warnings == ["pi2 is damaged", "the last backup of home is marked: incomplete"]
+
+
+def test_it_says_when_every_copy_is_in_the_same_pis():
+    assert "every backup is in these Pis" in told(backup='[backup]\nto = "pi2"\n')[0][1]

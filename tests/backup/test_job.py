@@ -5,6 +5,7 @@ import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 
 import pytest
 
@@ -20,6 +21,7 @@ from picluster.core.model.services import Run, Service
 from picluster.errors import BackupError
 from tests.needs import need
 from tests.patience import until
+from tests.support.restic_keys import make_repository
 
 COMPLETE = 64
 """Digits in the name of a lock that is written completely."""
@@ -44,7 +46,8 @@ class Desk:
         self.data.mkdir(parents=True)
         (place / "password").write_text("word\n")
         self.service = Service("home", "home.service", Run.ONCE, "web", volumes=(Volume("home", str(self.data), ("pi1",)),))
-        self.files = Unpausable(place / "volumes")
+        self.files = Unpausable(place / "volumes", place / "locks", fstab=str(place / "fstab"))
+        self.places = {}
         self.job = self.job_at(place / "repository")
 
     def job_at(self, repository, node="pi1", password="password"):  # noqa: S107  the name of a file
@@ -55,23 +58,24 @@ class Desk:
         )
         read, write = lambda name: self.records.get(name, Record()), self.records.__setitem__
         outside = JobDependencies(node, "cluster", restic, self.files, time.time, lambda *_: None, read, write)
+        outside = replace(outside, read_places=lambda: self.places, write_place=self.places.__setitem__)
         return Job(outside, Backup("pi3"))
 
     @property
     def restoring(self):
         return Restoring(self.job._node, self.job)
 
-    def restore(self, version):
-        plan = self.restoring.plan(self.service, version)
+    def restore(self, version, into=None):
+        plan = self.restoring.plan(self.service, version, into)
         if plan.beside:
             self.restoring.fetch(plan)
         self.job.keep(self.service)
         if plan.beside:
-            self.restoring.exchange(plan)
+            self.restoring.exchange(self.service, plan)
         else:
-            self.restoring.way_back(self.service)
-            self.restoring.clear(plan)
-            self.restoring.refill(plan)
+            self.restoring.way_back(self.service, plan)
+            self.restoring.clear(self.service, plan)
+            self.restoring.refill(self.service, plan)
         return plan
 
     def content(self):
@@ -82,9 +86,16 @@ class Desk:
 
 
 @pytest.fixture
-def desk(tmp_path):
+def new_desk(tmp_path):
+    """The first backup has to make the repository."""
     need("restic")
     return Desk(tmp_path)
+
+
+@pytest.fixture
+def desk(new_desk):
+    make_repository(new_desk.place / "repository", "word")
+    return new_desk
 
 
 def test_a_restore_brings_back_every_byte_and_a_second_one_undoes_it(desk):
@@ -131,7 +142,7 @@ def test_files_that_change_meanwhile_are_read_again_while_the_service_pauses(des
     assert (result.failure, result.note, desk.files.pauses) == ("", "", 1)
     newest = desk.job.versions([desk.service])[-1]
     (desk.place / "out").mkdir()
-    desk.restoring.extract(desk.service, newest, str(desk.place / "out"))
+    desk.restoring.extract(newest, str(desk.place / "out"))
     assert (desk.place / f"out{desk.data}/file").read_text() == "two"
 
 
@@ -154,17 +165,17 @@ def test_old_versions_are_deleted(desk):
     assert len(desk.job.versions([desk.service])) == 3, "all of the last days stay"
 
 
-def test_another_password_is_named(desk):
-    assert not desk.job.back_up(desk.service).failure
-    (desk.place / "other").write_text("other\n")
-    result = desk.job_at(desk.place / "repository", password="other").back_up(desk.service)
+def test_another_password_is_named(new_desk):
+    assert not new_desk.job.back_up(new_desk.service).failure
+    (new_desk.place / "other").write_text("other\n")
+    result = new_desk.job_at(new_desk.place / "repository", password="other").back_up(new_desk.service)
     assert "was made with another password" in result.failure
-    assert desk.records["home"].failure == result.failure
-    assert desk.records["home"].backed_up_s > 0, "the last good one is still known"
+    assert new_desk.records["home"].failure == result.failure
+    assert new_desk.records["home"].backed_up_s > 0, "the last good one is still known"
 
 
-def test_without_a_backup_there_is_nothing_to_restore(desk):
-    assert desk.job.versions([desk.service]) == ()
+def test_without_a_backup_there_is_nothing_to_restore(new_desk):
+    assert new_desk.job.versions([new_desk.service]) == ()
     with pytest.raises(BackupError, match="picluster backup home"):
         chosen((), "home", time.time())
 

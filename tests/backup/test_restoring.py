@@ -16,6 +16,7 @@ from picluster.errors import BackupError, DoesNotFitError, NoRepositoryError
 from tests.backup.test_job import COMPLETE, Desk
 from tests.loops import small_file_system
 from tests.patience import until
+from tests.support.restic_keys import make_repository
 
 pytestmark = [pytest.mark.scenario, pytest.mark.needs("restic")]
 MB = 1_000_000
@@ -23,6 +24,7 @@ MB = 1_000_000
 
 @pytest.fixture
 def desk(tmp_path):
+    make_repository(tmp_path / "repository", "word")
     return Desk(tmp_path)
 
 

@@ -1,6 +1,7 @@
 """What nodes get for backups, from the cluster's secrets; and that openssl reads what no node can."""
 
 import io
+import os
 import subprocess
 import tarfile
 
@@ -69,4 +70,10 @@ def test_credentials_are_lines_with_names(path):
         material(path)
     environment.chmod(0o644)
     with pytest.raises(PiclusterError, match="chmod 600"):
+        material(path)
+
+
+def test_an_archive_that_would_be_cut_is_refused(path):
+    (path.parent / "home.secrets/large").write_bytes(os.urandom(600_000))
+    with pytest.raises(PiclusterError, match=r"at most 512 KiB fit.*large"):
         material(path)

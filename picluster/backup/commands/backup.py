@@ -3,6 +3,7 @@
     picluster backup                all services, each on the node where it runs
     picluster backup home           only this service
     picluster backup --list         list the versions, and when each service was last rehearsed
+    picluster backup --repair       read the whole repository, and mend what is damaged
 
 Backups also run every night. To set them up, or to restore without picluster, see docs/guides/backup.md.
 
@@ -14,33 +15,53 @@ from __future__ import annotations
 import argparse
 import json
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from picluster.backup.commands.chosen_services import known_services
-from picluster.backup.places import SPARE
-from picluster.backup.versions import Record, Version, newest_record, ordered
+from picluster.backup.commands.chosen_services import current, known_services
+from picluster.backup.places import SPARE, backed_up
+from picluster.backup.versions import ALSO, Record, Version, newest_record, ordered
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.core.texts.amounts import duration
 from picluster.errors import BackupError
 from picluster.inventory.commands.inventory_option import add_inventory_option
 
+if TYPE_CHECKING:  # the controller needs none of it
+    from picluster.backup.commands.on_node import Here
+    from picluster.backup.commands.over_ssh import Answers, Cluster
+
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("services", nargs="*", metavar="SERVICE", help="its name in the inventory (default: all)")
     add_inventory_option(parser)
-    parser.add_argument("--list", action="store_true", help="list the versions instead")
+    instead = parser.add_mutually_exclusive_group()
+    instead.add_argument("--list", action="store_true", help="list the versions instead")
+    instead.add_argument("--repair", action="store_true", help="find and mend damage in the repository instead")
+    instead.add_argument("--new-repository", action="store_true", help="begin an empty repository if it has vanished")
+    parser.add_argument("-y", "--yes", action="store_true", help="with --repair: delete damaged versions without asking")
+    parser.add_argument("--step", help=argparse.SUPPRESS)
     parser.add_argument("--json", action="store_true", help="print everything as JSON")
     add_here(parser)
-    parser.add_argument("--nightly", action="store_true", help="also delete old versions, as the nightly backup does")
+    help_text = "also delete old versions and check a share of the repository, as the nightly backup does"
+    parser.add_argument("--nightly", action="store_true", help=help_text)
 
 
 def add_here(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--also", action="store_true", help="use only the second place, also of [backup]")
     parser.add_argument("--here", action="store_true", help="on a node, as root: work on this node alone")
 
 
+def place_option(arguments: argparse.Namespace) -> list[str]:
+    return ["--also"] if arguments.also else []
+
+
 def run(arguments: argparse.Namespace) -> int:
+    if arguments.repair:
+        from picluster.backup.commands.repair import repair  # noqa: PLC0415  it needs this module
+
+        return repair(arguments)
     if arguments.here:
         return list_here(arguments) if arguments.list else back_up_here(arguments)
     return list_all(arguments) if arguments.list else back_up_all(arguments)
@@ -49,40 +70,89 @@ def run(arguments: argparse.Namespace) -> int:
 # ── on a node ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def back_up_here(arguments: argparse.Namespace) -> int:
-    from picluster.backup.commands.on_node import answer, here, say  # noqa: PLC0415  the controller needs none of it
+def places_here(arguments: argparse.Namespace) -> list[Here]:
+    """This node with each place that is meant."""
+    from picluster.backup.commands.on_node import here  # noqa: PLC0415  the controller needs none of it
 
-    node = here()
-    results = []
-    for service in node.services(arguments.services):
-        say(f"{service.name}: begins")
-        results.append(node.job.back_up(service))
-    failures = [result.failure for result in results if result.failure]
-    if arguments.nightly and len(failures) < len(results):
-        node.data.remove(SPARE)  # of a rehearsal that was interrupted
-        try:
+    node = here(also=arguments.also)
+    return [node, here(also=True)] if node.backup.also and not arguments.also else [node]
+
+
+def back_up_here(arguments: argparse.Namespace) -> int:
+    from picluster.backup.commands.on_node import answer, say  # noqa: PLC0415  as above
+
+    places = places_here(arguments)
+    told: list[Any] = []
+    has_failed, working = False, []
+    for node in places:
+        results = []
+        if arguments.new_repository:
+            try:
+                node.job.begin_repository()
+            except BackupError as error:
+                say(str(error))
+        for service in node.services(arguments.services):
+            say(f"{service.name}: begins")
+            results.append(node.job.back_up(service))
+        about = {"place": node.job.place} if node.backup.also else {}
+        told += [{**words, **about} for result in results if isinstance(words := plain(result), dict)]
+        has_failed |= any(result.failure for result in results)
+        if any(not result.failure for result in results):
+            working.append(node)
+        elif arguments.nightly:
+            with suppress(BackupError):  # a node that has seen the repository notices if it vanishes
+                node.job.all_versions()
+    for node in working if arguments.nightly else ():
+        has_failed |= not maintained(node)
+    damage, left_out = damage_of(places[0]), places[0].left_out(arguments.services)
+    lines = [*map(line_of, told)] or ["no service with data runs here"]
+    words = {"results": told, "not_backed_up": plain(left_out), "damage": plain(damage)}
+    answer(words, [*lines, *left_out_lines(left_out), *(f"✗ {text}" for text in damage)], as_json=arguments.json)
+    return 1 if has_failed or damage else 0
+
+
+def maintained(node: Here) -> bool:
+    """The work of a night after its backups; returns whether it was done. A damaged repository keeps all its versions."""
+    from picluster.backup.commands.on_node import say  # noqa: PLC0415  as above
+
+    node.data.remove(SPARE)  # of a rehearsal that was interrupted
+    for service in backed_up(node.place.inventory, node.name):
+        with suppress(BackupError), node.data.locked(service):
+            node.restoring.discard(service.volumes, in_use=True)  # of a restore that was interrupted
+    try:
+        node.damage.check_share()
+        if not node.records.places()[node.job.place].damage:
             node.job.forget()
-        except BackupError as error:
-            failures.append(str(error))
-            say(f"old versions could not be deleted: {error}")
-    told = [plain(result) for result in results]
-    lines = [line_of(one) for one in told if isinstance(one, dict)] or ["no service with data runs here"]
-    left_out = node.left_out(arguments.services)
-    answer({"results": told, "not_backed_up": plain(left_out)}, [*lines, *left_out_lines(left_out)], as_json=arguments.json)
-    return 1 if failures else 0
+    except BackupError as error:
+        say(f"the repository was not checked, or old versions could not be deleted: {error}")
+        return False
+    return True
+
+
+def damage_of(node: Here) -> list[str]:
+    """What this node has found in the places of the inventory."""
+    wanted = node.place.inventory.backup.places if node.place.inventory.backup else ()
+    return [noted.damage for place, noted in node.records.places().items() if noted.damage and place in wanted]
 
 
 def list_here(arguments: argparse.Namespace) -> int:
+    from picluster.backup.commands.node_agent import can_open  # noqa: PLC0415  as above
     from picluster.backup.commands.on_node import answer, here  # noqa: PLC0415  as above
 
-    node = here()
-    services = node.services(arguments.services)
+    node = here(also=arguments.also)
+    inventory, lines = node.place.inventory, node.versions()
+    names = [*arguments.services, *current(inventory, arguments.services)]
+    able = [service for service in backed_up(inventory, node.name) if not names or service.name in names]
     words: dict[str, Any] = {
-        "here": [service.name for service in services],
-        "versions": [plain(version) for version in node.job.versions(services)],
+        "here": [service.name for service in node.services() if service in able],
+        "able": [service.name for service in able if can_open(service)],
+        "former": [name for name in lines if not current(inventory, [name])],
+        "versions": [plain(version) for name, line in lines.items() if not names or name in names for version in line],
         "records": {name: plain(record) for name, record in node.records.all().items()},
+        "damage": damage_of(node),
     }
-    answer(words, lines_of(summary({node.name: words})), as_json=arguments.json)
+    shown = [*lines_of(summary({node.name: words})), *(f"✗ {text}" for text in words["damage"])]
+    answer(words, shown, as_json=arguments.json)
     return 0
 
 
@@ -94,7 +164,11 @@ def back_up_all(arguments: argparse.Namespace) -> int:
     from picluster.core.console.dialogue import show_lines  # noqa: PLC0415  as above
 
     with cluster(arguments, arguments.services) as there:
-        answers, failures = there.run(["backup", *arguments.services])
+        words = ["backup", *arguments.services, *place_option(arguments)]
+        if arguments.new_repository:
+            answers, failures = there.run_in_turn([*words, "--new-repository"], there.nodes)
+        else:
+            answers, failures = there.run(words)
         wanted = [service.name for service in known_services(there.inventory, arguments.services)]
     results = [{"node": node, **one} for node, answer in answers.items() for one in answer["results"]]
     without = there.inventory.backup.without if there.inventory.backup else ()
@@ -103,28 +177,44 @@ def back_up_all(arguments: argparse.Namespace) -> int:
             why = "; ".join(f"{node}: {failure}" for node, failure in failures.items()) or "it runs nowhere"
             results.append({"node": None, "service": name, "failure": f"{why}. See picluster services"})
     left_out = {name: paths for answer in answers.values() for name, paths in answer.get("not_backed_up", {}).items()}
+    damage = damage_in(answers)
     if arguments.json:
-        print(json.dumps({"results": results, "not_backed_up": left_out}, indent=2))
+        print(json.dumps({"results": results, "not_backed_up": left_out, "damage": damage}, indent=2))
     else:
-        show_lines(*(line_of(one) for one in results), *left_out_lines(left_out))
+        show_lines(*(line_of(one) for one in results), *left_out_lines(left_out), *(f"✗ {text}" for text in damage))
     good = [not one["failure"] for one in results]
-    return 0 if all(good) else 1 if any(good) else 2
+    return 0 if all(good) and not damage else 1 if any(good) else 2
 
 
 def list_all(arguments: argparse.Namespace) -> int:
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  as above
     from picluster.core.console.dialogue import show_lines  # noqa: PLC0415  as above
 
-    with cluster(arguments, arguments.services) as there:
-        answers, failures = there.run(["backup", *arguments.services, "--list"])
-    if not answers:
-        raise BackupError("; ".join(f"{node}: {failure}" for node, failure in failures.items()))
-    found = summary(answers)
+    with cluster(arguments, arguments.services, former=True) as there:
+        answers, failures = listed(there, arguments.services, arguments)
+    found, damage = summary(answers), damage_in(answers)
     if arguments.json:
-        print(json.dumps({"services": found, "unreached": failures}, indent=2))
+        print(json.dumps({"services": found, "unreached": failures, "damage": damage}, indent=2))
     else:
-        show_lines(*lines_of(found), *(f"! {node}: {failure}" for node, failure in failures.items()))
-    return 1 if failures else 0
+        unreached = (f"! {node}: {failure}" for node, failure in failures.items())
+        show_lines(*lines_of(found), *(f"✗ {text}" for text in damage), *unreached)
+    return 1 if failures or damage else 0
+
+
+def listed(there: Cluster, names: Sequence[str], arguments: argparse.Namespace) -> tuple[Answers, dict[str, str]]:
+    """What each node lists. Raises BackupError if none does, or if neither inventory nor repository has one of the names."""
+    answers, failures = there.run(["backup", *names, "--list", *place_option(arguments)])
+    if not answers:
+        backup, why = there.inventory.backup, "; ".join(f"{node}: {failure}" for node, failure in failures.items())
+        other = f". For the versions at {backup.also}, add --also" if backup and backup.also and not arguments.also else ""
+        raise BackupError(why + other)
+    former = {name for answer in answers.values() for name in answer.get("former", ())}
+    known_services(there.inventory, [name for name in names if name not in former])
+    return answers, failures
+
+
+def damage_in(answers: Answers) -> list[str]:
+    return list(dict.fromkeys(text for answer in answers.values() for text in answer.get("damage", ())))
 
 
 # ── in words ────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -132,12 +222,13 @@ def list_all(arguments: argparse.Namespace) -> int:
 
 def line_of(result: Mapping[str, Any]) -> str:
     """What became of one service."""
+    to = f" to {result['place']}" if result.get("place") else ""
     if result["failure"]:
-        return f"✗ {result['service']}: {result['failure']}"
+        return f"✗ {result['service']}{to}: {result['failure']}"
     amount = f"{result['bytes'] / 1e6:.1f} MB in {result['files']} files, {result['changed_files']} new or changed"
     note = f"\n    ! {result['note']}" if result["note"] else ""
     on = f" on {result['node']}" if result.get("node") else ""
-    return f"✓ {result['service']}{on}: {amount}, {result['took_s']:.1f} s{note}"
+    return f"✓ {result['service']}{on}{to}: {amount}, {result['took_s']:.1f} s{note}"
 
 
 def left_out_lines(left_out: Mapping[str, list[str]]) -> Iterator[str]:
@@ -148,16 +239,22 @@ def left_out_lines(left_out: Mapping[str, list[str]]) -> Iterator[str]:
 
 def summary(answers: Mapping[str, Mapping[str, Any]]) -> list[dict[str, Any]]:
     """Each service with its versions, and with what any node knows of it."""
-    services = {name: node for node, answer in answers.items() for name in answer["here"]}
+    services = {version["service"]: node for node, answer in answers.items() for version in answer["versions"]}
+    services |= {name: node for node, answer in answers.items() for name in answer["here"]}
     found = []
     for name, node in sorted(services.items()):
-        records = {other: rebuilt(Record, one["records"][name]) for other, one in answers.items() if name in one["records"]}
         own = (rebuilt(Version, version) for version in answers[node]["versions"] if version["service"] == name)
         versions = plain(ordered(own, time.time()))
         holders = [other for other, answer in answers.items() if name in answer["here"]]
-        record: Any = plain(newest_record(records, time.time(), holders))
-        found.append({"service": name, "node": node, "versions": versions, **record})
+        record, second = (newest_record(_records(answers, key), time.time(), holders) for key in (name, name + ALSO))
+        noted: Any = plain(record)
+        about = {"former": name in answers[node].get("former", ()), "also_failure": second.failure}
+        found.append({"service": name, "node": node if holders else None, "versions": versions, **noted, **about})
     return found
+
+
+def _records(answers: Answers, key: str) -> dict[str, Record]:
+    return {node: rebuilt(Record, answer["records"][key]) for node, answer in answers.items() if key in answer["records"]}
 
 
 def lines_of(services: Iterable[Mapping[str, Any]]) -> Iterator[str]:
@@ -169,12 +266,19 @@ def lines_of(services: Iterable[Mapping[str, Any]]) -> Iterator[str]:
             last, backed_up = 0.0, "the last backup has a wrong date; check the clock of its node"
         rehearsed = f"rehearsed {duration(now_s - one['rehearsed_s'])} ago" if one["rehearsed_s"] else "never rehearsed"
         well = last and not one["failure"] and (one["rehearsed_well"] or not one["rehearsed_s"])
-        yield f"{'✓' if well else '!'} {one['service']}: {backed_up}, {rehearsed}"
-        if one["failure"]:
-            yield f"    the last attempt, {duration(now_s - one['failed_s'])} ago: {one['failure']}"
-        if one["rehearsal"]:
-            yield f"    {one['rehearsal']}"
-        for version in reversed(one["versions"]):
-            about = ", before a restore" if version["before_restore"] else ""
-            about += ", by a wrong clock" if version["wrong_date"] else ""
-            yield f"    {datetime.fromtimestamp(version['time_s']).astimezone():%Y-%m-%d %H:%M}{about}"
+        versions = [rebuilt(Version, version) for version in one["versions"]]
+        if one["former"]:
+            mend = f"picluster restore SERVICE --from {one['service']}, or picluster restore {one['service']} --to DIR"
+            yield f"  {one['service']}: no longer backed up. To get its data: {mend}"
+        else:
+            well = well and not one["also_failure"] and not (versions and versions[-1].doubts)
+            yield f"{'✓' if well else '!'} {one['service']}: {backed_up}, {rehearsed}"
+            if one["failure"]:
+                yield f"    the last attempt, {duration(now_s - one['failed_s'])} ago: {one['failure']}"
+            if one["also_failure"]:
+                yield f"    the last attempt at the second place: {one['also_failure']}"
+            if one["rehearsal"]:
+                yield f"    {one['rehearsal']}"
+        for version in reversed(versions):
+            marks = (*version.marks, *(["by a wrong clock"] if version.wrong_date else []))
+            yield ", ".join([f"    {datetime.fromtimestamp(version.time_s).astimezone():%Y-%m-%d %H:%M}", *marks])

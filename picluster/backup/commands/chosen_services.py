@@ -7,14 +7,23 @@ from collections.abc import Sequence
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.errors import BackupError
+from picluster.inventory.apps import data_service
 from picluster.inventory.value_reader import suggestion
 
-__all__ = ["known_services"]
+__all__ = ["current", "known_services"]
+
+
+def current(inventory: Inventory, names: Sequence[str]) -> list[str]:
+    """Those of the names whose services are backed up today. The repository may have versions of the others."""
+    without = inventory.backup.without if inventory.backup else ()
+    today = {service.name for service in inventory.services if service.volumes and service.name not in without}
+    return [name for name in (data_service(inventory, name) for name in names) if name in today]
 
 
 def known_services(inventory: Inventory, names: Sequence[str]) -> tuple[Service, ...]:
     """Those that are named, or all that are backed up. Raises BackupError for one that cannot be."""
     found = {service.name: service for service in inventory.services}
+    names = [data_service(inventory, name) for name in names]
     for name in names:
         if name not in found:
             raise BackupError(f"there is no service {name} in the inventory. {suggestion(name, tuple(found))}")

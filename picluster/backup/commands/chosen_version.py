@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import argparse
+import json
 import re
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
-from picluster.backup.commands.backup import add_here
+from picluster.backup.commands.backup import add_here, listed
 from picluster.backup.versions import Version, chosen, ordered
 from picluster.core.console.time_arguments import FORMS, moment
 from picluster.core.model.serialization import rebuilt
@@ -18,11 +19,12 @@ from picluster.errors import BackupError
 from picluster.inventory.commands.inventory_option import add_inventory_option
 
 if TYPE_CHECKING:  # nodes have no SSH library
-    from picluster.backup.commands.over_ssh import Cluster
+    from picluster.backup.commands.over_ssh import Answers, Cluster
 
-__all__ = ["add_choice", "found_version", "told_version", "version_there"]
+__all__ = ["add_choice", "exact", "found_version", "told_version", "version_there"]
 
 WHOLE_DAY = re.compile(r"today|yesterday|\d{4}-\d\d-\d\d")
+WHOLE_MINUTE = re.compile(r"(\d{4}-\d\d-\d\d[ t])?\d?\d:\d\d")
 
 
 def add_choice(parser: argparse.ArgumentParser) -> None:
@@ -36,35 +38,74 @@ def add_choice(parser: argparse.ArgumentParser) -> None:
 
 
 def until(word: str) -> float:
-    """The end of a day, or a time; in seconds since 1970. Raises ArgumentTypeError, which argparse reports."""
-    found = moment(word)
-    return (found + timedelta(days=1) if WHOLE_DAY.fullmatch(word.strip().lower()) else found).timestamp()
+    """The end of a day or of a minute, as versions are listed, or a time; in seconds since 1970. Raises ArgumentTypeError,
+    which argparse reports."""
+    found, word = moment(word), word.strip().lower()
+    if WHOLE_MINUTE.fullmatch(word):
+        return found.timestamp() + 59.99
+    return (found + timedelta(days=1) if WHOLE_DAY.fullmatch(word) else found).timestamp()
 
 
-def found_version(versions: Iterable[Version], arguments: argparse.Namespace) -> Version:
-    """Raises BackupError."""
-    return chosen(versions, arguments.service, arguments.at)
+def exact(version: Version) -> str:
+    """A time that only this version and older ones have; restic's times have nanoseconds."""
+    return datetime.fromtimestamp(version.time_s + 1.5e-3).astimezone().isoformat(timespec="milliseconds")
 
 
-def version_there(there: Cluster, arguments: argparse.Namespace) -> tuple[str, Version]:
-    """The node that has the service's data now, and the version. Raises BackupError."""
-    answers, failures = there.run(["backup", arguments.service, "--list"])
-    nodes = [name for name, answer in answers.items() if arguments.service in answer["here"]]
+def found_version(
+    versions: Sequence[Version], arguments: argparse.Namespace, former: Iterable[str] = (), *, replaces: bool = False
+) -> Version:
+    """`former` are other names with versions. One that `replaces` data is not chosen by default if it is in doubt. Raises
+    BackupError."""
+    name = getattr(arguments, "source", None) or arguments.service
+    own = [version for version in versions if version.service == name]
+    if not own and (others := sorted(former)):
+        mend = f"For one of these, run picluster restore {arguments.service} --from {others[0]}"
+        raise BackupError(f"there is no backup of {name} yet, only of {' and '.join(others)}. {mend}")
+    version = chosen(own, name, arguments.at)
+    if replaces and arguments.at is None and version.doubts:
+        mend = f"To restore it all the same, add --at {exact(version)}"
+        if sound := [other for other in own if not other.marks]:
+            mend = f"For the last unmarked one, of {told_version(sound[-1])}, add --at {exact(sound[-1])}. {mend}"
+        raise BackupError(f"the newest version of {name}, of {told_version(version)}, may lack data. {mend}")
+    return version
+
+
+def version_there(
+    there: Cluster, arguments: argparse.Namespace, *, replaces: bool = False, anywhere: bool = False
+) -> tuple[str, Version, Answers]:
+    """The node for the work, the version, and what the nodes have listed. That is the node which has the service's data
+    now; failing that, one that could have it if the version `replaces` the data, or with `anywhere` one that has versions.
+    Raises BackupError."""
+    service, source = arguments.service, getattr(arguments, "source", None)
+    answers, failures = listed(there, [service, *filter(None, [source])], arguments)
+    here = [name for name, answer in answers.items() if service in answer["here"]]
+    able = [name for name, answer in answers.items() if service in answer.get("able", answer["here"])]
+    nodes = here
+    if replaces and not set(here) & set(able):
+        nodes = able[:1] or here
+    elif anywhere and not here:
+        having = [
+            name for name, answer in answers.items() if any(v["service"] == (source or service) for v in answer["versions"])
+        ]
+        is_shared = len({json.dumps(answers[name]["versions"]) for name in having}) == 1
+        nodes = having[:1] if is_shared and arguments.node not in having else having
     if arguments.node in nodes or (not arguments.node and len(nodes) == 1):
         name = arguments.node or nodes[0]
-        return name, found_version(_versions(answers[name]), arguments)
+        versions = _versions(answers[name], source or service)
+        return name, found_version(versions, arguments, answers[name].get("former", ()), replaces=replaces), answers
     if nodes:
-        raise BackupError(f"{arguments.service} has data of its own on {', '.join(nodes)}. Choose one: --node {nodes[0]}")
+        raise BackupError(f"{service} has data of its own on {', '.join(nodes)}. Choose one: --node {nodes[0]}")
     why = "; ".join(f"{node}: {failure}" for node, failure in failures.items()) or "its address is on no node that has it"
-    raise BackupError(f"no node has the data of {arguments.service} in use: {why}. See picluster services")
+    raise BackupError(f"no node has the data of {service} in use: {why}. See picluster services")
 
 
 def told_version(version: Version) -> str:
-    """`2026-12-19 03:31 (1 d ago)`."""
+    """`2026-12-19 03:31 (1 d ago, before a restore)`."""
     made = datetime.fromtimestamp(version.time_s).astimezone()
     age = "by a wrong clock" if version.wrong_date else f"{duration(max(0.0, time.time() - version.time_s))} ago"
-    return f"{made:%Y-%m-%d %H:%M} ({age})"
+    return f"{made:%Y-%m-%d %H:%M} ({', '.join([age, *version.marks])})"
 
 
-def _versions(answer: Mapping[str, Any]) -> list[Version]:
-    return list(ordered((rebuilt(Version, version) for version in answer["versions"]), time.time()))
+def _versions(answer: Mapping[str, Any], service: str) -> list[Version]:
+    own = (rebuilt(Version, version) for version in answer["versions"] if version["service"] == service)
+    return list(ordered(own, time.time()))

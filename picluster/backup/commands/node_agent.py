@@ -3,18 +3,32 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
 
 from picluster.agent.commands.agent_commands import RUN_DIR
 from picluster.agent.system.control import ask
 from picluster.backup.system.presence import answers
+from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 from picluster.core.model.status import read_status
-from picluster.errors import BackupError, ControlError
-from picluster.volumes.system.replicator_socket import ask_replicator
+from picluster.errors import BackupError, ControlError, VolumeError
+from picluster.volumes.system.replicator_socket import ask_replicator, read_note
 
-__all__ = ["Agent", "check_copies", "closed", "is_off", "opened", "told_address"]
+__all__ = [
+    "Agent",
+    "can_open",
+    "check_copies",
+    "closed",
+    "is_off",
+    "knows_a_backup",
+    "opened",
+    "start_empty",
+    "state_of",
+    "told_address",
+]
 
 
 class Agent:
@@ -51,6 +65,30 @@ def is_off(inventory: Inventory, name: str) -> bool:
         return False
     address = view.endpoint.rpartition(":")[0].strip("[]") or str(node.address or "")
     return bool(address) and not answers(address, node.access.port)
+
+
+def knows_a_backup() -> bool:
+    """Whether any node reports one."""
+    with suppress(ControlError):
+        return any(view.data and view.data.backup_age_s is not None for view in Agent().snapshot().services)
+    return False
+
+
+def state_of(volume: Volume) -> Mapping[str, Any]:
+    """What the replicator says of a volume; nothing if it is not copied, or the replicator is silent."""
+    with suppress(VolumeError):
+        return dict(ask_replicator({"do": "state"})["volumes"].get(volume.name, {})) if volume.is_copied else {}
+    return {}
+
+
+def can_open(service: Service) -> bool:
+    """Whether this node could restore it if it had the address: its copies are current, or no node has any."""
+    return all(not read_note(volume.name) or state_of(volume).get("lost") for volume in service.volumes if volume.is_copied)
+
+
+def start_empty(volume: Volume, identity: str) -> None:
+    """For a volume whose data is lost. Raises VolumeError."""
+    ask_replicator({"do": "start-empty", "volume": volume.name, "identity": identity})
 
 
 def check_copies(service: Service) -> None:

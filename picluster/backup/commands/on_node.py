@@ -10,13 +10,14 @@ import sys
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
 from picluster.agent.commands.own_machine import AGENT
 from picluster.agent.configuration import Place, read_place
 from picluster.backup.commands.chosen_services import known_services
+from picluster.backup.damage import Damage
 from picluster.backup.job import Job, JobDependencies
 from picluster.backup.places import backed_up
 from picluster.backup.repository import Repository, repository_of
@@ -24,7 +25,9 @@ from picluster.backup.restoring import Restoring
 from picluster.backup.system.node_files import Records, check_disk, cluster_files, credentials
 from picluster.backup.system.restic import Restic
 from picluster.backup.system.service_data import ServiceData
+from picluster.backup.versions import ALSO, Version
 from picluster.core.model.backup import Backup
+from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.serialization import Plain
 from picluster.core.model.services import Run, Service
 from picluster.core.system.clock import BootClock
@@ -40,7 +43,7 @@ TELL_S = 2.0
 
 @dataclass(frozen=True, slots=True)
 class Here:
-    """This node."""
+    """This node, with one of the places for backups."""
 
     place: Place
     backup: Backup
@@ -48,6 +51,7 @@ class Here:
     restoring: Restoring
     data: ServiceData
     records: Records
+    damage: Damage
 
     @property
     def name(self) -> str:
@@ -58,6 +62,12 @@ class Here:
         known = known_services(self.place.inventory, names)
         able = backed_up(self.place.inventory, self.name)
         return [service for service in known if service in able and self._has(service)]
+
+    def versions(self) -> dict[str, tuple[Version, ...]]:
+        """By the name of a service, also one that the inventory no longer has. Raises BackupError."""
+        inventory = self.place.inventory
+        today = [service for service in known_services(inventory, ()) if service.name not in self.backup.without]
+        return self.job.by_name(today, inventory.node_names)
 
     def left_out(self, names: Sequence[str] = ()) -> dict[str, list[str]]:
         """By container that runs or is backed up here, the paths with data that no volume has."""
@@ -73,8 +83,13 @@ class Here:
 
     def users_of(self, service: Service) -> list[str]:
         """The names of the services that use any of its data, itself first."""
-        others = [one for one in self.place.inventory.services if one is not service and {*one.volumes} & {*service.volumes}]
-        return [service.name, *(one.name for one in others)]
+
+        def overlaps(other: Volume) -> bool:
+            inner = (is_within(other.path, own.path) or is_within(own.path, other.path) for own in service.volumes)
+            return self.name in other.nodes and any(inner)
+
+        others = [other for other in self.place.inventory.services if any(map(overlaps, other.volumes))]
+        return list(dict.fromkeys([service.name, *(other.name for other in others)]))
 
     def _runs(self, service: Service) -> bool:
         return service.run is Run.EVERYWHERE or lease_end_ns(service.name) > BootClock().now_ns()
@@ -85,26 +100,50 @@ class Here:
         return all(not volume.is_copied and volume.nodes == (self.name,) for volume in service.volumes)
 
 
-def here() -> Here:
-    """Raises PiclusterError where this machine makes no backups."""
+def here(*, also: bool = False) -> Here:
+    """With `also`, for the second place. Raises PiclusterError where this machine makes no backups."""
     place = read_place(AGENT)
     backup = place.inventory.backup
     if backup is None:
         raise BackupError("the inventory has no section [backup]; docs/guides/backup.md shows how to write one")
-    records, data, progress = Records(), ServiceData(), Progress()
+    if also and not backup.also:
+        raise BackupError("the inventory names no second place. Add the key also to [backup], then run picluster up")
+    # A URL among the credentials stands for the first server, whose password may not be in the inventory.
+    has_url = not (backup.node or backup.path) or not backup.also or backup.also.startswith("/")
+    backup, suffix = (replace(backup, to=backup.also), ALSO) if also else (backup, "")
+    records, progress = Records(), Progress()
+    volumes = [volume for service in place.inventory.services for volume in service.volumes]
+    paths = [volume.path for volume in volumes if place.node.name in volume.nodes]
+    data = ServiceData(paths=paths, identity=identity_of, tell=say)
     node = JobDependencies(
         place.node.name,
         place.inventory.cluster,
-        Restic(partial(repository, place, backup), tell=say, is_dead=partial(is_dead, place)),
+        Restic(partial(repository, place, backup, own_url=has_url != also), tell=say, is_dead=partial(is_dead, place)),
         data,
         time.time,
         progress.tell,
-        records.read,
-        records.write,
+        lambda service: records.read(service + suffix),
+        lambda service, record: records.write(service + suffix, record),
         tuple(cluster_files()),
+        records.places,
+        records.write_place,
+        lambda: not also and has_backups(backup, records),
     )
     job = Job(node, backup)
-    return Here(place, backup, job, Restoring(node, job), data, records)
+    return Here(place, backup, job, Restoring(node, job), data, records, Damage(node, job))
+
+
+def identity_of(volume: Volume) -> str:
+    from picluster.backup.commands.node_agent import state_of  # noqa: PLC0415  most of a backup's own time are its imports
+
+    return str(state_of(volume).get("identity", ""))
+
+
+def has_backups(backup: Backup, records: Records) -> bool:
+    """Each node has a repository of its own on a disk; any other one is shared."""
+    from picluster.backup.commands.node_agent import knows_a_backup  # noqa: PLC0415  as above
+
+    return any(record.backed_up_s for record in records.all().values()) or (not backup.path and knows_a_backup())
 
 
 def is_dead(place: Place, host: str) -> bool:
@@ -113,11 +152,11 @@ def is_dead(place: Place, host: str) -> bool:
     return is_off(place.inventory, host)
 
 
-def repository(place: Place, backup: Backup) -> Repository:
+def repository(place: Place, backup: Backup, *, own_url: bool = True) -> Repository:
     """Raises BackupError where it is out of reach: no disk, or a silent node."""
     if backup.path:
         check_disk(backup.path)
-    return repository_of(backup, place.inventory, partial(address_of, place), credentials())
+    return repository_of(backup, place.inventory, partial(address_of, place), credentials(), own_url=own_url)
 
 
 class Progress:

@@ -8,11 +8,11 @@ from __future__ import annotations
 import argparse
 import json
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from picluster.backup.commands.chosen_services import known_services
+from picluster.backup.commands.chosen_services import current, known_services
 from picluster.backup.places import backed_up
 from picluster.core.console.dialogue import tell
 from picluster.core.model.inventory import Inventory, Node
@@ -56,7 +56,10 @@ class Cluster:
 
     def __init__(self, opened_session: Session, listening: Listening, nodes: Sequence[Node]) -> None:
         self._session, self._listening, self.nodes = opened_session, listening, tuple(nodes)
-        self.inventory = opened_session.inventory
+        self.inventory, self.pool = opened_session.inventory, opened_session.pool
+
+    def named(self, names: Collection[str]) -> list[Node]:
+        return [node for node in self.nodes if node.name in names]
 
     def run(self, words: Sequence[str], nodes: Sequence[Node] = ()) -> tuple[Answers, dict[str, str]]:
         """The results by node, and why others gave none."""
@@ -70,13 +73,19 @@ class Cluster:
         }
         return self._listening.found, failures
 
+    def run_in_turn(self, words: Sequence[str], nodes: Sequence[Node]) -> tuple[Answers, dict[str, str]]:
+        """As `run`, for work that two nodes must not do in one repository at once."""
+        outcomes = [self.run(words, [node]) for node in nodes]
+        answers = {name: answer for found, _ in outcomes for name, answer in found.items()}
+        return answers, {name: failure for _, failures in outcomes for name, failure in failures.items()}
+
 
 @contextmanager
-def cluster(arguments: argparse.Namespace, services: Sequence[str]) -> Iterator[Cluster]:
-    """Raises BackupError where these services have no backups."""
+def cluster(arguments: argparse.Namespace, services: Sequence[str], *, former: bool = False) -> Iterator[Cluster]:
+    """Raises BackupError where these services have no backups. With `former`, they may have left the inventory."""
     arguments.inventory = find_inventory(arguments.inventory)
     path, inventory = opened(arguments)
-    nodes = concerned(inventory, services)
+    nodes = concerned(inventory, () if former and len(current(inventory, services)) < len(services) else services)
     listening = Listening(nodes)
     with session(path, inventory, listening) as there:
         yield Cluster(there, listening, nodes)
@@ -91,7 +100,6 @@ def concerned(inventory: Inventory, services: Sequence[str]) -> list[Node]:
     wanted = {service.name for service in known_services(inventory, services)}
     found = [node for node in inventory.nodes if any(one.name in wanted for one in backed_up(inventory, node.name))]
     if not found:
-        raise BackupError(
-            "no service has volumes, so there is nothing to back up. docs/guides/volumes.md shows how to add one"
-        )
+        mend = "docs/guides/volumes.md shows how to add one, and then earlier backups are listed again"
+        raise BackupError(f"no service has volumes, so there is nothing to back up. {mend}")
     return found

@@ -18,11 +18,13 @@ from contextlib import nullcontext
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from picluster.backup.commands.chosen_version import add_choice, found_version, version_there
+from picluster.backup.commands.backup import place_option
+from picluster.backup.commands.chosen_version import add_choice, exact, found_version, version_there
 from picluster.core.model.serialization import Plain
 from picluster.core.texts.amounts import duration
 from picluster.core.units import MEGABYTE
 from picluster.errors import BackupError, DoesNotFitError
+from picluster.inventory.apps import data_service
 
 if TYPE_CHECKING:  # loaded where they are wanted
     from picluster.backup.commands.on_node import Here
@@ -48,13 +50,13 @@ def run(arguments: argparse.Namespace) -> int:
 def rehearse_there(arguments: argparse.Namespace) -> int:
     """On the node that has the data now."""
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  SSH is loaded where it is wanted
-    from picluster.backup.commands.restore import exact  # noqa: PLC0415  as above
     from picluster.core.console.dialogue import show_lines  # noqa: PLC0415  as above
 
     with cluster(arguments, [arguments.service]) as there:
-        name, version = version_there(there, arguments)
-        chosen = [node for node in there.nodes if node.name == name]
-        answers, failures = there.run(["rehearse", arguments.service, "--at", exact(version)], chosen)
+        arguments.service = data_service(there.inventory, arguments.service)
+        name, version, _ = version_there(there, arguments)
+        words = ["rehearse", arguments.service, "--at", exact(version), *place_option(arguments)]
+        answers, failures = there.run(words, there.named([name]))
     if name not in answers:
         raise BackupError(f"{name}: {failures[name]}")
     result = answers[name]
@@ -68,7 +70,8 @@ def rehearse_there(arguments: argparse.Namespace) -> int:
 def rehearse_here(arguments: argparse.Namespace) -> int:
     from picluster.backup.commands.on_node import answer, here  # noqa: PLC0415  the controller needs none of it
 
-    node = here()
+    node = here(also=arguments.also)
+    arguments.service = data_service(node.place.inventory, arguments.service)
     services = node.services([arguments.service])
     if not services:
         raise BackupError(f"{arguments.service} does not run here, so its data is in use elsewhere. See picluster services")
@@ -79,7 +82,8 @@ def rehearse_here(arguments: argparse.Namespace) -> int:
     age_s, took_s = max(0.0, began_s - version.time_s), time.time() - began_s
     check = "passed its check" if service.check else "ran; it has no health check"
     came = f"did not run with its restored data: {problem}" if problem else f"{check} {ready_s:.0f} s after its start"
-    told = f"{service.name}: a second copy {came}. The data was {duration(age_s)} old, and the rehearsal took {took_s:.0f} s"
+    age = ", ".join([f"{duration(age_s)} old", *version.marks])
+    told = f"{service.name}: a second copy {came}. The data was {age}, and the rehearsal took {took_s:.0f} s"
     record = replace(node.records.read(service.name), rehearsed_s=began_s, rehearsal=told, rehearsed_well=not problem)
     node.records.write(service.name, record)
     times: dict[str, Plain] = {"took_s": took_s, "ready_s": ready_s, "age_s": age_s}
@@ -99,14 +103,16 @@ def rehearsed(node: Here, service: Service, version: Version) -> tuple[str, floa
         wrong = f"{service.name} needs {service.memory_mb} MB of memory, and a second copy would get {memory // MEGABYTE}"
         raise BackupError(f"{wrong}. Stop something else on {node.name} first")
     try:
-        node.restoring.plan(service, version)
+        targets = node.restoring.plan(service, version).targets
     except DoesNotFitError as error:
         return f"a restore would be refused: {error}", 0.0
+    if any(volume.path not in targets for volume in service.volumes):
+        raise BackupError(f"this version is from before the volumes of {service.name} changed. Run picluster backup first")
     copy = SecondCopy()
     try:
         say(f"restoring {service.name}")
         place = node.data.empty(SPARE)
-        node.restoring.extract(service, version, place)
+        node.restoring.extract(version, place)
         with nullcontext() if service.container else copy.root_system():
             say("starting a second copy")
             with copy.running(text_of(service, copy, place) + limits(memory)):

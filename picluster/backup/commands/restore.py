@@ -3,10 +3,12 @@
     picluster restore home                      the newest version
     picluster restore home --at yesterday       yesterday's last version
     picluster restore home --to /var/tmp/home   only extract the files, on the service's node
+    picluster restore home --from house         a version from before the service was renamed
 
 It asks before it replaces anything. The service keeps running during the download. Then it stops, its current
-data is backed up, and it starts with the restored data. Without room for both, it stops before the
-download. See docs/guides/backup.md.
+data is backed up, and it starts with the restored data. With a mirrored volume, or without room for both, it
+stops before the download. If the newest version is incomplete or much smaller, you have to choose with --at.
+See docs/guides/backup.md.
 
 Exit code 0: done; 1: the service does not run with the restored data; 2: it was not restored.
 """
@@ -15,23 +17,41 @@ from __future__ import annotations
 
 import argparse
 import json
-from datetime import UTC, datetime
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from picluster.backup.commands.chosen_version import add_choice, found_version, told_version, version_there
+from picluster.backup.commands.backup import place_option
+from picluster.backup.commands.chosen_services import current, known_services
+from picluster.backup.commands.chosen_version import add_choice, exact, found_version, told_version, version_there
+from picluster.backup.restoring import targets_of
 from picluster.errors import BackupError, PiclusterError
+from picluster.inventory.apps import data_service
 
 if TYPE_CHECKING:  # loaded where they are wanted
     from picluster.backup.commands.on_node import Here
-    from picluster.backup.restoring import Plan
+    from picluster.backup.commands.over_ssh import Answers, Cluster
     from picluster.backup.versions import Version
+    from picluster.core.model.inventory import Inventory
     from picluster.core.model.services import Service
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_choice(parser)
     parser.add_argument("--to", metavar="DIR", help="only extract the files into this directory on the node")
+    parser.add_argument("--from", dest="source", metavar="NAME", help="use the versions of this name in backup --list")
+    help_text = "which volume gets a path of the version, if volumes were renamed; without VOLUME, none"
+    parser.add_argument("--into", action="append", default=[], type=_pair, metavar="PATH=VOLUME", help=help_text)
     parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
+    parser.add_argument("--then-start", action="store_true", help=argparse.SUPPRESS)
+
+
+def _pair(word: str) -> tuple[str, str]:
+    path, equals, volume = word.rpartition("=")
+    if not equals or not path.startswith("/"):
+        raise argparse.ArgumentTypeError(f'cannot read "{word}"; write a path and a volume, such as /srv/house=home')
+    return path.rstrip("/"), volume
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -45,15 +65,21 @@ def restore_there(arguments: argparse.Namespace) -> int:
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  SSH is loaded where it is wanted
     from picluster.core.console.dialogue import confirmed, show_lines, tell  # noqa: PLC0415  as above
 
-    with cluster(arguments, [arguments.service]) as there:
-        name, version = version_there(there, arguments)
-        words = ["restore", arguments.service, "--at", exact(version), "--yes"]
-        if arguments.to:
-            words += ["--to", arguments.to]
-        elif not confirmed(question(version, name), arguments):
+    with cluster(arguments, [arguments.service], former=True) as there:
+        arguments.service = data_service(there.inventory, arguments.service)
+        service = None if arguments.to else service_of(there.inventory, arguments.service)
+        name, version, listed = version_there(there, arguments, replaces=not arguments.to, anywhere=bool(arguments.to))
+        words = ["restore", arguments.service, "--at", exact(version), "--yes", *place_option(arguments)]
+        words += [f"--from={arguments.source}"] if arguments.source else []
+        words += [f"--into={path}={volume}" for path, volume in arguments.into]
+        if service is None:
+            answers, failures = there.run([*words, "--to", arguments.to], there.named([name]))
+        elif confirmed(question(service, version, name, dict(arguments.into)), arguments):
+            with held_by(there, service, name, listed) as more:
+                answers, failures = there.run([*words, *more], there.named([name]))
+        else:
             tell("nothing was done")
             return 0
-        answers, failures = there.run(words, [node for node in there.nodes if node.name == name])
     if name not in answers:
         raise BackupError(f"{name}: {failures[name]}")
     result = answers[name]
@@ -61,16 +87,66 @@ def restore_there(arguments: argparse.Namespace) -> int:
     return 0 if result["well"] else 1
 
 
-def question(version: Version, node: str) -> str:
+def service_of(inventory: Inventory, name: str) -> Service:
+    """The one whose data is replaced. Raises BackupError."""
+    try:
+        return known_services(inventory, [name])[0]
+    except BackupError as error:
+        mend = (
+            f"If it has earlier backups, use picluster restore SERVICE --from {name}, or picluster restore {name} --to DIR"
+        )
+        raise BackupError(f"{str(error).rstrip('.')}{'' if str(error).endswith('?') else '.'} {mend}") from error
+
+
+@contextmanager
+def held_by(there: Cluster, service: Service, node: str, listed: Answers) -> Iterator[list[str]]:
+    """The address of a service that cannot start goes from node to node, or stays on one without its data. So such a service
+    is stopped, and its address brought to this node. Gives the options by which the node starts it again."""
+    from picluster.services.control import PATIENCE_S, Remote, change, until, view_of  # noqa: PLC0415  SSH is loaded late
+
+    if not service.address or not service.moving_volumes or "able" not in listed[node]:
+        yield []
+        return
+    agents = Remote(
+        there.pool, [other for other in there.inventory.nodes if other.name in listed or other not in there.nodes]
+    )
+    view = view_of(agents.snapshot(), service.name)
+
+    def holder() -> str | None:
+        return next((one.holder for one in agents.snapshot().addresses if one.name == service.address), None)
+
+    starts = not view.runs_on and not view.stopped
+    if starts:
+        change(agents, "stop", service.name)
+    try:
+        if not view.runs_on and (now := until(holder, bool, time.sleep, PATIENCE_S)) != node:
+            agents.ask(now, {"do": "move", "address": service.address, "to": node, "force": "yes"})
+            if until(holder, node.__eq__, time.sleep, PATIENCE_S) != node:
+                raise BackupError(f"the address {service.address} does not come to {node}. See picluster status")
+    except PiclusterError:
+        if starts:
+            agents.ask(None, {"do": "start-service", "service": service.name})
+        raise
+    yield ["--then-start"] if starts else []
+
+
+def question(service: Service, version: Version, node: str, into: Mapping[str, str]) -> str:
+    """Raises DoesNotFitError."""
+    whose = "that" if version.service == service.name else f"that of {version.service}"
     return (
-        f"Replace the data of {version.service} on {node} by that of {told_version(version)}? It stops meanwhile. "
-        "Its present data becomes a version of its own."
+        f"Replace the data of {service.name} on {node} by {whose} of {told_version(version)}?"
+        f"{told_paths(service, version, into)} It stops meanwhile. "
+        "Its present data becomes a version of its own, as far as it can be read."
     )
 
 
-def exact(version: Version) -> str:
-    """A time that only this version and older ones have; restic's times have nanoseconds."""
-    return datetime.fromtimestamp(version.time_s + 1e-3, UTC).isoformat()
+def told_paths(service: Service, version: Version, into: Mapping[str, str]) -> str:
+    """Sentences about the volumes that differ from those of the version, each after a blank."""
+    targets = targets_of(service, version, into)
+    told = [f" {path} goes into {volume.path}." for path, volume in targets.items() if path != volume.path]
+    told += [f" {path} is left out." for path in version.data_paths if path not in targets]
+    told += [f" {volume.path} stays as it is." for volume in service.volumes if volume not in targets.values()]
+    return "".join(told)
 
 
 # ── on a node ───────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -78,102 +154,38 @@ def exact(version: Version) -> str:
 
 def restore_here(arguments: argparse.Namespace) -> int:
     from picluster.backup.commands.on_node import answer, here  # noqa: PLC0415  the controller needs none of it
+    from picluster.backup.commands.replacement import Replacement  # noqa: PLC0415  as above
     from picluster.core.console.dialogue import confirmed  # noqa: PLC0415  as above
 
-    node = here()
-    services = node.services([arguments.service])
-    if not services:
-        raise BackupError(f"{arguments.service} does not run here, so its data is in use elsewhere. See picluster services")
-    [service] = services
-    version = found_version(node.job.versions(services), arguments)
+    node = here(also=arguments.also)
+    inventory, lines = node.place.inventory, node.versions()
+    arguments.service = data_service(inventory, arguments.service)
+    former = [name for name in lines if not current(inventory, [name])]
+    versions = lines.get(arguments.source or arguments.service, ())
     if arguments.to:
-        node.data.empty_or_new(arguments.to)
-        node.restoring.extract(service, version, arguments.to)
-        told = f"✓ {service.name} of {told_version(version)} is in {arguments.to} on {node.name}"
-        if node.data.file_system(arguments.to) == "tmpfs":
-            told += ". That is in memory: delete it soon, and take /var/tmp for what has to outlast a reboot"
+        told = extracted(node, found_version(versions, arguments, former), arguments.to)
         answer({"well": True, "told": told}, [told], as_json=arguments.json)
         return 0
-    if not confirmed(question(version, node.name), arguments):
+    service, into = service_of(inventory, arguments.service), dict(arguments.into)
+    if not node.services([service.name]):
+        raise BackupError(f"{service.name} does not run here, so its data is in use elsewhere. See picluster services")
+    version = found_version(versions, arguments, former, replaces=True)
+    if not confirmed(question(service, version, node.name, into), arguments):
         return 0
-    well, told = replaced(node, service, version)
+    with node.data.locked(service):
+        well, told = Replacement(node, service, version, into).carry_out(then_start=arguments.then_start)
+    told += told_paths(service, version, into)
     answer({"well": well, "told": told}, [told], as_json=arguments.json)
     return 0 if well else 1
 
 
-def replaced(node: Here, service: Service, version: Version) -> tuple[bool, str]:
-    """Whether the service runs with that version, and a sentence about it. Raises PiclusterError."""
-    from picluster.backup.commands.node_agent import Agent, check_copies, closed, opened  # noqa: PLC0415  as above
-    from picluster.backup.commands.on_node import say  # noqa: PLC0415  as above
-    from picluster.core.texts.services import told_place  # noqa: PLC0415  as above
-    from picluster.services.control import change, view_of  # noqa: PLC0415  as above
-
-    agent = Agent()
-    running = [name for name in node.users_of(service) if not view_of(agent.snapshot(), name).stopped]
-    was_stopped = service.name not in running
-    opened(service)
-    plan = None
-    try:
-        plan = node.restoring.plan(service, version)
-        if plan.beside:
-            say(f"fetching {service.name} of {told_version(version)}")
-            node.restoring.fetch(plan)
-        else:
-            check_copies(service)
-            say(f"there is no room for this version beside the present data, so {service.name} is away while it is fetched")
-        for name in reversed(running):
-            say(f"stopping {name}")
-            change(agent, "stop", name)
-        opened(service)
-        say("keeping its present data as a version")
-        node.job.keep(service)
-        way_back = None if plan.beside else node.restoring.way_back(service)
-    except PiclusterError:
-        if plan:
-            node.restoring.discard(plan)
-        if was_stopped:
-            closed(service)
-        for name in running:
-            change(agent, "start", name)
-        raise
-    failure = ""
-    if way_back:
-        failure = refilled(node, service, plan, way_back)
-    else:
-        node.restoring.exchange(plan)
-    closed(service)
-    done = f"{service.name} has its data of {told_version(version)}"
-    views = []
-    for name in running:
-        say(f"starting {name}")
-        views.append(change(agent, "start", name))
-    if failure:
-        raise BackupError(f"{failure}. {service.name} has its data as before")
-    if was_stopped:
-        return True, f"✓ {done}, and is stopped, as before"
-    well = all(one.runs_on for one in views)
-    now = "; ".join([told_place(views[0]), *(f"{one.name} {told_place(one)}" for one in views[1:] if not one.runs_on)])
-    undo = f"Undo it: picluster restore {service.name}"
-    return well, f"{'✓' if well else '✗'} {done}, and {now}. {undo}"
-
-
-def refilled(node: Here, service: Service, plan: Plan, way_back: Plan) -> str:
-    """Delete the present data and fetch the version. Where that fails, the present data comes back, and the result says why.
-    Raises BackupError where that fails too."""
-    from picluster.backup.commands.node_agent import closed, opened  # noqa: PLC0415  as above
-    from picluster.backup.commands.on_node import say  # noqa: PLC0415  as above
-
-    failure = ""
-    for attempt in (plan, way_back):
-        try:
-            say(f"emptying its volumes, and fetching {service.name} of {told_version(attempt.version)}")
-            node.restoring.clear(attempt)
-            closed(service)  # the other nodes get the empty volume at once, and the snapshots that hold the space can go
-            opened(service)
-            node.restoring.refill(attempt)
-        except PiclusterError as error:
-            failure = failure or str(error)
-        else:
-            return failure
-    mend = f"picluster restore {service.name}, then picluster services start {service.name}"
-    raise BackupError(f"{failure}. {service.name} stays stopped, and its data is the newest version in the backup: {mend}")
+def extracted(node: Here, version: Version, target: str) -> str:
+    """What to tell. Raises BackupError."""
+    node.data.empty_or_new(target)
+    if not (files := node.restoring.extract(version, target)):
+        wrong = f"{version.service} of {told_version(version)} has no files"
+        raise BackupError(f"{wrong}. Choose another version with --at; picluster backup --list has them")
+    told = f"✓ {version.service} of {told_version(version)} is in {target} on {node.name}: {files} file{'s' * (files > 1)}"
+    if node.data.file_system(target) == "tmpfs":
+        told += ". That is in memory: delete it soon, and take /var/tmp for what has to outlast a reboot"
+    return told

@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
+import fcntl
 import json
+import os
 import shutil
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from picluster.backup.places import CLUSTER_FILES, ENVIRONMENT
-from picluster.backup.versions import Record
+from picluster.backup.versions import PlaceRecord, Record, read_records
 from picluster.core.model.backup import RECORDS, SHARED_RECORDS
-from picluster.core.model.serialization import plain, rebuilt
+from picluster.core.model.serialization import plain
 from picluster.errors import BackupError
 
 __all__ = ["Records", "check_disk", "cluster_files", "credentials"]
 
 
 class Records:
-    """One file for all services."""
+    """One file for all services and places."""
 
     def __init__(self, path: Path = Path(RECORDS)) -> None:
         self._path = path
@@ -26,19 +29,38 @@ class Records:
         return self.all().get(service, Record())
 
     def all(self) -> dict[str, Record]:
-        with suppress(OSError, ValueError, TypeError):
-            return {name: rebuilt(Record, one) for name, one in json.loads(self._path.read_bytes()).items()}
-        return {}
+        return read_records(self._content())[0]
+
+    def places(self) -> dict[str, PlaceRecord]:
+        return read_records(self._content())[1]
 
     def write(self, service: str, record: Record) -> None:
         """Raises OSError."""
-        found = {name: plain(one) for name, one in {**self.all(), service: record}.items()}
+        self._put(service, record)
+
+    def write_place(self, place: str, record: PlaceRecord) -> None:
+        """Raises OSError."""
+        self._put(f"@{place}", record)
+
+    def _content(self) -> bytes:
+        with suppress(OSError):
+            return self._path.read_bytes()
+        return b""
+
+    def _put(self, key: str, record: Record | PlaceRecord) -> None:
         self._path.parent.mkdir(parents=True, exist_ok=True)
-        beside = self._path.with_suffix(".new")
-        beside.write_text(json.dumps(found), encoding="utf-8")
-        beside.replace(self._path)
-        if self._path == Path(RECORDS):
-            _share(self._path, Path(SHARED_RECORDS))
+        with self._path.with_suffix(".lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            places = {f"@{place}": noted for place, noted in self.places().items()}
+            found: dict[str, Any] = {**self.all(), **places, key: record}
+            beside = self._path.with_suffix(".new")
+            with beside.open("w", encoding="utf-8") as file:
+                json.dump({name: plain(noted) for name, noted in found.items()}, file)
+                file.flush()
+                os.fsync(file.fileno())
+            beside.replace(self._path)
+            if self._path == Path(RECORDS):
+                _share(self._path, Path(SHARED_RECORDS))
 
 
 def _share(records: Path, shared: Path) -> None:

@@ -6,9 +6,11 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import stat
 import subprocess
 import tarfile
+import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -18,9 +20,9 @@ from pathlib import Path
 from typing import IO, Any
 
 from picluster.backup.places import CACHE, PASSWORD
-from picluster.backup.repository import ANSWER_S, Repository, error_of
+from picluster.backup.repository import ANSWER_S, SFTP, Repository, error_of
 from picluster.backup.system import sparse_files
-from picluster.errors import BackupError, FilesVanishedError, NoRepositoryError, RepositoryBusyError
+from picluster.errors import BackupError, FilesVanishedError, IncompleteVersionError, NoRepositoryError, RepositoryBusyError
 
 __all__ = ["Restic"]
 
@@ -112,6 +114,40 @@ class Restic:
             except OSError as error:
                 raise BackupError(f"{error.filename or target} cannot be written: {error.strerror}") from error
 
+    def names(self, kind: str) -> set[str]:
+        """The IDs of its `packs`, `snapshots` or `locks`."""
+        with self._started(("list", kind)) as output:
+            return set(re.findall(r"[0-9a-f]{64}", output.read().decode(errors="replace")))
+
+    def salvage(self, packs: Sequence[str]) -> None:
+        """Replace these packs by what can be read of them. Raises BackupError before restic 0.17."""
+        cache = self._environment["RESTIC_CACHE_DIR"]  # it leaves a copy of each in its directory
+        with tempfile.TemporaryDirectory(dir=cache) as folder, self._started(("repair", "packs", *packs), folder=folder):
+            pass
+
+    def set_aside(self, files: Sequence[str]) -> None:
+        """Move these files of the repository to its top, where restic ignores them; it has no command for that."""
+        repository = self._find()
+        top = repository.environment["RESTIC_REPOSITORY"]
+        if there := SFTP.match(top):
+            top = top[there.end() + 1 :]
+        moves = {f"{top}/{file}": f"{top}/damaged-{Path(file).name}" for file in files}
+        mend = f"Delete {', '.join(files)} in the repository at {repository.place}, then run picluster backup --repair"
+        if there:
+            batch = "".join(f"rename {shlex.quote(old)} {shlex.quote(new)}\n" for old, new in moves.items())
+            command = ["sftp", "-b", "-", "-D", repository.options[-1].removeprefix("sftp.command=")]
+            done = subprocess.run(command, input=batch, capture_output=True, text=True, check=False)
+            if done.returncode:
+                raise BackupError(f"damaged files cannot be moved ({done.stderr.strip()}). {mend}")
+        elif top.startswith("/"):
+            try:
+                for old, new in moves.items():
+                    Path(old).rename(new)
+            except OSError as error:
+                raise BackupError(f"damaged files cannot be moved ({error.strerror}). {mend}") from error
+        else:
+            raise BackupError(f"restic cannot remove these damaged files from a server. {mend}")
+
     @cached_property
     def _sparse(self) -> tuple[str, ...]:
         with self._started(("restore", "--help")) as output:
@@ -120,7 +156,7 @@ class Restic:
     def _unlock(self) -> str:
         """Remove the locks that nobody holds any more; returns the machines that hold the others."""
         self._run(("unlock",))
-        names, hosts = self._locks(), set()
+        names, hosts = self.names("locks"), set()
         for name in names:
             try:
                 with self._started(("cat", "lock", name)) as output:
@@ -128,15 +164,11 @@ class Restic:
             except BackupError:  # it was given back or renewed meanwhile
                 hosts.add("another node")
         # restic can only remove all of them, and another node may have begun while the dead one was asked.
-        if hosts and all(map(self._is_dead, hosts)) and self._locks() <= names:
+        if hosts and all(map(self._is_dead, hosts)) and self.names("locks") <= names:
             self._tell(f"removing the lock of {' and '.join(sorted(hosts))}, which is off")
             self._run(("unlock", "--remove-all"))
             return ""
         return " and ".join(sorted(hosts))
-
-    def _locks(self) -> set[str]:
-        with self._started(("list", "locks")) as output:
-            return set(re.findall(r"[0-9a-f]{64}", output.read().decode(errors="replace")))
 
     def _run(
         self,
@@ -155,11 +187,18 @@ class Restic:
                         found.append(message)
         except FilesVanishedError as error:
             raise FilesVanishedError(str(error), found[-1] if found else {}) from error
+        except IncompleteVersionError as error:
+            error.version = str(found[-1].get("snapshot_id", "")) if found else ""
+            raise
         return found
 
     @contextmanager
     def _started(
-        self, words: Sequence[str], shown: Mapping[str, str] | None = None, most_s: float | None = None
+        self,
+        words: Sequence[str],
+        shown: Mapping[str, str] | None = None,
+        most_s: float | None = None,
+        folder: str | None = None,
     ) -> Iterator[IO[bytes]]:
         """Its standard output meanwhile."""
         repository = self._find()
@@ -169,7 +208,9 @@ class Restic:
             command = ["unshare", "--mount", "--", "sh", "-c", MOVED, "sh", *pairs, "--", *command]
         environment, pipe = {**self._environment, **repository.environment}, subprocess.PIPE
         try:
-            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, env=environment)
+            process = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, env=environment, cwd=folder
+            )
         except FileNotFoundError as error:
             raise BackupError(f"this node has no {error.filename}. Run picluster up, which installs it") from error
         errors: list[str] = []
@@ -197,7 +238,8 @@ class Restic:
         said = "".join(errors)
         if process.returncode == INCOMPLETE and words[0] == "backup":
             if others := [*filter(None, (_unreadable(line, shown or {}) for line in errors))]:
-                raise BackupError(f"some files could not be read, and are not in the backup: {'; '.join(others[:3])}")
+                lacking = "; ".join(others[:3])
+                raise IncompleteVersionError(f"some files could not be read, and are not in the backup: {lacking}")
             raise FilesVanishedError("some files vanished while they were read")
         if process.returncode != 0 or broken:
             raise error_of(said, repository.place)

@@ -6,20 +6,24 @@ directories: where files change while they are read, the service has to pause.
 
 from __future__ import annotations
 
+import fcntl
+import json
 import os
 import shutil
 import signal
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
 from picluster.agent.system.service_processes import ROOTS
-from picluster.backup.places import FETCHED
-from picluster.core.model.containers import Volume
-from picluster.core.model.services import Service
+from picluster.backup.places import CACHE, FETCHED
+from picluster.backup.versions import Content
+from picluster.core.model.backup import RESTORING, restore_conditions
+from picluster.core.model.containers import Volume, is_within
+from picluster.core.model.services import Run, Service
 from picluster.core.system.programs import run
 from picluster.errors import BackupError
 from picluster.volumes.system.btrfs import PLACE
@@ -31,26 +35,94 @@ DUMP_S = 3_600.0
 ROOM_S = 180.0
 """btrfs gives the space of deleted files back some time after their last snapshot has gone."""
 LOOK_S = 0.05
+UNITS = Path("/etc/systemd/system")
 _run = partial(run, kind=BackupError)
 
 
 class ServiceData:
     """Every method raises BackupError."""
 
-    def __init__(self, place: Path = PLACE) -> None:
-        """`place` has the copied volumes."""
-        self._place = place
+    def __init__(
+        self,
+        place: Path = PLACE,
+        locks: Path = Path(CACHE),
+        *,
+        paths: Collection[str] = (),
+        identity: Callable[[Volume], str] = lambda _volume: "",
+        tell: Callable[[str], None] = lambda _text: None,
+        fstab: str = "/etc/fstab",
+    ) -> None:
+        """`place` has the copied volumes, and `paths` are those of all volumes. `tell` receives why it waits."""
+        self._place, self._locks, self._paths, self._fstab = place, locks, paths, fstab
+        self._identity, self._tell = identity, tell
 
-    def check_present(self, service: Service) -> None:
-        """restic would store a missing or an unmounted directory, or a link in its place, as a version without data."""
+    @contextmanager
+    def locked(self, service: Service) -> Iterator[None]:
+        """No other backup or restore works on its volumes meanwhile. It waits for those that do."""
+        with ExitStack() as stack:
+            for name in sorted(volume.name for volume in service.volumes):
+                with _writing(self._locks):
+                    self._locks.mkdir(mode=0o700, parents=True, exist_ok=True)
+                    lock = stack.enter_context((self._locks / f"{name}.lock").open("w"))
+                try:
+                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                except BlockingIOError:
+                    self._tell(f"waiting for another backup or restore of {name}")
+                    fcntl.flock(lock, fcntl.LOCK_EX)
+            yield
+
+    def check_present(self, service: Service, mounts: Collection[str] = ()) -> None:
+        """restic would store a missing or an unmounted directory, a link in its place, or half of a restore as a version.
+        `mounts`: where the disks of its volumes were at the last backup."""
         for volume in service.volumes:
             path = Path(volume.path)
+            self.check_place(volume, mounts)
             if volume.is_copied and not path.is_mount():
-                raise BackupError(f"{path} is not mounted, since {service.name} does not run. Start it, then back it up")
-            if path.is_symlink() and not volume.is_copied:
-                raise BackupError(f"{path} is a link. Write {path.resolve()} as the path of [volumes.{volume.name}]")
+                wrong = f"{path} is not mounted, since {service.name} does not run"
+                raise BackupError(f"{wrong}. Start it, then back it up; picluster services tells what it lacks")
             if not path.exists():
                 raise BackupError(f"{path} is not there. Run picluster up")
+            if self.is_marked(volume):
+                wrong = f"a restore of {path} was interrupted, so it is not backed up"
+                raise BackupError(f"{wrong}. Run picluster restore {service.name}")
+
+    def check_place(self, volume: Volume, mounts: Collection[str] = ()) -> None:
+        """Raises BackupError if the volume's path leads to another place than its data."""
+        path = Path(volume.path)
+        inner = [above for above in path.parents if self._is_in_a_volume(above.parent)]
+        if link := next((part for part in (*inner, *([] if volume.is_copied else [path])) if part.is_symlink()), None):
+            raise BackupError(f"{link} is a link. Write {path.resolve()} as the path of [volumes.{volume.name}]")
+        if volume.is_copied:
+            return
+        # A disk that is not in fstab may have been given up, and its files moved here.
+        earlier = mounts if mounts and not self.content(volume).files else ()
+        for mount in (*self._fstab_mounts(), *earlier):
+            if path.resolve().is_relative_to(mount) and not Path(mount).is_mount():
+                raise BackupError(f"no disk is mounted at {mount}, where {path} belongs. Plug it in and mount it")
+
+    def mounts(self, service: Service) -> tuple[str, ...]:
+        """Where the file systems of its uncopied volumes are mounted."""
+        return tuple(str(_mount_of(volume.path)) for volume in service.volumes if not volume.is_copied)
+
+    def content(self, volume: Volume) -> Content:
+        files = size = 0
+        for directory, folders, names in os.walk(volume.path):
+            if FETCHED in folders:
+                folders.remove(FETCHED)
+            for name in names:
+                with suppress(OSError):
+                    size += os.lstat(os.path.join(directory, name)).st_size  # noqa: PTH118  there may be a million
+            files += len(names)
+        return Content(volume.path, files, size, self._identity(volume) if volume.is_copied else "")
+
+    def _fstab_mounts(self) -> list[str]:
+        with suppress(BackupError, ValueError):  # there is no such file, or it is empty
+            found = json.loads(_run("findmnt", "--fstab", f"--tab-file={self._fstab}", "--json", "--output=TARGET"))
+            return [line["target"] for line in found["filesystems"] if (line["target"] or "").startswith("/")]
+        return []
+
+    def _is_in_a_volume(self, path: Path) -> bool:
+        return any(is_within(str(path), other) for other in self._paths)
 
     def too_large(self, path: str, most: int) -> bool:
         """Whether the files there, which have `most` bytes at most, would not fit their file system if each were written."""
@@ -158,25 +230,78 @@ class ServiceData:
         """Wait for that many free bytes; where they do not come, writing fails and says so."""
         deadline_s = time.monotonic() + ROOM_S
         while self.room(path) < size and time.monotonic() < deadline_s:
-            _run("sync", "--file-system", path, most_s=DUMP_S)
+            _sync(path)
             time.sleep(1.0)
 
-    def clear(self, path: str) -> None:
-        """Delete everything in the directory."""
-        _run("find", path, "-xdev", "-mindepth", "1", "-delete", most_s=DUMP_S)
+    def make_directory(self, volume: Volume) -> None:
+        """For an uncopied volume whose directory is gone."""
+        self.check_place(volume)
+        with _writing(volume.path):
+            Path(volume.path).mkdir(parents=True, exist_ok=True)
+
+    def is_marked(self, volume: Volume) -> bool:
+        """Whether a restore of it is unfinished."""
+        return os.path.lexists(f"{volume.path}/{RESTORING}")
+
+    def mark(self, service: Service, volumes: Iterable[Volume]) -> None:
+        """Before anything in them changes. `up` gives a service that runs once the start conditions which look for the
+        marker; one that runs everywhere gets them here."""
+        if service.run is Run.EVERYWHERE:
+            lines = restore_conditions(service.name, (volume.path for volume in service.volumes))
+            with _writing(file := _drop_in(service)):
+                file.parent.mkdir(exist_ok=True)
+                file.write_text("\n".join(["[Service]", *lines, ""]), encoding="utf-8")
+            _sync(str(file))
+            _run("systemctl", "daemon-reload")
+        for volume in volumes:
+            if Path(volume.path, RESTORING).is_symlink():
+                self.remove(f"{volume.path}/{RESTORING}")
+            with _writing(volume.path), suppress(FileExistsError):
+                os.close(os.open(f"{volume.path}/{RESTORING}", os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o644))
+            _sync(volume.path)
+
+    def unmark(self, service: Service, volumes: Iterable[Volume]) -> None:
+        """When all of them are complete, and on their disks."""
+        for volume in volumes:
+            top = Path(volume.path)
+            with _writing(top):
+                about = top.stat()
+                (top / RESTORING).unlink(missing_ok=True)
+                os.utime(top, ns=(about.st_atime_ns, about.st_mtime_ns))
+            _sync(volume.path)
+        if service.run is Run.EVERYWHERE:
+            with _writing(_drop_in(service)):
+                _drop_in(service).unlink(missing_ok=True)
+            _run("systemctl", "daemon-reload")
+
+    def download_place(self, volume: Volume) -> str:
+        """A directory for a version, on the volume's file system. It is beside the volume if there is a place that no
+        service can change. Else it is in the volume, and may only be used while its services are stopped."""
+        path, top = Path(volume.path), self._place / volume.name
+        if volume.copy_s and (top / "live").is_dir():
+            return str(top / FETCHED)
+        with suppress(OSError, BackupError):
+            about = path.parent.stat()
+            is_private = about.st_uid == os.geteuid() and not about.st_mode & 0o022
+            if is_private and not self._is_in_a_volume(path.parent) and _mount_of(volume.path) != path.resolve():
+                return str(path.with_name(f"{FETCHED}-{volume.name}"))
+        return str(path / FETCHED)
+
+    def clear(self, volume: Volume) -> None:
+        """Delete its data. The marker and a download stay."""
+        kept = (Path(volume.path, RESTORING), Path(self.download_place(volume)))
+        with _writing(volume.path):
+            for entry in sorted(set(Path(volume.path).iterdir()).difference(kept)):
+                if entry.is_symlink() or not entry.is_dir():
+                    entry.unlink()
+                else:
+                    _run("find", str(entry), "-xdev", "-delete", most_s=DUMP_S)
 
     def empty(self, path: str) -> str:
-        """Make an empty directory there, whatever it was before; returns its path. The directory above it keeps its time."""
-        above = Path(path).parent
-        try:
-            above.mkdir(parents=True, exist_ok=True)
-            about = above.stat()
-            if Path(path).exists():
-                shutil.rmtree(path)
-            Path(path).mkdir(mode=0o700)
-            os.utime(above, ns=(about.st_atime_ns, about.st_mtime_ns))
-        except OSError as error:
-            raise BackupError(f"{error.filename or path} cannot be written: {error.strerror}") from error
+        """Make an empty directory there, whatever it was before; returns its path."""
+        self.remove(path)
+        with _writing(path):
+            Path(path).mkdir(mode=0o700, parents=True)
         return path
 
     def empty_or_new(self, path: str) -> None:
@@ -189,30 +314,57 @@ class ServiceData:
             raise BackupError(f"{path} cannot be written: {error.strerror}") from error
 
     def remove(self, path: str) -> None:
+        """A link is removed, and not followed."""
+        with suppress(OSError):
+            Path(path).unlink()
         shutil.rmtree(path, ignore_errors=True)
 
-    def exchange(self, path: str) -> None:
-        """Put the version that is in `FETCHED` in the place of the present data. Nothing is copied."""
-        top, fetched = Path(path), Path(path, FETCHED)
-        new, old = Path(f"{fetched}{path}"), fetched / "old"
-        try:
-            if not new.is_dir():
-                raise BackupError(f"this version has no {path}. It is from before the volume got its name; see restore --to")
+    def exchange(self, volume: Volume, source: str) -> None:
+        """Put the downloaded version in the place of the present data; `source` is the path that it had. No data is
+        copied."""
+        top, fetched, live = Path(volume.path), Path(self.download_place(volume)), self._place / volume.name / "live"
+        new = Path(f"{fetched}{source}")
+        if not new.is_dir() or new.resolve() != Path(f"{fetched.resolve()}{source}"):
+            raise BackupError(f"this version has no directory {source}. Choose another one")
+        with _writing(top):
             about = new.stat()
-            _run("sync", "--file-system", path, most_s=DUMP_S)  # or a power cut would leave empty files under these names
-            old.mkdir()
-            for entry in sorted(top.iterdir()):
-                if entry != fetched:
-                    entry.rename(old / entry.name)
-            for entry in sorted(new.iterdir()):
-                entry.rename(top / entry.name)
+            self.remove(str(new / RESTORING))
+            attributes = {name: os.getxattr(new, name) for name in os.listxattr(new)}
+            self.clear(volume)
+            if fetched.parent == live.parent:  # nothing can be renamed into another subvolume
+                _run("cp", "--archive", "--reflink=auto", f"{new}/.", str(live), most_s=DUMP_S)
+            else:
+                for entry in sorted(new.iterdir()):
+                    entry.rename(top / entry.name)
             shutil.rmtree(fetched)
             os.chown(top, about.st_uid, about.st_gid)
             top.chmod(about.st_mode & 0o7777)
+            for name, value in attributes.items():
+                os.setxattr(top, name, value)
             os.utime(top, ns=(about.st_atime_ns, about.st_mtime_ns))
-        except OSError as error:
-            mend = "Its earlier data is the newest version in the backup"
-            raise BackupError(f"{error.filename or path} cannot be exchanged: {error.strerror}. {mend}") from error
+        _sync(volume.path)
+
+
+@contextmanager
+def _writing(path: str | Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise BackupError(f"{error.filename or path} cannot be written: {error.strerror}") from error
+
+
+def _sync(path: str) -> None:
+    _run("sync", "--file-system", path, most_s=DUMP_S)
+
+
+def _drop_in(service: Service) -> Path:
+    return UNITS / f"{service.unit}.d" / "picluster-restore.conf"
+
+
+def _mount_of(path: str) -> Path:
+    """Where its file system is mounted. Unlike `Path.is_mount`, this sees a directory that is bound there."""
+    found = _run("findmnt", "--json", "--output=TARGET", "--target", path)
+    return Path(json.loads(found)["filesystems"][-1]["target"])
 
 
 def _change_times(path: str) -> Iterator[float]:

@@ -40,6 +40,12 @@ class Backup:
     months: int = 6
     without: tuple[str, ...] = ()
     """Services that are left out."""
+    also: str = ""
+    """A second place, which gets versions of its own: a path or a repository."""
+
+    @property
+    def places(self) -> tuple[str, ...]:
+        return (self.to, self.also) if self.also else (self.to,)
 
     @property
     def node(self) -> str:

@@ -1,0 +1,234 @@
+"""Half, empty or foreign data is never taken for the data: with the real restic, and with btrfs."""
+
+import argparse
+import os
+import subprocess
+import threading
+from dataclasses import replace
+
+import pytest
+
+from picluster.backup.commands.backup import lines_of, summary
+from picluster.backup.commands.chosen_version import exact, found_version, until
+from picluster.backup.commands.restore import question
+from picluster.backup.restoring import targets_of
+from picluster.backup.versions import COMPARED_S, Content, Version, compared, protected
+from picluster.core.model.backup import RESTORING, restore_conditions
+from picluster.core.model.containers import Volume
+from picluster.core.model.serialization import plain
+from picluster.core.model.services import Run, Service
+from picluster.errors import BackupError, DoesNotFitError
+from picluster.volumes.system.btrfs import VolumeFiles
+from tests.backup.test_job import Desk
+from tests.loops import MISSING, small_file_system
+from tests.patience import until as wait_until
+from tests.support.restic_keys import make_repository
+
+MB = 1_000_000
+with_restic = pytest.mark.needs("restic")
+
+
+@pytest.fixture
+def desk(tmp_path):
+    make_repository(tmp_path / "repository", "word")
+    return Desk(tmp_path)
+
+
+@pytest.fixture
+def copied(desk):
+    """Its volume is a btrfs file system, as the replicator makes it."""
+    volume = Volume("home", str(desk.data), ("pi1", "pi2"), copy_s=10, size_mb=150)
+    desk.service, files = replace(desk.service, volumes=(volume,)), VolumeFiles(desk.place / "volumes", "pi1")
+    files.prepare(volume)
+    try:
+        files.open(volume, 1)
+        yield desk
+    finally:
+        files.close(volume)
+        files.release(volume)
+
+
+def backed_up(desk):
+    assert desk.job.back_up(desk.service).failure == ""
+    return desk.job.versions([desk.service])[-1]
+
+
+def default(versions, at=None):
+    return found_version(versions, argparse.Namespace(service="home", at=at), replaces=True)
+
+
+@with_restic
+@pytest.mark.slow
+@pytest.mark.needs("btrfs")
+@pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}")
+def test_an_interrupted_restore_is_marked_in_every_snapshot_and_is_not_backed_up(copied):
+    [volume] = copied.service.volumes
+    (copied.data / "note").write_text("years")
+    os.link(copied.data / "note", copied.data / "same")
+    before, version = copied.content(), backed_up(copied)
+    plan = copied.restoring.plan(copied.service, version)
+    copied.restoring.clear(copied.service, plan)
+    sent = VolumeFiles(copied.place / "volumes", "pi1").snapshot(volume, 1)
+    assert [path.name for path in (copied.place / "volumes/home" / sent).iterdir()] == [RESTORING]
+    assert "was interrupted, so it is not backed up" in copied.job.back_up(copied.service).failure
+    assert copied.job.versions([copied.service]) == (version,)
+    assert copied.restoring.is_out_of_reach(plan)
+    copied.restoring.refill(copied.service, plan)
+    assert copied.content() == before
+
+
+@with_restic
+@pytest.mark.slow
+@pytest.mark.needs("btrfs")
+@pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}")
+def test_data_with_a_rotten_block_gives_an_incomplete_version_and_can_be_replaced(copied):
+    photo = os.urandom(200_000)
+    (copied.data / "photo").write_bytes(photo)
+    good = backed_up(copied)
+    rotten = os.urandom(200_000)
+    (copied.data / "photo").write_bytes(rotten)
+    subprocess.run(["sync", "--file-system", copied.data], check=True)
+    with (copied.place / "volumes/home.btrfs").open("r+b") as card:
+        card.seek(card.read().index(rotten[:4_096]))
+        card.write(bytes(64))
+    with (copied.data / "photo").open("rb") as file:
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    assert "could not be read" in copied.job.back_up(copied.service).failure
+    versions = copied.job.versions([copied.service])
+    assert [version.marks for version in versions] == [(), ("incomplete",)]
+    with pytest.raises(BackupError, match="incomplete"):
+        default(versions)
+    copied.restore(good)
+    assert (copied.data / "photo").read_bytes() == photo
+    assert copied.job.versions([copied.service])[-1].marks == ("before a restore", "incomplete")
+
+
+def test_the_start_condition_fails_while_the_marker_exists(tmp_path):
+    [line] = restore_conditions("home", [str(tmp_path)])
+    command = line.removeprefix("ExecCondition=+").replace("$$", "$")
+    assert subprocess.run(["sh", "-c", command], check=False).returncode == 0
+    (tmp_path / RESTORING).touch()
+    done = subprocess.run(["sh", "-c", command], capture_output=True, text=True, check=False)
+    assert (done.returncode, "picluster restore home" in done.stderr) == (1, True)
+
+
+@with_restic
+def test_a_backup_waits_for_a_restore(desk):
+    (desk.data / "note").write_text("half")
+    told, results = [], []
+    desk.files._tell = told.append
+    night = threading.Thread(target=lambda: results.append(desk.job.back_up(desk.service)))
+    with desk.files.locked(desk.service):
+        night.start()
+        wait_until(lambda: told, "the backup waits", 60)
+        (desk.data / "note").write_text("all of it")
+    night.join()
+    assert results[0].bytes == len("all of it")
+
+
+@with_restic
+@pytest.mark.needs("root")
+def test_a_volume_whose_disk_is_not_mounted_is_not_backed_up(desk):
+    desk.data.rmdir()
+    with small_file_system(desk.data, 10 * MB):
+        (desk.data / "film").write_text("film")
+        plan = desk.restoring.plan(desk.service, backed_up(desk))
+        assert not desk.restoring.is_out_of_reach(plan), "there is no place beside it on that disk"
+    assert "no disk is mounted" in desk.job.back_up(desk.service).failure
+    desk.records.clear()
+    (desk.data / "stray").touch()
+    (desk.place / "fstab").write_text("LABEL=usb " + str(desk.data.parent).replace(" ", "\\040") + " ext4 nofail 0 0\n")
+    assert f"no disk is mounted at {desk.data.parent}," in desk.job.back_up(desk.service).failure
+    assert len(desk.job.versions([desk.service])) == 1
+
+
+@with_restic
+def test_no_link_in_a_volume_leads_a_restore_out_of_it(desk):
+    (desk.data / "note").write_text("years")
+    version, outside = backed_up(desk), desk.place / "outside"
+    (outside / desk.data.relative_to("/")).mkdir(parents=True)
+    (secret := outside / desk.data.relative_to("/") / "secret").write_text("secret")
+    desk.data.parent.chmod(0o755)
+    plan = desk.restoring.plan(desk.service, version)
+    assert desk.restoring.is_out_of_reach(plan)
+    desk.restoring.fetch(plan)
+    assert [path.name for path in desk.data.iterdir()] == ["note"]
+    (desk.data / ".picluster-restore").symlink_to(outside)
+    (desk.data / RESTORING).symlink_to(outside / "new")
+    desk.restoring.exchange(desk.service, plan)
+    assert [path.name for path in desk.data.iterdir()] == ["note"]
+    assert (secret.read_text(), (outside / "new").exists()) == ("secret", False)
+
+
+@with_restic
+def test_an_emptied_volume_is_marked_also_after_a_version_of_an_earlier_release(desk):
+    (desk.data / "note").write_text("years")
+    restic = desk.job._node.restic
+    restic.run("backup", "--host=cluster", "--tag=picluster", "--tag=home", str(desk.data))
+    (desk.data / "note").unlink()
+    assert "much smaller" in desk.job.back_up(desk.service).note
+    old, empty = versions = desk.job.versions([desk.service])
+    with pytest.raises(BackupError, match="much smaller than before") as refused:
+        default(versions)
+    assert f"--at {exact(old)}" in str(refused.value)
+    assert (default(versions, until(exact(old))), default(versions, until(exact(empty)))) == (old, empty)
+    answer = {"here": ["home"], "versions": plain(versions), "records": {}}
+    assert [line[0] + line[20:] for line in lines_of(summary({"pi1": answer}))][1:] == [" , much smaller than before", " "]
+    desk.data.rmdir()
+    desk.files.make_directory(desk.service.volumes[0])
+    desk.restore(old)
+    assert (desk.data / "note").read_text() == "years"
+
+
+def version_with(time_s, content, **more):
+    return Version(str(time_s), "home", time_s, (content.path,), contents=(content,), **more)
+
+
+def test_a_loss_stays_marked_for_two_weeks_and_the_last_sound_version_stays():
+    full, little = Content("/srv/home", 900, 90 * MB, "a"), Content("/srv/home", 9, MB, "a")
+    versions = [version_with(1, full), version_with(2, replace(little, smaller=True))]
+    assert compared(little, versions, 3).smaller
+    assert not compared(little, versions, 3 + COMPARED_S).smaller
+    assert not compared(replace(full, bytes=50 * MB), versions, 3).smaller
+    assert not compared(little, [*versions, version_with(3, full, before_restore=True)], 4).smaller
+    assert [compared(replace(full, identity=name), versions, 3).begun_anew for name in ("a", "b", "")] == [
+        False,
+        True,
+        False,
+    ]
+    assert protected(versions, 1) == {"1", "2"}
+
+
+def test_the_question_says_that_a_version_is_from_before_a_restore():
+    service = Service("home", "home.service", Run.ONCE, "web", volumes=(Volume("home", "/srv/home", ("pi1",)),))
+    version = default([version_with(1e9, Content("/srv/home"), before_restore=True)])
+    assert "before a restore" in question(service, version, "pi1", {})
+
+
+@with_restic
+def test_versions_outlast_a_rename_of_service_and_volume(desk):
+    (desk.data / "note").write_text("years")
+    backed_up(desk)
+    (new := desk.place / "srv/journal").mkdir()
+    desk.service = replace(desk.service, name="journal", volumes=(Volume("journal", str(new), ("pi1",)),))
+    [(name, [version])] = desk.job.by_name([desk.service], ["pi1"]).items()
+    (out := desk.place / "out").mkdir()
+    assert (name, desk.restoring.extract(version, str(out))) == ("home", 1)
+    assert (out / desk.data.relative_to("/") / "note").read_text() == "years"
+    assert f"{desk.data} goes into {new}" in question(desk.service, version, "pi1", {})
+    desk.restore(version)
+    assert (new / "note").read_text() == "years"
+    everywhere = replace(desk.service, run=Run.EVERYWHERE)
+    assert list(desk.job.by_name([everywhere], ["pi1"])) == ["home", "cluster/journal"]
+
+
+def test_among_several_volumes_a_renamed_one_has_to_be_named():
+    db, media = (Volume(name, f"/srv/{name}", ("pi1",)) for name in ("db", "media"))
+    service = Service("home", "home.service", Run.ONCE, "web", volumes=(db, media))
+    version = Version("1", "home", 1, ("/srv/db", "/srv/photos", "/etc/picluster/backup/cluster.enc"))
+    with pytest.raises(DoesNotFitError, match="--into /srv/photos=media"):
+        targets_of(service, version)
+    assert targets_of(service, version, {"/srv/photos": "media"}) == {"/srv/db": db, "/srv/photos": media}
+    assert targets_of(service, version, {"/srv/photos": ""}) == {"/srv/db": db}
+    with pytest.raises(DoesNotFitError, match="has no volume films"):
+        targets_of(service, version, {"/srv/photos": "films"})
