@@ -25,6 +25,7 @@ ASK = (
     'agent.connect("/run/picluster/agent.sock"); agent.sendall(sys.argv[1].encode() + b"\\n"); '
     "print(agent.makefile().readline().strip())"
 )
+"""It runs with `-IS`, as the node program does: nothing is imported from the login's home, and Python starts sooner."""
 ANSWER_S = 30.0
 """A Pi Zero takes seconds to start Python."""
 LOOK_S = 0.2
@@ -36,7 +37,7 @@ def ask_agent(shell: Shell, **request: str) -> dict[str, Any]:
     """The agent's answer to one request. Raises ControlError, with the agent's reason, if it refuses or does not answer;
     AccessError if the node is not reached."""
     lines: list[str] = []
-    line = f"python3 -c {shlex.quote(ASK)} {shlex.quote(json.dumps(request))} 2>&1"
+    line = f"python3 -IS -c {shlex.quote(ASK)} {shlex.quote(json.dumps(request))} 2>&1"
     code = run_with_rights(shell, line, lines.append, COMMANDS_AGENT, timeout_s=ANSWER_S)
     said = lines[-1] if lines else f"nothing, and exit code {code}"
     try:

@@ -3,6 +3,10 @@
 from __future__ import annotations
 
 import json
+import shlex
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 
@@ -19,6 +23,19 @@ def test_an_agent_that_lets_only_root_in_is_asked_at_its_control_socket_by_root(
     shell = Answering(program=lambda _line, root: status.of("pi1") if root else (77, []))
     assert ask_account(shell, "pi1") == Account("pi1", frozenset(PIS.node_names), {"web": "pi2"})
     assert all("agent.sock" in line for line in shell.commands)
+
+
+def test_modules_in_the_home_of_the_login_are_not_imported(tmp_path: Path) -> None:
+    """The line runs there, and as root where the login may not ask."""
+    status = Status(PIS, "pi2")
+    shell = Answering(program=lambda *_: status.of("pi1"))
+    ask_account(shell, "pi1")
+    (tmp_path / "socket.py").write_text("open('imported', 'w')")
+    line = shell.commands[0].replace("/run/picluster/agent.sock", "nobody.sock").partition("; ")[2]
+    line = line.replace("python3", shlex.quote(sys.executable), 1)
+    done = subprocess.run(["sh", "-c", line], cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert not (tmp_path / "imported").exists()
+    assert "FileNotFoundError" in done.stdout
 
 
 @pytest.mark.parametrize(
