@@ -55,8 +55,7 @@ def connected(stage, name="photos.home", root=""):
     try:
         with stage.world.controller.entered():
             plain = socket.create_connection((WEB, 443 if root else 80), timeout=10)
-        secure = ssl.create_default_context(cadata=root or None)
-        connection.sock = secure.wrap_socket(plain, server_hostname=name) if root else plain
+        connection.sock = ssl.create_default_context(cadata=root).wrap_socket(plain, server_hostname=name) if root else plain
     except OSError:
         if plain is not None:
             plain.close()
