@@ -6,7 +6,7 @@
 `up` on fresh Pis takes long, and ends alike each time. So the first play that needs a certain cluster has it made, as a user
 would, and what came of it is kept: the controller's desk, and what is different on each card. All plays go on from there as
 after a power cut, that first one too. It is kept in files without a name, which are gone with the process that runs the
-tests, however that ends.
+tests, however that ends. So plays with clusters of one size go to the same worker.
 """
 
 from __future__ import annotations
@@ -18,6 +18,8 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import IO
+
+import pytest
 
 from picluster.errors import ControlError
 from picluster.lab.booted.fresh_pis import FreshWorld
@@ -129,7 +131,8 @@ def founded(
             stack = Setting(len(names) + len(cards))
             return run_world(lambda place, prepared: FoundedWorld(stack, place, prepared, cards), inside, print, hardware)
 
-        return as_test(body, lambda: play(run, act, most_s), most_s, hardware)
+        test = as_test(body, lambda: play(run, act, most_s), most_s, hardware)
+        return pytest.mark.xdist_group(f"founded-{len(names)}")(test)
 
     return decorate
 
