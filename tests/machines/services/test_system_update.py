@@ -3,8 +3,6 @@
 import json
 import time
 
-import pytest
-
 from tests.household.clients import Broker
 from tests.machines.services.test_dns import DNS, RESOLVER_MS, Asker, system_update
 from tests.machines.services.test_recipes import until_movable
@@ -25,7 +23,6 @@ def states(stage):
     return {node["name"]: node["state"] for node in status["cluster"]["nodes"]}
 
 
-@pytest.mark.rare
 @fresh(3, powered=False, most_s=560.0)
 def test_data_moves_and_a_bad_update_stops_at_the_first_pi(stage):
     new(stage)
