@@ -68,6 +68,7 @@ OTHERS = {
     "services/maintenance_switch": {"time"},
     "monitoring/history": {"time"},
     "services/install/service_files": {"pathlib"},
+    "volumes/daemon/entry": {"pathlib", "select", "sys", "threading", "time"},
     "sites/acme/daemon/entry": {"os", "pathlib", "sys", "time"},
     "__init__": {"sys"},
     "old_names": {"sys"},

@@ -13,7 +13,8 @@
     {"do": "feel", "vitals": "{…}"}               → {"ok": true}: the board's sensor readings, for the next heartbeats
     {"do": "power-is-off", "node": "pi1"}         → {"ok": true}: answers the event `fencing`; with "problem": it failed
     {"do": "data-kept", "volume": "home", "place": "…"}  → {"ok": true}: becomes the event `data-kept`
-    {"do": "low-space", "text": "…"}              → {"ok": true}: becomes the event `low-space`
+    {"do": "low-space", "text": "…"}              → {"ok": true}: becomes the event `low-space`; so do
+                                                    `data-damaged` and `storage-failed`
     {"do": "volume-use", "volume": "home", "fill_percent": 40, "copy_age_s": 3}  → {"ok": true}: for dashboards
     {"do": "backup-made", "service": "home", "age_s": 7200, "failure_age_s": ""}  → {"ok": true}: the same
     {"do": "identify", "seconds": 30}             → {"ok": true}: the board's LEDs blink
@@ -95,6 +96,8 @@ class Control:
                 | "volume-use"
                 | "backup-made"
                 | "low-space"
+                | "data-damaged"
+                | "storage-failed"
                 | "updating"
                 | "update-ended" as what
             ):
@@ -109,7 +112,7 @@ class Control:
                 known = "status, events, standby, active, move, measure, self, feel, checked, power-is-off, identify, "
                 known += "stop-service, start-service, restart-service, maintenance, data-kept, low-space, updating, "
                 known += "update-ended, reload"
-                known += ", volume-use, backup-made"
+                known += ", volume-use, backup-made, data-damaged, storage-failed"
                 raise ValueError(f"cannot do {unknown!r}; there are: {known}")
         return {}
 
@@ -146,6 +149,8 @@ class Control:
             agent.data.receive_volume(now_ns, request)
         elif what == "backup-made":
             agent.data.receive_backup(now_ns, request)
+        elif what in ("data-damaged", "storage-failed"):
+            agent.tell(Event(EventKind(what), Severity.BAD, request.get("text", "")))
         elif what == "low-space":
             agent.tell(Event(EventKind.LOW_SPACE, Severity.WARNING, request.get("text", "a volume runs full")))
         else:

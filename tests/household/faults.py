@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import fcntl
+import mmap
+import os
 import secrets
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from pathlib import Path
 from random import Random
 
 from picluster.errors import LabError
 from tests.household import broken_versions, clients, images
 from tests.household.history import Backup, BrokenUpdate, Fault, Handover, History, Outage
 from tests.household.home import DNS, SERVICES, SITE, Home, Result, Task, pause, successor_in, until
-from tests.household.observer import Observer
+from tests.household.observer import VOLUMES, Observer
 from tests.household.plan import OUTAGES, Round, Step
 from tests.machines.support.package_updates import ADD_SOURCE, publish
 
@@ -33,6 +37,8 @@ SLOW_LINK = (
     f"output ip daddr {PIS} meta l4proto tcp limit rate over 1 mbytes/second drop",
 )
 REFUSE_COPIES = (f"input ip saddr {PIS} tcp dport 7655 reject with tcp reset",)
+FREEZE, THAW = 0xC004_5877, 0xC004_5878
+"""FIFREEZE and FITHAW of linux/fs.h."""
 FILE_BYTES = 25_000_000
 RESTORED = "/var/tmp/restored"  # noqa: S108  on a virtual Pi
 
@@ -200,6 +206,54 @@ class Player:
     def _full_card(self, step: Step, node: str, length_s: float) -> Task[None]:
         with self._noted(step, node, abrupt=True), self._home.stage.full(node):
             yield from pause(length_s)
+
+    # ── cards that wear out ─────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _rot(self, step: Step, node: str, _length_s: float) -> Task[None]:
+        """One bit of a file turns on the card. The weekly check is made at once."""
+        name, content, nodes = f"keepsake-{secrets.token_hex(4)}", secrets.token_bytes(300_000), SERVICES[step.service].nodes
+        [holder] = self._observer.nodes_of(step.service)
+        self._world.pi(holder).inside(f"{VOLUMES}/{step.service}/live/{name}").write_bytes(content)
+
+        def lacking() -> list[str]:
+            return [node for node in nodes if self._copy_of(step.service, node, name) != content]
+
+        assert (yield from until(lambda: not lacking(), self._patience_s)), f"{lacking()} got no copy of {name}"
+        with self._noted(step, node):
+            image = self._world.pi(node).inside(f"{VOLUMES}/{step.service}.btrfs")
+            with image.open("r+b") as file, mmap.mmap(file.fileno(), 0) as view:
+                at = -1
+                while (at := view.find(content[100_000:100_032], at + 1)) >= 0:
+                    view[at] ^= 1
+            assert lacking() == [node], "the block has rotted"
+            self._shell(node, f"systemd-run --quiet --collect picluster volumes check {step.service}")
+            deadline_s = self._now() + self._patience_s
+            while lacking() and self._now() < deadline_s:
+                yield from pause(5)
+        self._history.damaged_copies += [(self._now(), step.service, node) for node in lacking()]
+
+    def _copy_of(self, service: str, node: str, name: str) -> bytes:
+        """A file as the node's snapshots have it; empty if none can be read."""
+        for done in self._world.pi(node).inside(f"{VOLUMES}/{service}").glob("*.done"):
+            with suppress(OSError), Path(done.with_suffix(""), name).open("rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+                return file.read()
+        return b""
+
+    def _hung_disk(self, step: Step, node: str, _length_s: float) -> Task[None]:
+        """Every write to the volume waits, until its service runs elsewhere; on a successor, for 40 s."""
+        successors = yield from self._successors(step, node)
+        volume = os.open(self._world.pi(node).inside(f"{VOLUMES}/{step.service}"), os.O_RDONLY)
+        with self._noted(step, node, abrupt=True):
+            fcntl.ioctl(volume, FREEZE, 0)
+            try:
+                start_s = self._now()
+                yield from pause(40)
+                if to := successors.get(step.service):
+                    yield from self._handovers({step.service: (to, f"{to} was to take over from a hung disk")}, start_s)
+            finally:
+                fcntl.ioctl(volume, THAW, 0)
+                os.close(volume)
 
     # ── the owner's commands ────────────────────────────────────────────────────────────────────────────────────────────
 

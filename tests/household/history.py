@@ -141,6 +141,8 @@ class History:
     handovers: list[Handover] = field(default_factory=list)
     backups: list[Backup] = field(default_factory=list)
     broken_updates: list[BrokenUpdate] = field(default_factory=list)
+    damaged_copies: list[tuple[float, str, str]] = field(default_factory=list)
+    """When a copy still had a block that was made to rot, after picluster had had its time; its service and node."""
     recoveries: list[Recovery] = field(default_factory=list)
     spaces: list[Space] = field(default_factory=list)
     notes: list[tuple[float, str]] = field(default_factory=list)

@@ -27,7 +27,7 @@ class Violation:
 
 def judge(history: History) -> list[Violation]:
     """All broken promises, the earliest first."""
-    rules = (_two_copies, _lost_writes, _outages, _recoveries, _reports, _handovers, _backups, _updates, _leaks)
+    rules = (_two_copies, _lost_writes, _outages, _recoveries, _reports, _handovers, _backups, _updates, _leaks, _damage)
     return sorted(violation for rule in rules for violation in rule(history))
 
 
@@ -136,6 +136,11 @@ def _updates(history: History) -> Iterator[Violation]:
         runs = (run for run in history.runs if run.service == update.service)
         if update.was_rehearsed and not any(run.start_s <= update.start_s and update.end_s <= run.end_s for run in runs):
             yield Violation(update.end_s, "bad update", f"{update.service} was stopped, although its rehearsal had failed")
+
+
+def _damage(history: History) -> Iterator[Violation]:
+    for at_s, service, node in history.damaged_copies:
+        yield Violation(at_s, "damage stays", f"the copy of {service} on {node} is damaged, although the other was sound")
 
 
 def _leaks(history: History) -> Iterator[Violation]:

@@ -9,12 +9,14 @@ from tests.household.history import Fault
 from tests.household.judge import Violation
 from tests.household.plan import BROKEN_UPDATES
 
-LASTING_S = {"power": 15.0, "cable": 15.0, "freeze": 15.0, "full-card": 22.0, "power-all": 0.0}
+LASTING_S = {"power": 15.0, "cable": 15.0, "freeze": 15.0, "full-card": 22.0, "power-all": 0.0, "rot": 0.0}
 """A shorter fault may go untold, and so may the other kinds, which picluster can mend before anybody notices."""
 PROMPT_S = 30.0
+SAME_S = 660.0
+"""More damage on the same card is not told again for ten minutes."""
 AFTERMATH_S = 240.0
 """So long after a fault its consequences may still be told."""
-NODE_FAULTS = ("power", "cable", "freeze", "kill-agent", "stop-agent")
+NODE_FAULTS = ("power", "cable", "freeze", "kill-agent", "stop-agent", "hung-disk")
 CAUSES = {
     "node": NODE_FAULTS,
     "majority": NODE_FAULTS,
@@ -22,9 +24,13 @@ CAUSES = {
     "card": ("full-card",),
     "volume": ("full-volume",),
     "update": BROKEN_UPDATES,
+    "damage": ("rot",),
+    "storage": ("hung-disk",),
 }
 """By topic, the faults that may cause a message. Any fault may cause one of another topic."""
-WITHOUT_END = ("power", "update")
+WITHOUT_END = ("power", "update", "damage", "storage", "data")
+BESIDES = ("storage", "data")
+"""Topics whose message comes beside the one that its fault causes anyway."""
 FLAPPING = "again and again"
 
 
@@ -91,10 +97,10 @@ def _unfounded(faults: Sequence[Fault], messages: Sequence[Notification]) -> Ite
     left = sorted(faults, key=lambda fault: -fault.start_s)
     begun = [message for message in messages if not message.resolved]
     for message in sorted(begun, key=lambda message: message.topic not in CAUSES):
-        cause = next((fault for fault in left if _may_cause(fault, message)), None)
+        cause = next((fault for fault in (faults if message.topic in BESIDES else left) if _may_cause(fault, message)), None)
         if cause is None:
             yield Violation(message.at_s, "message too many", message.title)
-        else:
+        elif message.topic not in BESIDES:
             left.remove(cause)
 
 
@@ -110,6 +116,10 @@ def _missing(faults: Sequence[Fault], messages: Sequence[Notification], *, timed
         if fault.end_s - fault.start_s < LASTING_S.get(fault.kind, float("inf")) or _is_hidden(fault, faults):
             continue
         known = _open([message for message in messages if message.at_s < fault.start_s])
+        if fault.kind == "rot" and any(
+            0 < fault.start_s - other.start_s < SAME_S for other in faults if _is_twin(other, fault)
+        ):
+            continue
         if fault.kind != "power-all" and f"{'card' if fault.kind == 'full-card' else 'node'}:{fault.nodes[0]}" in known:
             continue
         told = [message for message in messages if message.topic in CAUSES and not message.resolved]
@@ -117,8 +127,12 @@ def _missing(faults: Sequence[Fault], messages: Sequence[Notification], *, timed
         what = f"{fault.kind} of {', '.join(fault.nodes)}"
         if told_s is None:
             yield Violation(fault.start_s, "no message", f"{what} lasted {fault.end_s - fault.start_s:.0f} s")
-        elif timed and fault.kind != "power-all" and told_s - fault.start_s > PROMPT_S:
+        elif timed and fault.kind not in ("power-all", "rot") and told_s - fault.start_s > PROMPT_S:
             yield Violation(told_s, "late message", f"{what} was told after {told_s - fault.start_s:.0f} s")
+
+
+def _is_twin(other: Fault, fault: Fault) -> bool:
+    return (other.kind, other.nodes) == (fault.kind, fault.nodes)
 
 
 def _is_hidden(fault: Fault, faults: Sequence[Fault]) -> bool:

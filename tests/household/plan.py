@@ -22,7 +22,9 @@ BURDENS = (
     *("burst", "slow-link", "refuse-copies", "full-volume", "full-card"),
     *("kill-volumes", "stop-volumes", "kill-companion", "stop-companion"),
 )
-KINDS = (*OUTAGES, *COMMANDS, *BURDENS)
+WEAR = ("rot", "hung-disk")
+"""Each has a round of its own, with the folder's volume."""
+KINDS = (*OUTAGES, *COMMANDS, *BURDENS, *WEAR)
 WEIGHTS = {"power": 3, "move": 3, "burst": 3}
 """Of the kinds that are played more often than the others."""
 
@@ -41,9 +43,12 @@ Round = tuple[Step, ...]
 
 
 def seeded_rounds(seed: int) -> Iterator[Round]:
-    """Without end. A round has up to two burdens, and then an outage, a command of the owner, or both."""
-    random = Random(seed)
+    """Without end. A round has up to two burdens, and then an outage, a command of the owner, or both. Now and
+    then a card wears out instead."""
+    random, wear = Random(seed), Random(f"{seed} wear")
     while True:
+        if wear.random() < 0.15:
+            yield (Step(wear.choice(WEAR), "folder", wear.choice(ROLES[:2])),)
         service = random.choice(SERVICES)
         kinds = list(dict.fromkeys(_choose(random, BURDENS) for _ in range(random.randint(0, 2))))
         kinds += [_choose(random, group) for group in random.choice([[OUTAGES], [COMMANDS]] * 2 + [[COMMANDS, OUTAGES]])]

@@ -39,7 +39,7 @@ KEPT = frozenset(
         *(EventKind.RELEASED, EventKind.PEER_DOWN, EventKind.QUORUM_LOST, EventKind.QUORUM_REGAINED, EventKind.CONFLICT),
         *(EventKind.SERVICE_UP, EventKind.SERVICE_DOWN, EventKind.POWER, EventKind.DATA_KEPT),
         *(EventKind.UPDATED, EventKind.UPDATE_UNDONE),
-        *(EventKind.STAYED, EventKind.LOW_SPACE),
+        *(EventKind.STAYED, EventKind.LOW_SPACE, EventKind.DATA_DAMAGED, EventKind.STORAGE_FAILED),
         *(EventKind.PEER_UP, EventKind.FITNESS, EventKind.MAINTENANCE, EventKind.FENCED),
     }
 )

@@ -2,7 +2,16 @@
 
 from __future__ import annotations
 
-__all__ = ["NOTES_DIR", "closing_note", "opening_note", "opening_text", "read_opening", "size_note"]
+__all__ = [
+    "NOTES_DIR",
+    "closing_note",
+    "fault_note",
+    "opening_note",
+    "opening_text",
+    "read_opening",
+    "size_note",
+    "wear_note",
+]
 
 NOTES_DIR = "/run/picluster-volumes"
 
@@ -10,6 +19,16 @@ NOTES_DIR = "/run/picluster-volumes"
 def closing_note(volume: str) -> str:
     """While the last changes of a closed volume are being sent: until when that is to be believed (CLOCK_BOOTTIME, ns)."""
     return f"{volume}.closing"
+
+
+def fault_note(volume: str) -> str:
+    """Why the storage of this node should not be used for the volume, although its copy may be current."""
+    return f"{volume}.fault"
+
+
+def wear_note(volume: str) -> str:
+    """A warning that names the nodes whose cards have returned damaged data of the volume."""
+    return f"{volume}.wear"
 
 
 def opening_note(volume: str) -> str:

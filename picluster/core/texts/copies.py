@@ -9,7 +9,7 @@ from picluster.core.model.readable_sizes import size
 from picluster.core.model.volume_space import Space
 from picluster.core.texts.amounts import duration
 
-__all__ = ["LOST", "LOW_SPACE", "ONE_COPY", "told_copies", "told_lost", "told_sending", "told_space"]
+__all__ = ["LOST", "LOW_SPACE", "ONE_COPY", "told_copies", "told_damage", "told_lost", "told_sending", "told_space"]
 
 ONE_COPY = "one copy of its data"
 LOST = "its data is lost"
@@ -32,6 +32,11 @@ def told_copies(nodes: Sequence[str], state: Mapping[str, Any]) -> str:
 def told_lost(volume: str) -> str:
     """Short enough for the note of a service."""
     return f"{LOST}: picluster restore, or on its Pi: sudo picluster volumes start-empty {volume}"
+
+
+def told_damage(nodes: Sequence[str]) -> str:
+    """Empty without nodes."""
+    return f"damaged data was found on {' and '.join(nodes)}" if nodes else ""
 
 
 def told_space(volume: str, space: Space) -> str:

@@ -29,7 +29,7 @@ from picluster.core.units import NS_PER_S, US_PER_S
 from picluster.errors import ControlError
 from picluster.failover.system.boot_state import this_boot
 from picluster.notifications.daemon.state_writer import StateWriter
-from picluster.notifications.rules.notifier import Notifier, Start
+from picluster.notifications.rules.notifier import INCIDENTS, Notifier, Start
 from picluster.notifications.rules.outbox import Attempt
 from picluster.notifications.rules.peers import TICK_S
 from picluster.notifications.rules.reports import opened, port_of, sealed
@@ -87,7 +87,7 @@ class Daemon:
         self._status: Status | None = None
         self._shared: object = None
         self._writer: StateWriter[State] = StateWriter(partial(write_state, paths.state), _log)
-        self._undone: queue.SimpleQueue[tuple[str, str]] = queue.SimpleQueue()
+        self._incidents: queue.SimpleQueue[tuple[EventKind, str, str]] = queue.SimpleQueue()
 
     def serve(self, signals: Signals) -> bool:
         """True after a signal to stop; False if the inventory has changed."""
@@ -119,8 +119,8 @@ class Daemon:
             and digest_of(self._paths.configuration, self._place.inventory_file) != self._digest
         ):
             return True
-        while not self._undone.empty():
-            notifier.update_undone(*self._undone.get(), _wall_s())
+        while not self._incidents.empty():
+            notifier.incident(*self._incidents.get(), _wall_s())
         if self._is_due("lookup", LOOKUP_S):
             threading.Thread(target=self._sender.look_up, args=(self._settings.receivers,), daemon=True).start()
         if looked := self._is_due("look", TICK_S):
@@ -154,8 +154,9 @@ class Daemon:
         """In the thread that follows the agent's events. Past ones count if this daemon's restart may have hidden them."""
         for logged in said.get("past", [said]):
             event, age_s = logged.get("event", {}), self._now_s() - logged.get("uptime_us", 0) / US_PER_S
-            if event.get("kind") == EventKind.UPDATE_UNDONE.value and age_s < RECENT_S:
-                self._undone.put((event["service"], event["text"]))
+            for kind in INCIDENTS:
+                if event.get("kind") == kind.value and age_s < RECENT_S:
+                    self._incidents.put((kind, event.get("service", ""), event["text"]))
 
     def _share(self, *, stopping: bool = False) -> None:
         for node in self._place.inventory.nodes:

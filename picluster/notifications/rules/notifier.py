@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from picluster.core.model.events import Severity
+from picluster.core.model.events import EventKind, Severity
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.notifications.rules import upkeep
@@ -29,11 +29,24 @@ from picluster.notifications.rules.wording import listed, one_line, sentences
 from picluster.notifications.settings import Kind, Settings
 from picluster.sites.acme.settings import SERVICE as RENEWING_SERVICE
 
-__all__ = ["Memory", "Notifier", "Start"]
+__all__ = ["INCIDENTS", "Memory", "Notifier", "Start"]
 
 STEADY_S = 20.0
-SAME_UPDATE_S = 600.0
-"""A service that runs on all nodes fails its update on each of them."""
+SAME_INCIDENT_S = 600.0
+"""A service that runs on all nodes fails its update on each of them, and a card fails for all of its volumes."""
+INCIDENTS = {
+    # by the event: topic, title, severity, advice
+    EventKind.UPDATE_UNDONE: (
+        Topic.UPDATE,
+        "The update of {} was undone",
+        Severity.WARNING,
+        "See its log: picluster services logs {}",
+    ),
+    EventKind.DATA_KEPT: (Topic.DATA, "Data was set aside on {}", Severity.INFO, "See all: picluster events"),
+    EventKind.DATA_DAMAGED: (Topic.DAMAGE, "Damaged data on {}", Severity.BAD, ""),
+    EventKind.STORAGE_FAILED: (Topic.STORAGE, "The storage of {} has failed", Severity.BAD, ""),
+}
+"""Events that are told at once, and have no end. Their subject is a service or else this node."""
 POWER, MAJORITY = Topic.POWER.key(), Topic.MAJORITY.key()
 
 
@@ -137,15 +150,15 @@ class Notifier:
         for outbox in self.outboxes.values():
             outbox.hurry()
 
-    def update_undone(self, service: str, text: str, wall_s: float) -> None:
-        """Only this node knows of it, so it writes the message itself. It has no end: the old version runs."""
-        key = Topic.UPDATE.key(service)
+    def incident(self, kind: EventKind, service: str, text: str, wall_s: float) -> None:
+        """One of `INCIDENTS`. Only this node knows of it, so it writes the message itself."""
+        (topic, title, severity, advice), subject = INCIDENTS[kind], service or self._start.node
+        key = topic.key(subject)
         entry = self.ledger.entry(key)
-        if 0 <= wall_s - entry.since_s < SAME_UPDATE_S:
+        if 0 <= wall_s - entry.since_s < SAME_INCIDENT_S:
             return
-        title, advice = f"The update of {service} was undone", f"See its log: picluster services logs {service}"
-        text = one_line(sentences(f"On {self._start.node}, {text}", advice), TEXT_BYTES)
-        message = Message(f"{key}#{entry.version + 1}", title, text, Severity.WARNING, wall_s, (key,))
+        text = one_line(sentences(f"On {self._start.node}, {text}" if advice else text, advice.format(subject)), TEXT_BYTES)
+        message = Message(f"{key}#{entry.version + 1}", title.format(subject), text, severity, wall_s, (key,))
         self.ledger = self.ledger.with_message(message, self._receivers).with_entries([Entry(key, since_s=wall_s)])
 
     def attempts(self, now_s: float) -> Iterator[Attempt]:

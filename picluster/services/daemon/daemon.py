@@ -29,7 +29,7 @@ from picluster.core.model.executor_messages import (
     Task,
 )
 from picluster.core.model.services import NEEDED_SIGKILL, ServiceReport, ServiceState
-from picluster.core.model.volume_notes import closing_note, opening_note
+from picluster.core.model.volume_notes import closing_note, fault_note, opening_note, wear_note
 from picluster.services.daemon.start_permits import Permits
 from picluster.services.rules.endings import Endings, told_result
 from picluster.services.rules.lifecycle import GONE, Effect, Kill, Permit, Reset, Start, Stop, Tenancies, UnitView
@@ -276,6 +276,7 @@ class Executor:
         has_failed = state == "failed" or self._obstacles[task.name].cause == FULL_CARD
         if task.once and state not in ("active", "reloading") and (task.image or has_failed) and world.is_card_full():
             yield FULL_CARD
+        yield from filter(None, map(world.volume_note, map(fault_note, task.volumes)))
         notes = map(world.volume_note, task.volumes)  # last, since a planned move can bring a copy up to date
         yield from filter(None, (UNCHECKED if note is None else note for note in notes))
 
@@ -345,7 +346,8 @@ class Executor:
         while there is one copy of its data."""
         if cause := self._obstacles[report.service].cause:
             return replace(report, state=ServiceState.MISSING, note=cause)
-        notes = map(self._world.volume_note, map(copies_note, self._tasks[report.service].volumes))
+        volumes = self._tasks[report.service].volumes if report.state is not ServiceState.STOPPED else ()
+        notes = (self._world.volume_note(name_of(volume)) for name_of in (copies_note, wear_note) for volume in volumes)
         return replace(report, note=self._note(report, "; ".join(dict.fromkeys(filter(None, notes)))))
 
     def _note(self, report: ServiceReport, warnings: str) -> str:

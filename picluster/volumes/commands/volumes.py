@@ -4,12 +4,13 @@
     picluster run -- sudo picluster volumes         on all nodes, from your own machine
 
     picluster volumes accept home   use this node's older copy, if the node with the newest data is lost for good
+    picluster volumes check home    read all of this node's copy now, to find damage; this happens weekly anyway
     picluster volumes discard home  delete this node's data, after older data was accepted on another node
     picluster volumes move home     bring this node's data from its card to the disk that the inventory names
 
 The units of services open their volumes when they start, and close them when they have stopped (docs/guides/services.md).
 
-Exit code 0: done; 1: the volume cannot be opened here, with the reason.
+Exit code 0: done; 1: the volume cannot be opened here, with the reason, or is damaged.
 """
 
 from __future__ import annotations
@@ -22,13 +23,14 @@ from typing import Any
 from picluster.core.console.dialogue import tell
 from picluster.core.texts.amounts import duration
 from picluster.core.texts.copies import told_lost, told_sending
+from picluster.core.units import DAY_S
 from picluster.errors import PiclusterError
 from picluster.volumes.daemon.client import obey
 from picluster.volumes.system.replicator_socket import ask_replicator
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    actions = ("open", "close", "accept", "start-empty", "discard", "move")
+    actions = ("open", "close", "accept", "check", "start-empty", "discard", "move")
     parser.add_argument("do", nargs="?", choices=actions, help="what to do (default: show all)")
     parser.add_argument("volume", nargs="?", help="its name in the inventory")
     parser.add_argument("--json", action="store_true", help="print everything as JSON")
@@ -39,6 +41,8 @@ def run(arguments: argparse.Namespace) -> int:
         return show(ask_replicator({"do": "state"}, answer_s=10.0)["volumes"], as_json=arguments.json)
     if arguments.volume is None:
         raise PiclusterError(f"which volume? Name one: picluster volumes {arguments.do} NAME")
+    if arguments.do == "check":
+        return check(arguments.volume, as_json=arguments.json)
     code = obey(arguments.do, arguments.volume)
     if code != 0:
         return code
@@ -51,6 +55,14 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.do == "accept":
         tell(f"{arguments.volume}: this node's copy counts now. Start its services: picluster services restart NAME")
     return 0
+
+
+def check(volume: str, *, as_json: bool) -> int:
+    tell(f"{volume}: reading the copy of this node …")
+    damaged = ask_replicator({"do": "check", "volume": volume}, answer_s=7 * DAY_S)["damaged"]
+    lines = [f"{volume}: damaged: {what!a}" for what in damaged] or [f"{volume}: no damage"]
+    print(json.dumps({"volume": volume, "damaged": damaged}) if as_json else "\n".join(lines))
+    return 1 if damaged else 0
 
 
 def show(volumes: Mapping[str, Mapping[str, Any]], *, as_json: bool) -> int:

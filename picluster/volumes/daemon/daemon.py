@@ -18,7 +18,7 @@ from dataclasses import asdict, replace
 from typing import Any
 
 from picluster.core.model.containers import Volume, copies_note
-from picluster.core.model.volume_notes import size_note
+from picluster.core.model.volume_notes import opening_note, opening_text, size_note
 from picluster.core.texts.copies import told_copies, told_space
 from picluster.core.units import NS_PER_S
 from picluster.errors import (
@@ -89,6 +89,8 @@ class Replicator:
                 if node.now_ns() >= end_ns or node.lease_ns(name) <= node.now_ns() or name not in self._wanted:
                     raise
                 node.log(f"{name} {error}")
+                if service:
+                    node.write_note(opening_note(name), opening_text(end_ns - PATIENCE_S * NS_PER_S, f"its data {error}"))
             except (DataElsewhereError, DiskMissingError) as error:
                 node.write_note(name, str(error))  # before its service fails, which counts for an hour if it lacks nothing
                 raise
@@ -181,6 +183,14 @@ class Replicator:
         volume = self._volume(name)
         if heir in volume.nodes:
             self._way(volume).send_to(volume, heir, report)
+
+    def drop_damaged(self, name: str) -> None:
+        """The copy here is damaged, and the one in use is sound. Raises VolumeError."""
+        self._copies.drop_damaged(self._volume(name))
+
+    def is_open(self, name: str) -> bool:
+        volume = self._volume(name)
+        return self._way(volume).is_open(volume)
 
     def strike(self, name: str) -> None:
         """DRBD asks whether it may write without the other node. Raises VolumeError if not."""

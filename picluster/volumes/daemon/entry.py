@@ -5,8 +5,10 @@ from __future__ import annotations
 import select
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -24,8 +26,12 @@ from picluster.core.system.sd_notify import Supervisor
 from picluster.core.system.signals import Signals
 from picluster.errors import ControlError, VolumeError
 from picluster.volumes.daemon.daemon import LOOK_S, Replicator
+from picluster.volumes.daemon.damage_checks import CheckParts, DamageChecks, Data
 from picluster.volumes.daemon.handovers import Handovers
+from picluster.volumes.daemon.mirror_comparison import MirrorComparison
 from picluster.volumes.daemon.node import LocalNode
+from picluster.volumes.daemon.stalls import Stall
+from picluster.volumes.daemon.storage_watch import StorageWatch
 from picluster.volumes.daemon.warm_starts import WarmStarts
 from picluster.volumes.rules import messages
 from picluster.volumes.system.btrfs import PLACE, VolumeFiles
@@ -33,9 +39,11 @@ from picluster.volumes.system.drbd import DrbdDisks
 from picluster.volumes.system.owners import fit_owners, own_accounts
 from picluster.volumes.system.record_file import RecordFile
 from picluster.volumes.system.replication_channel import ANSWER_S, TRANSFER_S, ReplicationServer, call, own_address
-from picluster.volumes.system.replicator_socket import RUN_DIR, serve_locally, write_note
+from picluster.volumes.system.replicator_socket import RUN_DIR, read_note, serve_locally, write_note
 from picluster.volumes.system.service_leases import lease_end_ns
 from picluster.volumes.system.start_lists import StartListFiles
+from picluster.volumes.system.storage_probe import StorageProbe
+from picluster.volumes.system.stored_data import CheckFile, MirrorFile, StoredFiles
 from picluster.volumes.system.volume_places import check_place
 
 __all__ = ["run_replicator"]
@@ -60,14 +68,18 @@ def run_replicator(path: Path) -> None:
         old.unlink()
     reports, ended = Reports(place), threading.Event()
     node = node_of(place, key, reports)
+    mine = [volume for volume in node.volumes().values() if node.name in volume.nodes]
+    stalls = {volume.name: Stall(StorageProbe(volume, PLACE), node.now_ns) for volume in mine}
+    node = replace(node, failed_since_ns=lambda name: stalls[name].failed_since_ns)
     starts = WarmStarts(node, StartListFiles(PLACE / "start.lists", moving_services(place)))
     replicator = Replicator(node, starts)
-    server = ReplicationServer(place.node.port + PORT_STEP, key, partial(answer, replicator))
-    local, agent = serve_locally(partial(obey, replicator)), ExecutorEnd(REPLICATOR_SOCKET)
+    storage = {volume.name: storage_watch(node, replicator, reports, volume, stalls[volume.name]) for volume in mine}
+    server = ReplicationServer(place.node.port + PORT_STEP, key, partial(answer, replicator, storage))
+    local, agent = serve_locally(partial(obey, replicator, storage)), ExecutorEnd(REPLICATOR_SOCKET)
     handovers = Handovers(replicator.send_to, agent.say)
     supervisor.ready()
-    mine = [volume for volume in node.volumes().values() if node.name in volume.nodes]
     watchers = [threading.Thread(target=watch, args=(replicator, volume, ended), daemon=True) for volume in mine]
+    watchers += [thread for watched in storage.values() for thread in watched.threads(ended)]
     others = [threading.Thread(target=work, args=(ended,), daemon=True) for work in (reports.deliver_until, starts.work)]
     for thread in (*watchers, *others):
         thread.start()
@@ -97,12 +109,41 @@ def watch(replicator: Replicator, volume: Volume, ended: threading.Event) -> Non
         ended.wait(LOOK_S)
 
 
-def answer(replicator: Replicator, request: Mapping[str, Any], pieces: Iterator[bytes]) -> dict[str, Any]:
+def storage_watch(node: LocalNode, replicator: Replicator, reports: Reports, volume: Volume, stall: Stall) -> StorageWatch:
+    name, blocks = volume.name, MirrorFile(partial(node.disks.file, volume))
+    data: Data = StoredFiles(PLACE / name, PLACE / f"{name}.btrfs", lambda: "".join(node.files.snapshots(volume)[-1:]))
+    parts = CheckParts(
+        MirrorComparison(node, volume, blocks, partial(time.sleep, LOOK_S)) if volume.mirrored else data,
+        CheckFile(PLACE / f"{name}.checked"),
+        time.time,
+        partial(replicator.is_open, name),
+        lambda: read_note(name) == "" and not stall.fault,
+        None if volume.mirrored else partial(replicator.drop_damaged, name),
+        partial(reports.event, "data-damaged"),
+    )
+    return StorageWatch(
+        node, volume, stall, DamageChecks(node, volume, parts), blocks, partial(reports.event, "storage-failed")
+    )
+
+
+def answer(
+    replicator: Replicator, storage: Mapping[str, StorageWatch], encoded: Mapping[str, Any], pieces: Iterator[bytes]
+) -> dict[str, Any]:
     """For another node. Raises VolumeError."""
     try:
-        return messages.encode(replicator.answer(messages.read_request(request), pieces))
+        request = messages.read_request(encoded)
+        if isinstance(request, messages.AskHealth | messages.DigestBlock):
+            return messages.encode(watch_of(storage, request.volume).answer(request))
+        return messages.encode(replicator.answer(request, pieces))
     except OSError as error:
         raise VolumeError(str(error)) from error
+
+
+def watch_of(storage: Mapping[str, StorageWatch], volume: str) -> StorageWatch:
+    """Raises VolumeError."""
+    if volume not in storage:
+        raise VolumeError(f"this node has no copy of a volume {volume}")
+    return storage[volume]
 
 
 def moving_services(place: Place) -> dict[str, str]:
@@ -141,7 +182,7 @@ def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
         reset,
         lambda volume: [service for service in services.get(volume, ()) if processes.pids(service)],
         reports.kept,
-        reports.space,
+        partial(reports.event, "low-space"),
         reports.use,
         partial(check_place, PLACE),
     )
@@ -160,9 +201,9 @@ class Reports:
         tell(f"{volume}: what this node had beyond the others is in {place} for a week")
         self._waiting.append({"do": "data-kept", "volume": volume, "place": place})
 
-    def space(self, text: str) -> None:
+    def event(self, kind: str, text: str) -> None:
         tell(text)
-        self._waiting.append({"do": "low-space", "text": text})
+        self._waiting.append({"do": kind, "text": text})
 
     def use(self, volume: str, fill_percent: int, copy_age_s: float | None) -> None:
         age = "" if copy_age_s is None else str(max(0, round(copy_age_s)))
@@ -210,7 +251,7 @@ class Endpoints:
         return (own_address(address), own.port + number), (address, port - PORT_STEP + number)
 
 
-def obey(replicator: Replicator, request: Mapping[str, Any]) -> Mapping[str, Any]:
+def obey(replicator: Replicator, storage: Mapping[str, StorageWatch], request: Mapping[str, Any]) -> Mapping[str, Any]:
     """For a program of this node (`picluster.volumes.daemon.client`). Raises VolumeError."""
     do, volume, service = (str(request.get(field, "")) for field in ("do", "volume", "service"))
     commands: dict[str, Callable[[str], None]] = {
@@ -224,6 +265,8 @@ def obey(replicator: Replicator, request: Mapping[str, Any]) -> Mapping[str, Any
     }
     if do == "state":
         return {"volumes": replicator.state()}
+    if do == "check":
+        return {"damaged": watch_of(storage, volume).checks.check()}
     if do == "open":
         return {"data": replicator.open(volume, service)}
     if do not in commands:

@@ -30,6 +30,8 @@ from picluster.volumes.rules.snapshots import obsolete, sorted_names, turn_of
 
 __all__ = ["SnapshotCopies"]
 
+ROOM_FOR_TWO_PERCENT = 30
+
 
 class SnapshotCopies:
     """All volumes of a node that are copied by snapshots."""
@@ -274,6 +276,18 @@ class SnapshotCopies:
         """Its data is lost. This needs no lease: the record changes when a service opens it. Raises VolumeError."""
         with self._locks[volume.name]:
             self._node.files.begin_empty(volume, Lineage(identity, replaces_turn=self._record.read(volume).turn))
+
+    def drop_damaged(self, volume: Volume) -> None:
+        """The node that uses the volume sees at its next offer that this one has no copy, and sends all. The damaged one is
+        set aside if there is room for both. Raises VolumeError."""
+        files = self._node.files
+        with self._receiving[volume.name], self._locks[volume.name]:
+            if self.is_open(volume) or files.has_more_than(volume, ""):
+                raise VolumeError("it waits for the first changes from the new holder")
+            self._received_ns.pop(volume.name, None)
+            if (names := files.snapshots(volume)) and files.space(volume).percent < ROOM_FOR_TWO_PERCENT:
+                files.keep_snapshot(volume, names[-1])
+            files.delete(volume, names)
 
     def release(self, volume: Volume) -> None:
         """The replicator ends. Raises VolumeError."""

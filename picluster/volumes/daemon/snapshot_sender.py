@@ -5,6 +5,7 @@ writes the record, so that no transfer can delay it. A copy is current
 
     while the volume is open    if it lacks less than `keep`; it is struck out shortly before it would lack more
     after it was closed         if it has everything, or is still receiving the rest
+    if the storage has failed   if it was current when that last worked
 
 So a power cut loses at most `keep`, and an orderly stop nothing.
 """
@@ -211,8 +212,10 @@ class Sender:
         with self._change:
             closed_ns, current, awaited = self._closed_ns, {self._node.name}, False
             written_until_ns = self._node.now_ns() if closed_ns is None else closed_ns
+            if (failed_ns := self._node.failed_since_ns(self._volume.name)) is not None:
+                written_until_ns = min(written_until_ns, failed_ns)
             for peer, copy in self._copies.items():
-                if closed_ns is not None and copy.confirmed_ns < closed_ns:
+                if failed_ns is None and closed_ns is not None and copy.confirmed_ns < closed_ns:
                     if not self._is_awaited(peer, closed_ns):
                         continue
                     awaited = True
@@ -229,6 +232,8 @@ class Sender:
 
     def _is_record_overdue(self, closed_ns: int) -> bool:
         """Whether the voters still count a copy as current that lacks the last changes, and may yet hear that it is not."""
+        if self._node.failed_since_ns(self._volume.name) is not None:
+            return False
         lacking = (peer for peer, copy in self._copies.items() if copy.confirmed_ns < closed_ns)
         return not set(self.writer.current).isdisjoint(lacking) and self._node.now_ns() < closed_ns + STALL_S * NS_PER_S
 

@@ -11,6 +11,7 @@ from typing import Any, Generic, TypeVar
 
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.errors import VolumeError
+from picluster.volumes.rules.damage import CopyHealth
 from picluster.volumes.rules.lineage import Holding, Lineage
 from picluster.volumes.rules.record import Record, read_record
 
@@ -19,6 +20,9 @@ __all__ = [
     "Answer",
     "AnswerKind",
     "AskAccepted",
+    "AskHealth",
+    "Digest",
+    "DigestBlock",
     "DiscardData",
     "ListSnapshots",
     "Noted",
@@ -59,7 +63,14 @@ class Noted:
     """The request was carried out."""
 
 
-Answer = Recorded | Snapshots | Accepted | Noted
+@dataclass(frozen=True, slots=True)
+class Digest:
+    """Of a block of a mirror's file; empty if that cannot be read."""
+
+    digest: str
+
+
+Answer = CopyHealth | Digest | Recorded | Snapshots | Accepted | Noted
 AnswerKind = TypeVar("AnswerKind", bound=Answer)
 Message = TypeVar("Message")
 
@@ -120,6 +131,21 @@ class TakeStartList(Request[Noted]):
     service: str
 
 
+@dataclass(frozen=True)
+class AskHealth(Request[CopyHealth]):
+    """Replicators of 0.3.0 refuse it."""
+
+    verify: bool = False
+    """Whether the node is to check its copy, unless it has just done that."""
+
+
+@dataclass(frozen=True)
+class DigestBlock(Request[Digest]):
+    """Replicators of 0.3.0 refuse it."""
+
+    block: int
+
+
 KINDS: dict[type[Request[Any]], tuple[str, type[Answer]]] = {
     ReadRecord: ("read", Recorded),
     WriteRecord: ("write", Recorded),
@@ -129,6 +155,8 @@ KINDS: dict[type[Request[Any]], tuple[str, type[Answer]]] = {
     AskAccepted: ("accepted", Accepted),
     DiscardData: ("discard", Accepted),
     TakeStartList: ("start-list", Noted),
+    AskHealth: ("health", CopyHealth),
+    DigestBlock: ("digest", Digest),
 }
 """For each request its `do`, and the kind of its answer."""
 

@@ -97,7 +97,7 @@ class DrbdDisks:
 
     def size_mb(self, volume: Volume) -> int:
         """The size of its file; 0 if it has none."""
-        return megabytes_of(self._file(volume))
+        return megabytes_of(self.file(volume))
 
     def space(self, volume: Volume) -> Space:
         """Of a volume that is open."""
@@ -192,7 +192,7 @@ class DrbdDisks:
     def _adm(self, volume: Volume, what: str, *words: str) -> None:
         run("drbdadm", "-c", str(RUN_DIR / f"{volume.name}.conf"), what, volume.name, *words)
 
-    def _file(self, volume: Volume) -> Path:
+    def file(self, volume: Volume) -> Path:
         """A volume that has a file on the card stays there."""
         on_card = self._place / f"{volume.name}.drbd"
         if on_card.exists() or not volume.disk_on(self._node):
@@ -209,7 +209,7 @@ class DrbdDisks:
         run("mount", "-o", "noatime", find_disk(volume.disk_on(self._node)), str(place))
 
     def _leave_disk(self, volume: Volume) -> None:
-        file = self._file(volume)
+        file = self.file(volume)
         for loop in _loops(file):
             run("losetup", "--detach", loop)
         if file.parent != self._place:
@@ -237,7 +237,7 @@ class DrbdDisks:
 
     def _disk(self, volume: Volume) -> str:
         """A device with DRBD's metadata."""
-        file = self._file(volume)
+        file = self.file(volume)
         if file.parent != self._place:
             self._enter_disk(volume, file.parent)
         if not LOOPS.exists():

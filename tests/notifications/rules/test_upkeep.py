@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.core.model.events import Severity
+from picluster.core.model.events import EventKind, Severity
 from picluster.core.model.messages import LOSSY_LINK
 from picluster.core.model.snapshot import BackupState, DataView
 from picluster.core.model.vitals import Vitals
@@ -75,10 +75,27 @@ def test_a_lossy_link_is_told():
 def test_an_update_that_is_undone_on_all_nodes_is_told_once():
     house = House()
     for pi in house.pis.values():
-        pi.notifier.update_undone("assistant", "it exited with code 1", EPOCH_S + house.now_s)
+        pi.notifier.incident(EventKind.UPDATE_UNDONE, "assistant", "it exited with code 1", EPOCH_S + house.now_s)
         house.run(10)
     assert house.titles == ["The update of assistant was undone"]
     assert "it exited with code 1" in house.texts[0]
+
+
+@pytest.mark.parametrize(
+    ("kind", "title"),
+    [
+        (EventKind.DATA_KEPT, "Data was set aside on pi3"),
+        (EventKind.DATA_DAMAGED, "Damaged data on pi3"),
+        (EventKind.STORAGE_FAILED, "The storage of pi3 has failed"),
+    ],
+)
+def test_what_befalls_several_volumes_of_a_node_is_told_once(kind, title):
+    house = House()
+    for volume in ("photos", "diary"):
+        house.pis["pi3"].notifier.incident(kind, "", f"it is about {volume}", EPOCH_S + house.now_s)
+        house.run(10)
+    assert house.titles == [title]
+    assert "it is about photos" in house.texts[0]
 
 
 @pytest.mark.parametrize(("state", "words"), [(BackupState.FAILED, "failed"), (BackupState.OLD, "is overdue")])

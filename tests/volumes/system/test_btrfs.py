@@ -32,13 +32,13 @@ NUMBERS = itertools.count()
 class Pi:
     """Its card, and its copy of a volume."""
 
-    def __init__(self, directory, last, image=None, kept=None):
+    def __init__(self, directory, last, image=None, kept=None, size="200M"):
         self._directory, self._last = directory, last
         home = directory / str(next(NUMBERS))
         self.place, self._image = home / "place", home / "card"
         self.place.mkdir(parents=True)
         if image is None:
-            subprocess.run(["mke2fs", "-q", "-t", "ext4", self._image, "200M"], check=True, capture_output=True)
+            subprocess.run(["mke2fs", "-q", "-t", "ext4", self._image, size], check=True, capture_output=True)
         else:
             subprocess.run(["cp", "--sparse=always", image, self._image], check=True)
         subprocess.run(["mount", "-o", "loop,commit=600", self._image, self.place], check=True)

@@ -1,0 +1,71 @@
+"""Notices that the storage of a volume hangs or has turned read-only.
+
+Then the node gives way: its note makes the address move, and the copies that were current when the storage last worked stay
+current (`picluster.volumes.daemon.snapshot_sender`). Nothing has reached the disk since, so they lack no more than after a
+power cut at that moment.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from typing import Protocol
+
+from picluster.errors import VolumeError
+
+__all__ = ["HANGING_TICKS", "TICK_S", "Probe", "Stall"]
+
+TICK_S = 1.0
+HANGING_TICKS = 25
+"""A worn card pauses for up to ten seconds and goes on. Ticks are counted, not seconds: a replicator that was stopped for a
+while knows nothing about that time."""
+
+
+class Probe(Protocol):
+    """Of one volume's storage: `picluster.volumes.system.storage_probe`."""
+
+    def is_writable(self) -> bool:
+        """Does not return while the file system is blocked. Raises OSError or VolumeError if it is not mounted."""
+        ...
+
+    def is_waiting(self) -> bool:
+        """Whether the device has requests, and has completed none since the last call."""
+        ...
+
+
+class Stall:
+    """Of one volume. `tick` never blocks."""
+
+    def __init__(self, probe: Probe, now_ns: Callable[[], int]) -> None:
+        self._probe, self._now_ns = probe, now_ns
+        self._probing: threading.Thread | None = None
+        self._ticks = 0
+        """Since the storage last worked."""
+        self._worked_ns = now_ns()
+        self._is_read_only = False
+
+    @property
+    def fault(self) -> str:
+        """Empty while the storage works."""
+        if self._is_read_only:
+            return "has turned read-only"
+        return "hangs" if self._ticks >= HANGING_TICKS else ""
+
+    @property
+    def failed_since_ns(self) -> int | None:
+        return self._worked_ns if self.fault else None
+
+    def tick(self) -> None:
+        self._ticks += 1
+        if self._probing is None or not self._probing.is_alive():
+            self._probing = threading.Thread(target=self.probe, daemon=True)
+            self._probing.start()
+
+    def probe(self) -> None:
+        try:
+            self._is_read_only = not self._probe.is_writable()
+            if self._is_read_only or self._probe.is_waiting():
+                return
+        except (OSError, VolumeError):
+            self._is_read_only = False  # the volume's own note tells why it is not mounted
+        self._ticks, self._worked_ns = 0, self._now_ns()

@@ -1,0 +1,82 @@
+"""What becomes of the record when the holder's storage fails, and when a damaged copy is dropped."""
+
+import threading
+import time
+from dataclasses import replace
+
+import pytest
+
+from picluster.errors import VolumeError
+from picluster.volumes.daemon.daemon import Replicator
+from tests.volumes.daemon.test_daemon import House, until
+
+
+class WornHouse(House):
+    failed_ns = None
+
+    def replicator(self, name):
+        node = super().replicator(name)._node
+        return Replicator(replace(node, failed_since_ns=lambda _volume: self.failed_ns if name == "pi1" else None))
+
+
+@pytest.fixture
+def house():
+    made = WornHouse()
+    made.start("pi1").append("saved")
+    until(lambda: ["saved"] in made.disks["pi2"].copies.values())
+    made.until_current("pi1", "pi2")
+    yield made
+    made.holder = ""
+
+
+@pytest.fixture
+def hang(house):
+    """Snapshots on pi1 do not return from now on. Returns when the last one that pi2 has got was taken."""
+    hangs, released = threading.Event(), threading.Event()
+
+    def snapshot(_volume, _turn):
+        hangs.set()
+        released.wait()
+        raise VolumeError("the storage hung")
+
+    def begin():
+        house.disks["pi1"].snapshot = snapshot
+        assert hangs.wait(60)
+        now_ns = time.monotonic_ns()
+        return now_ns - round(house.replicators["pi1"].state()["diary"]["copies_s"]["pi2"] * 1e9)
+
+    yield begin
+    released.set()
+
+
+def test_the_copy_that_was_current_when_the_storage_began_to_hang_takes_over(house, hang):
+    began_ns = hang()
+    house.until_current("pi1")
+    house.failed_ns = began_ns
+    house.until_current("pi1", "pi2")
+    house.stop("pi1")
+    house.cut("pi1")
+    assert house.start("pi2") == ["saved"]
+
+
+def test_a_copy_that_was_old_before_the_storage_failed_stays_struck_out(house, hang):
+    hang()
+    house.until_current("pi1")
+    house.failed_ns = time.monotonic_ns()
+    house.stop("pi1")
+    house.cut("pi1")
+    with pytest.raises(VolumeError, match="is on pi1"):
+        house.start("pi2")
+
+
+def test_a_damaged_copy_that_is_dropped_is_sent_anew_and_the_one_in_use_is_never_dropped(house):
+    with pytest.raises(VolumeError):
+        house.replicators["pi1"].drop_damaged("diary")
+    house.refusing.add("pi2")
+    house.until_current("pi1")
+    house.replicators["pi2"].drop_damaged("diary")
+    assert not house.disks["pi2"].copies
+    house.refusing.clear()
+    house.until_current("pi1", "pi2")
+    house.cut("pi1")
+    assert house.start("pi2") == ["saved"]
