@@ -153,7 +153,7 @@ class Replicator:
             try:
                 self._note(volume)
             except DataLostError:
-                self._copies.start_empty(volume, identity or new_identity())
+                self._way(volume).start_empty(volume, identity or new_identity())
             except (DataElsewhereError, VolumeWaitsError) as error:
                 raise VolumeError(f"it is not started empty while a node may have its data ({error})") from error
             else:

@@ -16,18 +16,19 @@ import threading
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import Space
+from picluster.core.texts.copies import told_lost
 from picluster.core.units import NS_PER_S
-from picluster.errors import DataElsewhereError, VolumeError, VolumeWaitsError
+from picluster.errors import DataElsewhereError, DataLostError, VolumeError, VolumeWaitsError
 from picluster.volumes.daemon.majority_record import MajorityRecord
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.messages import Accepted, AskAccepted, DiscardData
 from picluster.volumes.rules.mirror import Mirror
-from picluster.volumes.rules.record import Writer
+from picluster.volumes.rules.record import Record, Writer
 
 __all__ = ["Mirrors"]
 
@@ -70,15 +71,15 @@ class Mirrors:
             if name in self._uses:
                 return "open already"
             mirror = disks.prepare(volume)
-            before = self._record.read(volume)
+            before = self._record.read_to_open(volume)
+            self._check_not_lost(volume, before)
             if node.name not in before.current:
                 raise DataElsewhereError(f"the newest data of {name} is on {' and '.join(before.current)}")
             if before.turn == 0 and mirror.disk == "Inconsistent":
                 if not mirror.is_new:
                     raise VolumeWaitsError(f"waits for {_peer(volume, node.name)}: a new volume needs both nodes once")
                 disks.begin(volume)
-            use = Use(volume, Writer(node.name, before.turn + 1, before.current))
-            self._record.write(volume, use.writer, before.current)
+            use = Use(volume, self._record.begin(volume, before))
             self._uses[name] = use
             try:
                 about = disks.open(volume)  # a silent peer is struck out in the meantime
@@ -88,6 +89,11 @@ class Mirrors:
                 raise
         threading.Thread(target=self._watch, args=(use,), daemon=True).start()
         return f"turn {use.writer.turn}, {about}"
+
+    def _check_not_lost(self, volume: Volume, record: Record) -> None:
+        """The disks get their first data before the first record is written. Raises VolumeError."""
+        if record.turn and self._node.disks.state(volume).is_new:
+            raise DataLostError(told_lost(volume.name))
 
     def close(self, volume: Volume) -> None:
         """The service has stopped, or was killed since its lease ends. Raises VolumeError."""
@@ -174,6 +180,13 @@ class Mirrors:
         """A user wants the copy here, though another one had newer data. That is not overwritten until a user says so."""
         self._node.disks.accept(volume)
 
+    def start_empty(self, volume: Volume, identity: str) -> None:
+        """Its data is lost. Only this node can make the file system, so the record says that first. Raises VolumeError."""
+        if self._node.lease_ns(volume.name) <= self._node.now_ns():
+            raise VolumeError("run this on the node that holds its address. See picluster status")
+        self._record.begin(volume, replace(self._record.read_to_open(volume), current=(self._node.name,), identity=identity))
+        self._node.disks.begin(volume)
+
     def discard(self, volume: Volume) -> None:
         """A user gives up the data here, which is newer than what was accepted on the other node. Raises VolumeError."""
         self._node.call(_peer(volume, self._node.name), DiscardData(volume.name))
@@ -210,6 +223,8 @@ class Mirrors:
             return None
         if mirror.connection == "StandAlone":
             return self._connect(volume)
+        if mirror.is_new:
+            self._check_not_lost(volume, self._record.read(volume))
         if mirror.done_percent is not None and mirror.disk != "UpToDate":
             return f"its copy is {mirror.done_percent:.0f} % complete"
         return None
@@ -257,8 +272,10 @@ class Mirrors:
     def state(self, volume: Volume) -> dict[str, Any]:
         """For `picluster volumes`."""
         use, mirror = self._uses.get(volume.name), self._node.disks.state(volume)
-        found = {"open": use is not None, "mirror": _words(mirror), "done_percent": mirror.done_percent}
-        return found if use is None else {**found, "turn": use.writer.turn, "current": use.writer.current}
+        found: dict[str, Any] = {"open": use is not None, "mirror": _words(mirror), "done_percent": mirror.done_percent}
+        if use is not None:
+            found |= {"turn": use.writer.turn, "current": use.writer.current, "identity": use.writer.identity}
+        return found
 
     def space(self, volume: Volume) -> Space:
         """Of a volume that is open. Raises VolumeError."""

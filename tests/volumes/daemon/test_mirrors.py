@@ -317,6 +317,25 @@ def test_a_copy_that_was_being_replaced_cannot_be_accepted(house):
         house.replicators["pi2"].accept("diary")
 
 
+def test_with_two_new_cards_the_data_is_lost_until_a_user_starts_it_empty(house):
+    identity = house.replicators["pi1"].state()["diary"]["identity"]
+    for name in ("pi1", "pi2"):
+        house.cut(name)
+        house.disks[name] = Disk(house, name)
+    for name in ("pi1", "pi2"):
+        house.boot(name)
+    house.look()
+    assert "picluster restore" in house.notes["pi1"]
+    with pytest.raises(VolumeError, match="its data is lost"):
+        house.start("pi2")
+    with pytest.raises(VolumeError, match="holds its address"):
+        house.replicators["pi1"].start_empty("diary")
+    house.replicators["pi2"].start_empty("diary")
+    house.start("pi2").write("anew")
+    assert house.disks["pi1"].data == ["anew"]
+    assert house.replicators["pi2"].state()["diary"]["identity"] != identity
+
+
 def test_a_replicator_that_restarts_goes_on_with_a_volume_in_use(house):
     house.replicators["pi1"].end()
     house.replicators["pi1"] = house.replicator("pi1")
