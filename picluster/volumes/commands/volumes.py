@@ -7,6 +7,7 @@
     picluster volumes check home    read all of this node's copy now, to find damage; this happens weekly anyway
     picluster volumes discard home  delete this node's data, after older data was accepted on another node
     picluster volumes move home     bring this node's data from its card to the disk that the inventory names
+    picluster volumes start-empty home   begin without data, if no node has a copy and you restore no backup
 
 The units of services open their volumes when they start, and close them when they have stopped (docs/guides/services.md).
 
