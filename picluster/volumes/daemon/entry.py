@@ -34,6 +34,7 @@ from picluster.volumes.daemon.stalls import Stall
 from picluster.volumes.daemon.storage_watch import StorageWatch
 from picluster.volumes.daemon.warm_starts import WarmStarts
 from picluster.volumes.rules import messages
+from picluster.volumes.rules.mirror import mirror_port
 from picluster.volumes.system.btrfs import PLACE, VolumeFiles
 from picluster.volumes.system.drbd import DrbdDisks
 from picluster.volumes.system.owners import fit_owners, own_accounts
@@ -248,7 +249,9 @@ class Endpoints:
         """The ends of the connection between the two disks: here, and on the other node. Raises VolumeError."""
         own, number = self._place.node, mirror_number(volume.name)
         address, port = self.of(next(node for node in volume.nodes if node != own.name))
-        return (own_address(address), own.port + number), (address, port - PORT_STEP + number)
+        taken = {taken for service in self._place.inventory.services for taken in service.tcp_ports}
+        here, there = (mirror_port(agent_port, number, taken) for agent_port in (own.port, port - PORT_STEP))
+        return (own_address(address), here), (address, there)
 
 
 def obey(replicator: Replicator, storage: Mapping[str, StorageWatch], request: Mapping[str, Any]) -> Mapping[str, Any]:

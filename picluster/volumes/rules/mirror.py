@@ -9,9 +9,10 @@ suspended.
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
 from dataclasses import dataclass
 
-__all__ = ["Mirror", "mirror_of"]
+__all__ = ["Mirror", "mirror_of", "mirror_port"]
 
 LINE = re.compile(r"^ *(\d+): cs:(\w+) ro:(\w+)/(\w+) ds:(\w+)/(\w+) \w? *([rs])")
 DONE = re.compile(r"sync'ed: *([\d.]+)%")
@@ -43,6 +44,12 @@ class Mirror:
     def is_new(self) -> bool:
         """Whether neither disk has had any data."""
         return self.connection == "Connected" and (self.disk, self.peer_disk) == ("Inconsistent", "Inconsistent")
+
+
+def mirror_port(agent_port: int, number: int, service_ports: Collection[int]) -> int:
+    """Above the port of the agent, as in earlier releases. That range has ports such as 8080 and 8123: if a service has the
+    mirror's, it is as far below."""
+    return agent_port - number if agent_port + number in service_ports else agent_port + number
 
 
 def mirror_of(text: str, number: int) -> Mirror | None:

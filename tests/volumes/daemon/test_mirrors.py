@@ -14,7 +14,7 @@ from picluster.errors import VolumeError, VolumeWaitsError
 from picluster.volumes.daemon import daemon, mirrors
 from picluster.volumes.daemon.daemon import Replicator
 from picluster.volumes.daemon.node import LocalNode
-from picluster.volumes.rules.mirror import Mirror, mirror_of
+from picluster.volumes.rules.mirror import Mirror, mirror_of, mirror_port
 from tests.volumes.daemon.test_daemon import VOTERS, Records, until
 
 DIARY = Volume("diary", "/srv/diary", ("pi1", "pi2"), size_mb=150, mirrored=True)
@@ -203,6 +203,13 @@ def house():
     yield made
     made.holder = ""
     until(lambda: len(set(threading.enumerate()) - before) < 20)
+
+
+@pytest.mark.parametrize("taken", [8053, 8080, 8123])
+def test_a_mirror_leaves_its_port_to_a_service_and_else_keeps_that_of_earlier_releases(taken):
+    ports = [mirror_port(7654, number, {taken}) for number in range(100, 500)]
+    assert set(range(7754, 8154)) - set(ports) == {taken}
+    assert len(set(ports)) == 400
 
 
 def test_the_state_is_read_from_the_kernels_text():
