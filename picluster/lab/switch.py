@@ -6,6 +6,7 @@ only notice that datagrams stop arriving. netem could drop frames as well, but n
 
 from __future__ import annotations
 
+import errno
 import struct
 from collections.abc import Collection, Iterable, Sequence
 
@@ -62,6 +63,16 @@ ACCEPT = _expression(
 """Accepts the frame, without the later rules of this chain."""
 
 
+def _add_addresses(links: Links, interface: str, addresses: Iterable[str]) -> None:
+    """On a kernel whose IPv6 is missing or switched off, the lab does with IPv4."""
+    for address in addresses:
+        try:
+            links.add_address(interface, address)
+        except OSError as error:
+            if ":" not in address or error.errno not in (errno.EACCES, errno.EAFNOSUPPORT, errno.EOPNOTSUPP):
+                raise
+
+
 class Switch:
     """A port has the name of the machine that is connected to it. To be created within `run_isolated`, in the calling
     thread's namespace."""
@@ -70,8 +81,7 @@ class Switch:
         self._links = Links()
         self._links.up("lo")
         self._links.add_bridge(BRIDGE)
-        for address in ADDRESSES:
-            self._links.add_address(BRIDGE, address)
+        _add_addresses(self._links, BRIDGE, ADDRESSES)
         self._links.up(BRIDGE)
         self._filter = Netlink(NETLINK_NETFILTER)
         self._spliced: set[str] = set()
@@ -81,8 +91,7 @@ class Switch:
         self._links.add_veth(port, "eth0", peer_namespace=machine, peer_mac=mac)
         with Links(machine) as board:
             board.up("lo")
-            for address in addresses:
-                board.add_address("eth0", address)
+            _add_addresses(board, "eth0", addresses)
             board.up("eth0")
         self._links.attach(port, BRIDGE)
 

@@ -73,6 +73,7 @@ def policies(stage: Stage, _effort: Effort) -> Figures:
 def test_the_logs_are_kept_where_they_are_wanted(tmp_path: Path) -> None:
     asked = Scenario("asked", "how the daemon is scheduled", (), policies)
     (found,) = run([Part(hasty("picluster-wired"), (asked,), SHORT)], lambda _: None, Manner(logs=tmp_path))
+    assert found.failure == ""
     assert set(found.figures["policy"]) == {os.SCHED_OTHER}
     assert "pi1 started" in (tmp_path / "picluster-wired" / "pi1.log").read_text(encoding="utf-8")
 
@@ -81,6 +82,7 @@ def test_the_logs_are_kept_where_they_are_wanted(tmp_path: Path) -> None:
 def test_the_daemons_have_real_time_priority_where_it_is_wanted() -> None:
     asked = Scenario("asked", "how the daemon is scheduled", (), policies)
     (found,) = run([Part(hasty("picluster-wired"), (asked,), SHORT)], lambda _: None, Manner(real_time=True))
+    assert found.failure == ""
     assert set(found.figures["policy"]) == {os.SCHED_RR}
     assert os.sched_getscheduler(0) == os.SCHED_OTHER
 

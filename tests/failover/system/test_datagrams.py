@@ -18,6 +18,7 @@ from picluster.core.system.network.links import Links
 from picluster.errors import KernelError
 from picluster.failover.system.datagrams import MOST_AT_ONCE, UdpDatagrams
 from picluster.failover.wire import LONGEST_DATAGRAM
+from tests.needs import need_ipv6
 from tests.patience import PATIENCE_S, until
 from tests.support.isolation import isolated
 
@@ -191,6 +192,7 @@ def test_after_closing_the_port_is_free_and_sending_is_harmless(open_datagrams: 
 
 @isolated
 def test_link_local_endpoints_carry_their_zone() -> None:
+    need_ipv6()
     with Links() as links:
         links.up("lo")
         links.add_address("lo", "fe80::1/64")

@@ -6,6 +6,7 @@ import ipaddress
 
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.own_addresses import OwnInterface, own_interfaces
+from tests.needs import need_ipv6
 from tests.patience import until
 from tests.support.isolation import isolated
 
@@ -14,6 +15,7 @@ LINK_LOCAL = ipaddress.ip_address("fe80::11")
 
 @isolated
 def test_a_link_local_address_is_meant_with_its_zone_and_without() -> None:
+    need_ipv6()
     with Links() as links:
         for name, peer in (("eth0", "far0"), ("eth1", "far1")):
             links.add_veth(name, peer)
