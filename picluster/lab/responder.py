@@ -21,8 +21,8 @@ __all__ = ["main"]
 IP_FREEBIND, IPV6_FREEBIND = 15, 78
 """linux/in.h and in6.h; Python's socket module does not name them."""
 REQUEST_BYTES = 8
-PRIORITY = 10
-"""That of the agent. Fresh Pis run this file alone, so it imports nothing of picluster."""
+PRIORITY = 1
+"""Above ordinary processes, below the agent. Fresh Pis run this file alone, so it imports nothing of picluster."""
 
 
 def listen(address: str, port: int) -> socket.socket:
@@ -51,7 +51,7 @@ def main(arguments: Sequence[str]) -> None:
     with selectors.DefaultSelector() as selector:
         for address in addresses:
             selector.register(listen(address, int(port)), selectors.EVENT_READ)
-        with suppress(OSError):  # as the client does: an answer that waits for a CPU would count as an outage
+        with suppress(OSError):  # an answer that waits for a CPU would count as an outage
             os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(PRIORITY))
         print("ready", flush=True)
         while True:
