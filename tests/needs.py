@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import socket
+from pathlib import Path
 
 import pytest
 
@@ -29,11 +30,14 @@ def need(*names):
 
 
 def need_ipv6():
-    """Leaves out the running test on a kernel that was built or started without it."""
+    """Leaves out the running test on a kernel that was built or started without it, or has it switched off."""
+    switch = Path("/proc/sys/net/ipv6/conf/default/disable_ipv6")
     try:
         socket.socket(socket.AF_INET6).close()
     except OSError:
         pytest.skip("this kernel has no IPv6")
+    if switch.exists() and switch.read_text().strip() == "1":
+        pytest.skip("IPv6 is switched off")
 
 
 def program(name):

@@ -16,6 +16,7 @@ import pytest
 from picluster.core.system.network.links import Links
 from picluster.lab.processes import environment
 from tests.agent.support.real import PICLUSTER, RealBench, run
+from tests.needs import need_ipv6
 from tests.patience import PATIENCE_S, until
 from tests.support.isolation import isolated
 
@@ -173,6 +174,7 @@ def test_an_address_from_dhcp_changes() -> None:
 
 @isolated
 def test_a_network_without_ipv4() -> None:
+    need_ipv6()
     with RealBench(ipv4=False, floating="fd77::100") as bench:
         first = bench.pis[bench.start()]
         assert "fd77::100/128" in first.configured()

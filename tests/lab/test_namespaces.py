@@ -14,6 +14,7 @@ from picluster.lab.client_log import STALE_NS
 from picluster.lab.neighbours import Belief, NeighbourTable
 from picluster.lab.processes import kill
 from tests.lab.stand_ins import StandInWorld, arrived, filters_refused, stand_in_world
+from tests.needs import need_ipv6
 from tests.patience import until
 from tests.support.isolation import isolated
 
@@ -165,6 +166,7 @@ def test_losses_are_between_pis_and_spare_the_client() -> None:
 
 @isolated
 def test_a_power_cut_leaves_nothing_of_a_pi_and_its_next_boot_starts_anew() -> None:
+    need_ipv6()
     with stand_in_world() as world, Links() as switch:
         world.give("pi1")
         (world.run_dir("pi1") / "longest-term").write_text("kept over the cut", encoding="ascii")

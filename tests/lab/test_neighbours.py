@@ -6,6 +6,7 @@ import pytest
 
 from picluster.lab.neighbours import Belief, NeighbourTable
 from tests.lab.stand_ins import stand_in_world
+from tests.needs import need_ipv6
 from tests.support.isolation import isolated
 
 WRONG = "02:00:00:00:00:99"
@@ -13,6 +14,7 @@ WRONG = "02:00:00:00:00:99"
 
 @isolated
 def test_what_a_machine_believes_is_read_and_written() -> None:
+    need_ipv6()
     with stand_in_world() as world:
         world.give("pi1")
         world.until(lambda: world.answering() == "pi1")

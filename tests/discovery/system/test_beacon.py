@@ -26,6 +26,7 @@ from picluster.discovery.records import SERVICE_TYPE, Announcement, encode_text
 from picluster.discovery.sightings import SightingTable
 from picluster.discovery.system.beacon import MOST_WAITING, Mailbox, ZeroconfBeacon
 from picluster.discovery.system.mdns import Session, Sessions, question_pauses
+from tests.needs import need_ipv6
 from tests.support.isolation import isolated
 
 pytestmark = pytest.mark.slow
@@ -253,6 +254,7 @@ def test_a_second_interface_is_announced_once_it_is_there() -> None:
 
 @isolated
 def test_with_ipv6_alone_link_local_addresses_carry_their_zone() -> None:
+    need_ipv6()
     with switch_with("fd77::1/64", "fd77::2/64") as (_, boards), ears_of(*map(ear_on, boards, NODES)) as (one, two):
         until(lambda: one.hosts("pi2") == {"fd77::2"}, one, two)
         until(lambda: any(hint.host.endswith("%eth0") for hint in one.roster.hints("pi2", 0)), one, two)
@@ -354,6 +356,7 @@ def test_an_answer_that_was_queued_before_a_goodbye_brings_nobody_back() -> None
 
 @isolated
 def test_own_interfaces_are_those_with_a_carrier_and_without_what_is_left_out() -> None:
+    need_ipv6()
     with switch_with("10.77.0.1/24") as (_, boards), boards[0].entered(), Links() as links:
         links.add_address("eth0", "10.77.0.200/32")
         links.add_address("eth0", "fd77::1/64")
@@ -392,6 +395,7 @@ def test_ports_of_a_bridge_do_not_count_unless_they_are_named_or_have_an_address
 
 @isolated
 def test_a_port_that_another_program_keeps_to_itself_is_said_once_and_tried_again() -> None:
+    need_ipv6()
     said: list[str] = []
 
     class Journal(logging.Handler):

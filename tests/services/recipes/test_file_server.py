@@ -23,6 +23,7 @@ from picluster.core.model.serialization import plain
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace
 from tests.monitoring.doctor.scene import HEALTHY
+from tests.needs import need_ipv6
 from tests.patience import until
 
 PROGRAMS = "/usr/sbin:/usr/bin:/sbin:/bin"
@@ -47,6 +48,7 @@ class Lan:
     """A server, a node of its cluster, and a stranger, each with a network of its own."""
 
     def __init__(self, stack):
+        need_ipv6()
         self.server, self.node, self.stranger = (stack.enter_context(NetworkNamespace.create()) for _ in range(3))
         with Links(self.server) as links:
             links.up("lo")

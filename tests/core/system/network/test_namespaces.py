@@ -13,6 +13,7 @@ import pytest
 
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace, limit_memory, mount_memory, read_only, run_isolated
+from tests.needs import need_ipv6
 from tests.support.isolation import isolated, reason_to_skip
 
 needs_namespaces = pytest.mark.skipif(bool(reason_to_skip()), reason=reason_to_skip() or "has namespaces")
@@ -72,6 +73,7 @@ def test_killing_the_outermost_process_ends_everything_inside() -> None:
 
 @isolated
 def test_a_datagram_crosses_a_bridge_between_two_namespaces() -> None:
+    need_ipv6()
     with NetworkNamespace.create() as one, NetworkNamespace.create() as two, Links() as switch:
         switch.add_bridge("switch")
         for number, board in enumerate((one, two), start=1):
