@@ -96,6 +96,8 @@ def backups(snapshot: ClusterSnapshot) -> Iterator[Condition]:
             yield Condition(key, f"{service.name} is backed up again", FREED_S)
         elif state in BAD_BACKUPS:
             text = "It has no backup yet" if age_s is None else f"Its last backup is {duration(age_s)} old"
+            if state is BackupState.FAILED:
+                text += ". The last attempt failed, or the repository is damaged or gone"
             title, delay_s = (
                 f"The backup of {service.name} {BAD_BACKUPS[state]}",
                 LATE_S if state is BackupState.NEVER else BACKUPS_S,
