@@ -9,9 +9,20 @@ from picluster.core.model.readable_sizes import size
 from picluster.core.model.volume_space import Space
 from picluster.core.texts.amounts import duration
 
-__all__ = ["LOST", "LOW_SPACE", "ONE_COPY", "told_copies", "told_damage", "told_lost", "told_sending", "told_space"]
+__all__ = [
+    "DAMAGE_FOUND",
+    "LOST",
+    "LOW_SPACE",
+    "ONE_COPY",
+    "told_copies",
+    "told_damage",
+    "told_lost",
+    "told_sending",
+    "told_space",
+]
 
 ONE_COPY = "one copy of its data"
+DAMAGE_FOUND = "damaged data was found"
 LOST = "its data is lost"
 LOW_SPACE = r"volume (\S+) is (\d+ % )?full"
 """Matches what `told_space` returns."""
@@ -36,7 +47,7 @@ def told_lost(volume: str) -> str:
 
 def told_damage(nodes: Sequence[str]) -> str:
     """Empty without nodes."""
-    return f"damaged data was found on {' and '.join(nodes)}" if nodes else ""
+    return f"{DAMAGE_FOUND} on {' and '.join(nodes)}" if nodes else ""
 
 
 def told_space(volume: str, space: Space) -> str:

@@ -8,7 +8,7 @@ from picluster.core.model.events import Severity
 from picluster.core.model.services import NEEDED_SIGKILL, Run, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, ServiceNodeView, ServiceView
 from picluster.core.texts.amounts import duration
-from picluster.core.texts.copies import ONE_COPY
+from picluster.core.texts.copies import DAMAGE_FOUND, ONE_COPY
 from picluster.core.texts.moves import told_cause
 
 __all__ = [
@@ -22,6 +22,7 @@ __all__ = [
     "told_successor",
 ]
 
+NOBODY = "nobody: "
 MOST_TELLING = (
     ServiceState.STARTING,
     ServiceState.UNWELL,
@@ -46,8 +47,8 @@ def severity(service: ServiceView) -> Severity:
     if not service.runs_on:
         changing = (ServiceState.STARTING, ServiceState.STOPPING)
         return Severity.WARNING if any(node.state in changing for node in service.nodes) else Severity.BAD
-    is_full = any(" is full" in note for note in running_notes(service))
-    return Severity.WARNING if is_full or _missing_copies(service) else Severity.INFO
+    needs_care = any(" is full" in note or DAMAGE_FOUND in note for note in running_notes(service))
+    return Severity.WARNING if needs_care or _missing_copies(service) else Severity.INFO
 
 
 def told_place(service: ServiceView) -> str:
@@ -97,7 +98,20 @@ def told_failover(snapshot: ClusterSnapshot, service: ServiceView) -> str:
 
 
 def told_successor(snapshot: ClusterSnapshot, service: ServiceView) -> str:
-    """What would happen if the node on which it runs, or answers, failed: `pi2 takes over`. Empty where it does not run."""
+    """What would happen if the node on which it runs, or answers, failed: `pi2 takes over`. Empty where it does not run.
+    Services that run once at one address move together, so an app has no successor if its database has none."""
+    own = _told_own_successor(snapshot, service)
+    if service.run is not Run.ONCE or not own or own.startswith(NOBODY):
+        return own
+    for other in snapshot.services:
+        if other.run is Run.ONCE and other.address == service.address:
+            told = _told_own_successor(snapshot, other)
+            if told.startswith(NOBODY):
+                return f"{NOBODY}{other.name} cannot follow: {told.removeprefix(NOBODY)}"
+    return own
+
+
+def _told_own_successor(snapshot: ClusterSnapshot, service: ServiceView) -> str:
     if service.stopped or not service.runs_on:
         return ""
     floating = _floating(snapshot, service)

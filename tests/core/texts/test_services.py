@@ -7,6 +7,7 @@ import pytest
 from picluster.core.model.events import Severity
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import NodeState, QuorumView, ServiceNodeView, ServiceView
+from picluster.core.texts.copies import told_damage
 from picluster.core.texts.services import severity, told_place, told_reason, told_successor
 from picluster.core.texts.summary import summary
 from picluster.core.texts.summary_sentence import sentence
@@ -71,6 +72,21 @@ def test_who_would_take_over():
     assert told_successor(replace(SCENE, quorum=QuorumView(("pi2", "pi3"), ("pi2", "pi3"), 2)), HOME) == (
         "nobody: no majority of the voters would be left"
     )
+
+
+def test_an_app_has_no_successor_where_its_database_cannot_run():
+    running = on("pi3", ServiceState.RUNNING)
+    database = replace(HOME, name="db", nodes=(running, on("pi1", ServiceState.MISSING, "its data is only on pi3")))
+    scene = replace(SCENE, addresses=(replace(SCENE.addresses[0], successors=("pi1",), candidates=("pi1", "pi3")),))
+    assert (
+        told_successor(replace(scene, services=(HOME, database)), HOME)
+        == "nobody: db cannot follow: its data is only on pi3"
+    )
+    assert told_successor(replace(scene, services=(HOME, replace(database, stopped=True))), HOME) == "pi1 takes over"
+
+
+def test_a_service_whose_card_has_returned_damaged_data_is_not_called_healthy():
+    assert severity(once(on("pi1", ServiceState.RUNNING, told_damage(["pi2"])))) is Severity.WARNING
 
 
 def test_a_node_in_maintenance_starts_no_service_that_comes_to_it():
