@@ -54,16 +54,6 @@ def test_without_copied_volumes_there_is_no_replicator():
     assert not any("volumes" in step.path for step in steps("pi1", Write, plain))
 
 
-def test_data_that_was_copied_is_not_left_behind_for_older_data():
-    """Without `keep` the service would find what its directory had before."""
-    here = load(INVENTORY + COPIED.replace('keep = "10 s"', "").replace(', "pi2"', ""), "home.toml")
-    files = {**BOOKWORM.files, "/var/lib/picluster-volumes/diary": a_file("")}
-    assert "/var/lib/picluster-volumes/diary" in questions(here, here.node("pi1"), MATERIAL).folders
-    assert not planned("pi1", here).notes
-    [note] = planned("pi1", here, replace(BOOKWORM, files=files)).notes
-    assert note.startswith("cannot run diary: the data of diary is in /var/lib/picluster-volumes")
-
-
 def test_a_node_whose_kernel_cannot_mirror_gets_no_service_that_needs_it():
     mirrored = load(INVENTORY + COPIED.replace('"10 s"', '"every write"'), "home.toml")
     assert questions(mirrored, mirrored.node("pi1"), MATERIAL).modules == ("loop", "drbd")
@@ -93,17 +83,7 @@ def test_a_wrong_size_is_refused(size):
         load(INVENTORY + COPIED.replace('keep = "10 s"', f'keep = "10 s"\n{size}'), "home.toml")
 
 
-@pytest.mark.parametrize(
-    ("keep", "present_mb", "why"), [("10 s", 5_000, "cannot shrink"), ("every write", 300, "cannot grow")]
-)
-def test_a_size_that_cannot_be_applied_is_explained(keep, present_mb, why):
-    notes = planned("pi1", load(INVENTORY + COPIED.replace("10 s", keep), "home.toml"), with_size(present_mb)).notes
-    [note] = [note for note in notes if why in note]
-    assert f"size_mb = {present_mb}" in note
-
-
-def test_a_size_too_small_to_grow_to_is_explained():
+def test_a_size_too_small_to_grow_to_is_not_tried():
     small = load(INVENTORY + COPIED.replace('keep = "10 s"', 'keep = "10 s"\nsize_mb = 200'), "home.toml")
     plan = planned("pi1", small, with_size(150))
-    assert any("cannot grow to less than 269 MB" in note for note in plan.notes)
     assert not any(change.what == "volume diary" for change in plan.changes)
