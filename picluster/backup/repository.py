@@ -32,6 +32,12 @@ SSH = (
 
 ERRORS = (
     (
+        r"\(40[13]\)|Unauthorized|Forbidden|Access ?Denied|Access Key Id|request signature",
+        BackupError,
+        "{place} refuses the login",
+        "Check backup/environment in the directory of secrets, and run picluster up",
+    ),
+    (
         # restic begins with these words whatever keeps it from the repository.
         "unable to open config file.*(no such file|does not exist|not ?found)",
         NoRepositoryError,
@@ -43,12 +49,6 @@ ERRORS = (
         BackupError,
         "the key of the repository at {place} is damaged, so nothing in it can be read",
         "Move its directory aside, then run picluster backup --new-repository",
-    ),
-    (
-        r"\(40[13]\)|Unauthorized|Forbidden|Access ?Denied",
-        BackupError,
-        "{place} refuses the login",
-        "Check backup/environment in the directory of secrets, and run picluster up",
     ),
     ("repository is already locked", RepositoryBusyError, "another node works on {place}", "Try again in some minutes"),
     (

@@ -13,7 +13,6 @@ import io
 import tarfile
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from os.path import normpath
 from pathlib import Path
 
 from picluster.backup.places import MOST_PARTS
@@ -21,6 +20,7 @@ from picluster.core.model.encoding import decode
 from picluster.core.model.inventory import Inventory
 from picluster.core.portable.host import WINDOWS
 from picluster.core.portable.permissions import require_private
+from picluster.core.secret_files import variables_in
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
 from picluster.provision.node_context import BackupMaterial
@@ -55,8 +55,7 @@ def backup_material(inventory: Inventory, path: Path, secrets: Secrets, makers: 
         words = _read(place / "password").split()
         if len(words) != 2:
             raise PiclusterError(f"{place / 'password'} has {len(words)} words, expected the two that picluster wrote there")
-        environment = _read(place / "environment") if (place / "environment").exists() else ""
-        _check_environment(place / "environment", environment)
+        environment = _environment(place / "environment") if (place / "environment").exists() else ""
         cluster = makers.encrypt(_archive(inventory, path, secrets), " ".join(words))
         if len(cluster) > MOST_PARTS * SMALL_BYTES:
             largest = max(_entries(inventory, path, secrets).values(), key=lambda file: file.stat().st_size)
@@ -92,11 +91,11 @@ def _read(path: Path) -> str:
     return decode(path.read_bytes(), str(path), lenient=True).text
 
 
-def _check_environment(path: Path, text: str) -> None:
-    for number, line in enumerate(text.splitlines(), 1):
-        name, equals, _ = line.partition("=")
-        if line.strip() and not line.startswith("#") and not (equals and name.isidentifier()):
-            raise PiclusterError(f"{path}, line {number}: expected NAME=value, such as AWS_ACCESS_KEY_ID=…")
+def _environment(path: Path) -> str:
+    """Without quotes and comments, as nodes read it."""
+    require_private(path)
+    variables = variables_in(path.read_bytes(), str(path), "AWS_ACCESS_KEY_ID=…")
+    return "".join(f"{name}={value}\n" for name, value in variables.items())
 
 
 def _host_keys(secrets: Secrets, node: str) -> str:
@@ -125,12 +124,9 @@ def _entries(inventory: Inventory, path: Path, secrets: Secrets) -> dict[str, Pa
     """The files by their names in the archive, with Compose files and what they read. Those outside the inventory's folder
     have their whole path below `outside`, since tar extracts no name with `..`."""
     folder, found = path.parent.resolve(), {}
-    sources = (Path(source) for app in apps_of(inventory).values() for source in app.sources)
-    own = (
-        folder / file.relative_to(path.parent) if file.is_relative_to(path.parent) else file
-        for file in _files(inventory, path, secrets)
-    )
-    for file in (Path(normpath(file)) for file in (*own, *sources)):
+    files = [folder / file.relative_to(path.parent) for file in _files(inventory, path, secrets)]
+    files += [Path(source) for app in apps_of(inventory).values() for source in app.sources]
+    for file in (file.resolve() if ".." in file.parts else file for file in files):
         name = file.relative_to(folder) if file.is_relative_to(folder) else Path("outside", *file.parts[1:])
         found[name.as_posix()] = file
     return found

@@ -68,3 +68,8 @@ def test_versions_are_bounded():
     words = forgetting(Backup("pi3", days=2, weeks=0, months=1), more=1)
     assert {"--keep-daily=3", "--keep-monthly=2", "--tag=picluster"} <= set(words)
     assert not any("weekly" in word for word in words)
+
+
+def test_a_wrong_key_for_s3_is_no_missing_repository():
+    said = "Fatal: unable to open config file: Stat: The Access Key Id you provided does not exist in our records."
+    assert "nas refuses the login" in str(error_of(said, "nas"))

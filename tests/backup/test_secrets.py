@@ -62,11 +62,11 @@ def test_nodes_cannot_read_the_secrets_and_their_owner_can(path):
 def test_credentials_are_lines_with_names(path):
     material(path)
     environment = path.parent / "home.secrets/backup/environment"
-    environment.write_text("AWS_ACCESS_KEY_ID=me\n")
+    environment.write_text('# From the provider\r\nexport AWS_ACCESS_KEY_ID="me" # mine\r\n', "utf-16")
     environment.chmod(0o600)
     assert material(path).environment == b"AWS_ACCESS_KEY_ID=me\n"
     environment.write_text("my key\n")
-    with pytest.raises(PiclusterError, match="environment, line 1: expected NAME=value"):
+    with pytest.raises(PiclusterError, match=r"line 1 of .*environment is not NAME=value"):
         material(path)
     environment.chmod(0o644)
     with pytest.raises(PiclusterError, match="chmod 600"):

@@ -36,28 +36,36 @@ def repair(arguments: argparse.Namespace) -> int:
 
 
 def _lead(arguments: argparse.Namespace, take: Callable[[str], list[Answer]]) -> int:
+    failures: dict[str, None] = {}
+
+    def step(name: str) -> dict[str, Version]:
+        answers = take(name)
+        failures.update(dict.fromkeys(failure for answer in answers for failure in answer["failures"]))
+        return {words["id"]: rebuilt(Version, words) for answer in answers for words in answer["lost"]}
+
     tell("reading all of the repository")
-    take("remove")
+    step("remove")
+    is_read = not failures
     tell("storing the present data again")
-    failures = [failure for answer in take("store") for failure in answer["failures"]]
-    lost = {words["id"]: rebuilt(Version, words) for answer in take("judge") for words in answer["lost"]}
+    step("store")
+    lost = step("judge") if is_read else {}  # only then does a sound structure prove sound data
     names = [f"{version.service} of {told_version(version)}" for version in lost.values()]
     question = (
         f"Parts of these versions are lost: {'; '.join(names)}. "
         "Until they are deleted the repository counts as damaged, and keeps all old versions. Delete them?"
     )
-    is_sound = not lost or confirmed(question, arguments)
-    if lost and is_sound:
-        take("forget")
-        is_sound = not any(answer["lost"] for answer in take("judge"))
-    lines = [
-        *(f"✗ {failure}" for failure in failures),
-        *(f"! {'deleted' if is_sound else 'damaged'}: {name}" for name in names),
-    ]
-    lines.append("✓ the repository is sound" if is_sound else "✗ the repository still has damaged versions")
-    words = {"well": is_sound, "lost": plain(tuple(lost.values())), "failures": failures}
+    left = lost
+    if lost and failures:
+        tell("no version is deleted, since data that was not stored again might mend it")
+    elif lost and confirmed(question, arguments):
+        step("forget")
+        left = step("judge")
+    lines = [*(f"✗ {failure}" for failure in failures), *(f"! {'damaged' if left else 'deleted'}: {name}" for name in names)]
+    well = not left and not failures
+    lines.append("✓ the repository is sound" if well else "✗ the repair is not finished")
+    words = {"well": well, "lost": plain(tuple(lost.values())), "failures": list(failures)}
     show_lines(*([json.dumps(words)] if arguments.json else lines))
-    return 0 if is_sound and not failures else 1
+    return 0 if well else 1
 
 
 def step_there(there: Cluster, arguments: argparse.Namespace, step: str) -> list[Answer]:
@@ -72,25 +80,27 @@ def step_there(there: Cluster, arguments: argparse.Namespace, step: str) -> list
         found += answers.values()
         failures |= failed
         if found and is_shared and step in ("remove", "forget"):
-            break
+            return found
     told = [f"{node}: {failure}" for node, failure in failures.items()]
-    if not found or (failures and not is_shared):
+    if not found:
         raise BackupError("; ".join(told))
     return [*found, {"failures": told, "lost": []}]
 
 
 def step_here(arguments: argparse.Namespace, step: str) -> Answer:
-    """Raises BackupError."""
+    """A failure at one place is a result too."""
     failures: list[str] = []
     lost: list[Version] = []
     for node in places_here(arguments):
-        if step == "remove":
-            node.damage.remove_damaged_files()
-        elif step == "store":
-            results = [node.job.back_up(service, everything=True) for service in node.services()]
-            failures += [f"{result.service}: {result.failure}" for result in results if result.failure]
-        elif step == "judge":
-            lost += node.damage.lost_versions()
-        elif step == "forget":
-            node.damage.forget([version for version in node.job.all_versions() if version.damaged])
+        try:
+            if step == "remove":
+                node.damage.remove_damaged_files()
+            elif step == "store":
+                failures += filter(None, (node.job.back_up(service, everything=True).failure for service in node.services()))
+            elif step == "judge":
+                lost += node.damage.lost_versions()
+            elif step == "forget":
+                node.damage.forget([version for version in node.job.all_versions() if version.damaged])
+        except BackupError as error:
+            failures.append(str(error))
     return {"failures": failures, "lost": plain(tuple(lost))}
