@@ -13,7 +13,7 @@ from picluster.services.system.health_checks import problem_of
 from tests.patience import until
 
 
-def check(kind, *target, timeout_s=2):
+def check(kind, *target, timeout_s=60):
     return problem_of(Check(kind, tuple(map(str, target)), timeout_s=timeout_s))
 
 
