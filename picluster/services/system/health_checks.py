@@ -66,7 +66,7 @@ def _http(check: Check) -> str:
     host = check.at or url.hostname or HERE
     if url.scheme == "https":
         # The request goes to this machine, under any name, so the certificate is not checked.
-        unchecked = ssl.create_default_context()
+        unchecked = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         unchecked.check_hostname, unchecked.verify_mode = False, ssl.CERT_NONE
         connection: http.client.HTTPConnection = http.client.HTTPSConnection(
             host, url.port, timeout=check.timeout_s, context=unchecked
