@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 
 from picluster.provision.steps import Step
 
-__all__ = ["Change", "NodePlan", "Plan"]
+__all__ = ["Change", "NodePlan", "Plan", "Refusal"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +46,8 @@ class NodePlan:
     """Why the node cannot be changed; empty where it can."""
     notes: tuple[str, ...] = ()
     """Hints for the user that are not changes."""
+    unable: tuple[tuple[str, str], ...] = ()
+    """The services that cannot run here, each with the reason."""
 
     @property
     def steps(self) -> tuple[Step, ...]:
@@ -57,8 +59,23 @@ class NodePlan:
 
 
 @dataclass(frozen=True, slots=True)
+class Refusal:
+    """An edit of the inventory that would lose data, or stop a service for good."""
+
+    code: str
+    subject: str
+    """The name of a volume or service."""
+    reason: str
+    way: str
+    """What the user can do instead."""
+
+
+@dataclass(frozen=True, slots=True)
 class Plan:
     nodes: tuple[NodePlan, ...]
+    notices: tuple[str, ...] = ()
+    """Consequences of an edit for the whole cluster."""
+    refusals: tuple[Refusal, ...] = ()
 
     @property
     def empty(self) -> bool:
@@ -76,7 +93,8 @@ class Plan:
 
     def as_json(self) -> dict[str, object]:
         """For programs. Steps are counted but not included, since they may contain secrets."""
-        return {"nodes": [_node_as_json(node) for node in self.nodes]}
+        edits = {"notices": list(self.notices), "refusals": [asdict(refusal) for refusal in self.refusals]}
+        return {"nodes": [_node_as_json(node) for node in self.nodes], **{key: some for key, some in edits.items() if some}}
 
 
 def _refused(node: NodePlan) -> NodePlan:

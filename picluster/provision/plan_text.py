@@ -35,8 +35,9 @@ Shared = Mapping[str, Change]
 
 def told(plan: Plan, *, diff: bool = False) -> list[str]:
     """The lines, without line ends."""
-    effects = list(_effects(plan))
+    effects = [*(f"  {notice}" for notice in plan.notices), *_effects(plan)]
     lines = ["You will notice:", *effects, ""] if effects else []
+    lines += [line for refusal in plan.refusals for line in (f"✗ {refusal.reason}", f"    {refusal.way}")]
     named: set[str] = set()
     for nodes, changes in _sections(plan).items():
         same, more = "the same " * (len(nodes) > 1), "more " * named.issuperset(nodes)

@@ -23,13 +23,15 @@ from picluster import __version__
 from picluster.agent.clients.agent_client import ask_agent, ask_status
 from picluster.agent.install.agent import PART, UNIT, configuration
 from picluster.controller.cluster.epoch_order import waves
+from picluster.controller.edits.holdings import read_installed
+from picluster.controller.edits.verdict import needs_up
 from picluster.core.model.inventory import Configuration, Inventory, Node
 from picluster.errors import ControlError, ProvisionError
 from picluster.failover.ballot import GATEWAY
 from picluster.provision import steps
 from picluster.provision.compare import compare, question
 from picluster.provision.facts import AgentFact, Facts
-from picluster.provision.node_context import Material, NodeContext
+from picluster.provision.node_context import Material, NodeContext, text_of
 from picluster.provision.nodes.node_client import ask_facts, labelled, obey
 from picluster.provision.nodes.pool import NodePool, Outcome
 from picluster.provision.nodes.shell import Shell
@@ -163,6 +165,7 @@ class _Load:
         if facts.units.get(UNIT) is None or facts.units[UNIT].load == "not-found":
             return _Found(facts, Arrival(set_up=False, lived=False))
         self._refuse_strangers(facts)
+        self._refuse_edits(facts)
         self._refuse_old_software(facts, shell)
         digest = self._digest_of_all(facts)
         return _Found(facts, self._arrival(facts, digest), self._changes(facts, digest), digest)
@@ -185,6 +188,12 @@ class _Load:
                 f"its agent runs with epoch {agent.epoch}, and this inventory has {inventory.configuration.epoch}: "
                 "it is an older copy; use the newest one"
             )
+
+    def _refuse_edits(self, facts: Facts) -> None:
+        """Raises ProvisionError if services would get other data or another lease without the care of `up`."""
+        installed = read_installed(text_of(facts, self._inventory.path))
+        if installed and (service := needs_up(installed, self._cargo.inventory)):
+            raise ProvisionError(f"it lacks an edit of {service} or its volumes. Apply that first: picluster up")
 
     def _refuse_old_software(self, facts: Facts, shell: Shell) -> None:
         """Raises ProvisionError if its software cannot read this inventory."""

@@ -30,6 +30,7 @@ from pathlib import Path
 from picluster import features
 from picluster.agent.commands.own_machine import add_own_machine, own_agreed
 from picluster.backup.secrets import Makers, backup_material
+from picluster.controller.edits.guard import EditGuard
 from picluster.controller.plan import report as telling
 from picluster.controller.plan.desired_state import PARTS
 from picluster.controller.plan.node_planner import Images, NodePlanner
@@ -230,7 +231,7 @@ class UpRun:
         self._session.watcher.leave()
         if self._arguments.json:
             print(json.dumps({"plan": plan.as_json(), "report": report.as_json()}, indent=2))
-        else:
+        elif not plan.refusals:
             show_lines(*telling.lines(replace(report, nodes=tuple(map(self._once, report.nodes)))), *self._hints(report))
         return report.exit_code
 
@@ -246,7 +247,7 @@ class UpRun:
         entered = ["  enter these names in your router, or let the Pis answer them: picluster services add dns"] * bool(
             names
         )
-        return [*entered, *(f"    {name}" for name in names), *hints(report, self._session.path)]
+        return [*entered, *(f"    {name}" for name in names), *hints(report, self._session.path, self._arguments.limit)]
 
     def _up(self, inventory: Inventory, content: bytes) -> Up:
         wants_services = not self._arguments.only or "services" in self._arguments.only
@@ -254,7 +255,9 @@ class UpRun:
         cookbook = NodePlanner(inventory, self._material(inventory, content), self._software, images)
         allowed = self._arguments.allow_downgrade
         updates = self._updates(inventory, content)
-        return Up(inventory, self._session.pool, cookbook, who(), reach, allow_downgrade=allowed, updates=updates)
+        pool, waits = self._session.pool, bool(vars(self._arguments).get("wait"))
+        edits = EditGuard(inventory, content.decode(), pool, who(), asks_others=not waits)
+        return Up(inventory, pool, cookbook, who(), reach, allow_downgrade=allowed, updates=updates, edits=edits)
 
     def _updates(self, inventory: Inventory, content: bytes) -> PlanUpdates | None:
         given = vars(self._arguments)  # other verbs lack these options
@@ -343,11 +346,16 @@ def reach(floating: FloatingAddress, port: int) -> bool:
     return answers(floating.address, port, REACH_S) is not False
 
 
-def hints(report: Report, path: Path) -> list[str]:
-    """The next commands."""
-    commands = []
-    if report.failed:
-        commands.append(f"picluster up {path} --limit {','.join(node.node for node in report.failed)}")
+def hints(report: Report, path: Path, limit: Sequence[str] = ()) -> list[str]:
+    """The next commands, after a run with this `--limit`. A command that has just failed on all of its nodes is none."""
+    commands, failed = [], [node.node for node in report.failed]
+    if report.is_unfinished:
+        commands.append(f"correct the cause above, then: picluster up {path}")
+    elif failed and len(failed) == len(report.nodes):
+        again = f" --limit {','.join(failed)}" if limit else ""
+        commands.append(f"correct the cause above, then: picluster up {path}{again}")
+    elif failed:
+        commands.append(f"picluster up {path} --limit {','.join(failed)}")
     if any(node.awaits_reboot for node in report.nodes):
         commands.append(f"picluster up {path} --reboot")
     if report.troubles:

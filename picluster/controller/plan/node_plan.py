@@ -11,6 +11,7 @@ from picluster.provision.compare import compare, question
 from picluster.provision.facts import Facts, Question, covers, merged
 from picluster.provision.node_context import Material, NodeContext
 from picluster.provision.plan import NodePlan
+from picluster.services.install import desired_services
 
 __all__ = ["plan_for", "unasked"]
 
@@ -36,4 +37,4 @@ def plan_for(
     plan = compare(node.name, wanted(inventory, node, material, facts, now_s=now_s), facts)
     if problem := too_full(context, plan.changes):
         return NodePlan(node.name, problem=problem, notes=known)
-    return replace(plan, notes=known)
+    return replace(plan, notes=known, unable=desired_services.unable(context))

@@ -49,6 +49,8 @@ class Report:
     """Problems of the cluster as a whole."""
     updates: tuple[str, ...] = ()
     """Lines about the services that were updated."""
+    is_unfinished: bool = False
+    """Whether services stay stopped until a run has succeeded on all of their nodes."""
 
     @property
     def failed(self) -> tuple[NodeReport, ...]:

@@ -1,7 +1,8 @@
 """Brings the nodes to the state that the inventory describes: survey, plan, apply, check, reboot, verify.
 
     survey      one request to each node, in parallel             a node that is not reached is a problem in the plan
-    plan        a value; shown, and confirmed by the user
+    plan        a value; shown, and confirmed by the user. An edit that would lose data is refused; for some, services are
+                stopped and their data is moved before anything is applied (`picluster.controller.edits`)
     apply       in parallel, except for running agents, and services that run on several nodes: these are restarted
                 one after the other. Agents get a new epoch in the order in which no address is lost
     update      changes of installed services come last, and undo themselves if they fail (`picluster.services.updates`)
@@ -22,6 +23,7 @@ from dataclasses import dataclass, field, replace
 from picluster.agent.clients.agent_client import ask_account, ask_agent, ask_status
 from picluster.agent.clients.health import ClusterHealth, judge, sees_all_well
 from picluster.controller.cluster.epoch_order import waves
+from picluster.controller.edits.guard import EditGuard
 from picluster.controller.plan.node_planner import Blueprint
 from picluster.controller.plan.report import LEFT, NodeReport, Report, State
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
@@ -82,9 +84,10 @@ class Up:
         *,
         allow_downgrade: bool = False,
         updates: PlanUpdates | None = None,
+        edits: EditGuard | None = None,
     ) -> None:
         """Without `updates`, services get their changes directly."""
-        self._updates = updates
+        self._updates, self._edits = updates, edits
         self._inventory, self._pool, self._blueprint = inventory, pool, blueprint
         self._who, self._reach, self._pause = who, reach, pause
         self._allow_downgrade = allow_downgrade
@@ -95,6 +98,10 @@ class Up:
 
     def survey(self, nodes: Sequence[Node], only: tuple[str, ...] = ()) -> Survey:
         """Ask all nodes, and plan for all. `only` limits the plan to these parts."""
+        survey = self._survey(nodes, only)
+        return replace(survey, plan=self._edits.review(survey.plan, survey.facts, only)) if self._edits else survey
+
+    def _survey(self, nodes: Sequence[Node], only: tuple[str, ...]) -> Survey:
         outcomes = self._pool.each(nodes, self._ask, FACTS_S, "asking")
         self._rolling.leave_out(name for name, one in outcomes.items() if isinstance(one.failure, AccessError))
         facts = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
@@ -104,6 +111,8 @@ class Up:
         plan = Plan(tuple(plans)).only(only) if only else Plan(tuple(plans))
         if not self._allow_downgrade:
             plan = plan.without_downgrades()
+        if self._updates is not None:
+            plan = self._updates.with_notes(plan, facts)
         took_s = {name: one.took_s for name, one in outcomes.items()}
         return Survey(facts, plan, only, took_s)
 
@@ -130,15 +139,19 @@ class Up:
 
     def apply(self, survey: Survey, *, with_reboots: bool = False) -> Report:
         """Apply the plan, and report the results."""
+        before, has_stopped = survey.facts, self._edits is not None and self._edits.begin()
+        if has_stopped:
+            survey = self._after_stop(survey)
         results = {plan.node: _first_result(plan, survey) for plan in survey.plan.nodes}
         updates, plan = self._updates, survey.plan
         if updates is not None:
-            plan = updates.hold_back(plan, survey.facts, upgrades=not survey.only or "agent" in survey.only)
+            plan = updates.hold_back(plan, before, upgrades=not survey.only or "agent" in survey.only)
         done = self._carry_out(replace(survey, plan=plan))
         for name, outcome in done.items():
             results[name] = _after(results[name], outcome)
         ready = [name for name, result in results.items() if result.state is not State.FAILED]
         endings = updates.carry_out(ready) if updates else []
+        unfinished = self._edits.end(ready) if self._edits else ()
         touched = [name for name in ready if name in done or (updates and name in updates.nodes)]
         for name in updates.nodes & {*ready} if updates else ():
             results[name] = _without(results[name], len(self._left_out(name)))
@@ -146,10 +159,20 @@ class Up:
         if with_reboots:
             results |= self._rebooted(survey, results)
         rebooted = any(result.rebooted for result in results.values())
-        report = self._report(results, changed=bool(done or endings) or rebooted)
+        report = self._report(results, changed=bool(done or endings) or rebooted or has_stopped)
+        report = replace(report, troubles=(*unfinished, *report.troubles), is_unfinished=bool(unfinished))
         if not report.troubles and (not survey.only or "services" in survey.only):
             report = self._with_services(report, survey)
         return _with_endings(report, endings)
+
+    def _after_stop(self, survey: Survey) -> Survey:
+        """The plan anew. The stopped services get their changes directly, since their old version could not come back."""
+        if self._updates is not None and self._edits is not None:
+            others = tuple(one for one in self._inventory.services if one.name not in self._edits.verdict.stops)
+            self._updates = replace(self._updates, inventory=replace(self._inventory, services=others))
+        again = self._survey([self._node(plan.node) for plan in survey.plan.nodes if not plan.problem], survey.only)
+        plans = {plan.node: plan for plan in (*survey.plan.nodes, *again.plan.nodes)}
+        return replace(again, plan=Plan(tuple(plans.values())))
 
     def _left_out(self, node: str) -> set[str]:
         """What the node has not got, since an update was undone."""
@@ -244,7 +267,7 @@ class Up:
     def _plans(self, nodes: Sequence[Node], only: tuple[str, ...]) -> dict[str, NodePlan]:
         return {
             plan.node: replace(plan, changes=tuple(one for one in plan.changes if one.what not in self._left_out(plan.node)))
-            for plan in self.survey(nodes, only).plan.nodes
+            for plan in self._survey(nodes, only).plan.nodes
         }
 
     # ── reboot ──────────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -24,6 +24,8 @@ SERVES = {
     "undo": "picluster.provision.remote.undo",
     "updates": "picluster.provision.remote.updates",
     "volume_file": "picluster.provision.remote.volume_file",
+    "holdings": "picluster.provision.remote.edits.holdings",
+    "edit": "picluster.provision.remote.edits.carry",
     "check": "picluster.provision.remote.lock",
 }
 """The module that answers each request, with `serve(talk, node, request)`."""

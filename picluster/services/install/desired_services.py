@@ -46,10 +46,9 @@ from picluster.services.install.service_resources import (
 )
 from picluster.services.install.slurm_limits import is_unavailable
 from picluster.volumes.install import volume_disks, volume_space
-from picluster.volumes.install.volume_sizes import size_notes
 from picluster.volumes.install.volume_space import COPIES
 
-__all__ = ["conditions", "files", "handlers", "notes", "packages", "question"]
+__all__ = ["conditions", "files", "handlers", "notes", "packages", "question", "unable"]
 
 PART = "services"
 COPYING, MIRRORING = ("btrfs-progs",), ("drbd-utils", "e2fsprogs")
@@ -62,10 +61,8 @@ def question(inventory: Inventory, node: Node) -> Question:
     services = services_of(inventory, node)
     devices = (path for service in services for path in service.devices)
     images = (image_marker(service.name) for service in services if service.container)
-    copies = (f"{COPIES}/{volume.name}" for service in services for volume in service.volumes if not volume.is_copied)
     return Question(
         secrets=tuple(images),
-        folders=tuple(dict.fromkeys(copies)),
         devices=tuple(dict.fromkeys(devices)),
         sizes=volume_space.files(inventory, node.name),
         space=(COPIES,) if volume_space.files(inventory, node.name) else (),
@@ -144,8 +141,12 @@ def notes(context: NodeContext) -> Iterator[str]:
             yield f"cannot run {service.name}: {why_not}"
         elif service.container and isinstance(image := _image(service, context), NodeImage):
             yield from _container_notes(service, service.container, image, context)
-    volumes = (volume for service in _able(context) for volume in service.volumes if volume.is_copied)
-    yield from size_notes(dict.fromkeys(volumes), context.facts)
+
+
+def unable(context: NodeContext) -> tuple[tuple[str, str], ...]:
+    """The services that cannot run on this node, each with the reason."""
+    lacks = ((service.name, _lack(service, context)) for service in services_of(context.inventory, context.node))
+    return tuple((name, why) for name, why in lacks if why)
 
 
 def _container_notes(service: Service, container: Container, image: NodeImage, context: NodeContext) -> Iterator[str]:
@@ -184,8 +185,6 @@ def _lack(service: Service, context: NodeContext) -> str:
         return f"it has {memory_mb} MB of memory, but needs {service.memory_mb} MB"
     if away := service.data_elsewhere(context.node.name):
         return away
-    if left := [one.name for one in service.volumes if not one.is_copied and f"{COPIES}/{one.name}" in context.facts.files]:
-        return f"the data of {left[0]} is in {COPIES}, since it was copied. Write keep again, if you like with one node"
     if without := [name for name in _modules(service) if name in context.facts.missing_modules]:
         return f"its kernel has no module {without[0]}, which volumes that move need. Raspberry Pi OS has it"
     if without_disk := volume_disks.lack(service, context):

@@ -1,8 +1,8 @@
-"""The sizes of copied volumes on a node: `up` enlarges them while they are in use, and explains what it cannot change."""
+"""The sizes of copied volumes on a node: `up` enlarges them while they are in use, where their files can grow."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from picluster.core.model.containers import VOLUME_CLIENT, Volume
@@ -14,7 +14,7 @@ from picluster.provision import steps
 from picluster.provision.facts import Facts, Question
 from picluster.provision.plan import Change
 
-__all__ = ["VolumeSize", "size_notes"]
+__all__ = ["VolumeSize", "why_it_stays"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,23 +30,15 @@ class VolumeSize:
 
     def changes(self, facts: Facts) -> Iterator[Change]:
         volume = self.volume
-        if 0 < (present_mb := _present_mb(volume, facts)) < volume.size_mb and not _why_it_stays(volume, present_mb):
+        if 0 < (present_mb := _present_mb(volume, facts)) < volume.size_mb and not why_it_stays(volume, present_mb):
             reason = f"grows from {size(present_mb * MEGABYTE)} to {size(volume.size_mb * MEGABYTE)}"
             yield Change(
                 self.part, f"volume {volume.name}", reason, (steps.Run(*VOLUME_CLIENT.split(), "grow", volume.name),)
             )
 
 
-def size_notes(volumes: Iterable[Volume], facts: Facts) -> Iterator[str]:
-    """For the volumes whose size differs from the inventory, and stays so."""
-    for volume in volumes:
-        present_mb = _present_mb(volume, facts)
-        if present_mb not in (0, volume.size_mb) and (why := _why_it_stays(volume, present_mb)):
-            told = f"{volume.name} keeps its {size(present_mb * MEGABYTE)}, since {why}"
-            yield f"{told}. Write size_mb = {present_mb}, or restore a backup into a new volume"
-
-
-def _why_it_stays(volume: Volume, present_mb: int) -> str:
+def why_it_stays(volume: Volume, present_mb: int) -> str:
+    """Why its file cannot get the size that the inventory names; empty if it can."""
     if present_mb > volume.size_mb:
         return "a volume cannot shrink"
     if volume.mirrored:

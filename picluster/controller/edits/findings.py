@@ -1,0 +1,60 @@
+"""What the rules find in an edit. Each rule yields some of these."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from picluster.controller.edits.holdings import Carry
+from picluster.provision.plan import Refusal
+
+__all__ = ["Code", "Finding", "Needs", "Notice", "Refusal", "Stop", "listed"]
+
+
+class Code(enum.StrEnum):
+    """Why an edit is refused."""
+
+    NODES_MISSING = "nodes-missing"
+    DATA_ELSEWHERE = "data-elsewhere"
+    DATA_MISSING = "data-missing"
+    TWO_VERSIONS = "two-versions"
+    MOUNT_POINT = "mount-point"
+    PATH_IN_USE = "path-in-use"
+    NO_ROOM = "no-room"
+    NO_NODE = "no-node"
+    UNCLEAR_RENAME = "unclear-rename"
+    FOLDER_CHANGED = "folder-changed"
+    UNFINISHED = "unfinished"
+
+
+@dataclass(frozen=True, slots=True)
+class Notice:
+    """A line under "You will notice"."""
+
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class Needs:
+    """The change is only safe if all of these nodes get it in one run."""
+
+    subject: str
+    change: str
+    nodes: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Stop:
+    """The service must not run while nodes have different inventories."""
+
+    service: str
+
+
+Finding = Refusal | Notice | Needs | Stop | Carry
+
+
+def listed(names: Iterable[str]) -> str:
+    """`pi1, pi2 and pi3`."""
+    *first, last = dict.fromkeys(names)
+    return f"{', '.join(first)} and {last}" if first else last

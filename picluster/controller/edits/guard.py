@@ -1,0 +1,232 @@
+"""Asks the nodes what they have, and carries out a verdict around the plan of `up`.
+
+The steps on the nodes are in `picluster.provision.remote.edits.carry`. All nodes finish one step before any begins the
+next. Until the switch a failure undoes everything; after it the services stay stopped until a run has completed the edit.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from picluster.controller.edits.findings import listed
+from picluster.controller.edits.holdings import Holdings, Journal, Situation, read_holdings, runners
+from picluster.controller.edits.verdict import Verdict, is_edited, judge, paths_to_look_at
+from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.serialization import plain
+from picluster.core.model.services import Run
+from picluster.errors import ControlError, PiclusterError, ProvisionError
+from picluster.provision.nodes.node_client import WORDLESS, refuse
+from picluster.provision.nodes.pool import NodePool
+from picluster.provision.nodes.shell import Shell
+from picluster.provision.plan import NodePlan, Plan
+from picluster.services.control import Cluster, Remote, change
+
+__all__ = ["EditGuard"]
+
+LOOK_S = 300.0
+"""Large directories are measured."""
+PARTS = frozenset({"agent", "services"})
+"""The parts of a plan that bring the inventory and the services."""
+REFUSED = "this edit is refused, so no node is changed"
+
+
+@dataclass
+class EditGuard:
+    """For one run: `review`, `begin`, apply the plan, `end`."""
+
+    inventory: Inventory
+    text: str
+    """The inventory as nodes get it."""
+    pool: NodePool
+    who: str
+    asks_others: bool = True
+    """Whether nodes outside of the plan are asked what they have."""
+    pause: Callable[[float], None] = time.sleep
+    cluster: Callable[[NodePool, Sequence[Node]], Cluster] = Remote
+    verdict: Verdict = field(default_factory=Verdict)
+    _now: Situation | None = None
+    _stopped: tuple[str, ...] = ()
+
+    def review(self, plan: Plan, answered: Collection[str], only: Collection[str]) -> Plan:
+        """The plan with what the user will notice, or without any changes if the edit is refused."""
+        self.verdict, self._now = Verdict(), None
+        if only and not PARTS & {*only}:
+            return plan
+        seen, failures = self._look(answered)
+        nodes = tuple(NodePlan(one.node, problem=failures[one.node]) if one.node in failures else one for one in plan.nodes)
+        if any(is_edited(self.inventory, has) for has in seen.values()):
+            others = {*self.inventory.node_names} - {one.node for one in nodes} if self.asks_others else ()
+            seen |= self._look(others)[0]
+            seen = self._look(seen, paths_to_look_at(self.inventory, seen))[0]
+        changeable = frozenset(
+            one.node for one in nodes if not one.problem and one.node in seen and {*(only or PARTS)} >= PARTS
+        )
+        unable = {(one.node, service): why for one in nodes for service, why in one.unable}
+        self._now = Situation(self.inventory, seen, changeable, unable)
+        self.verdict = judge(self._now)
+        if not self.verdict.refusals:
+            return Plan(nodes, self.verdict.notices)
+        return Plan(tuple(NodePlan(one.node, problem=one.problem or REFUSED) for one in nodes), (), self.verdict.refusals)
+
+    def begin(self) -> bool:
+        """Stop the services and move their data; returns whether any node was changed by that. Raises ProvisionError."""
+        now, verdict = self._now, self.verdict
+        if now is None or verdict.refusals:
+            return False
+        if any(is_edited(self.inventory, has) and has.inventory for has in now.seen.values()):
+            self._check(now)  # a service may have moved while the user read the plan
+        if verdict.removed:
+            volumes = {volume.name: plain(volume) for volume in verdict.removed}
+            self._step("remember", sorted(now.changeable), lambda _node: {"volumes": volumes})
+        if not verdict.nodes:
+            return False
+        self._stopped = tuple(name for has in now.seen.values() if has.journal for name in has.journal.stopped)
+        if not verdict.resumes:
+            self._prepare(now)
+        if verdict.carries:
+            names = [volume.name for carry in verdict.carries for volume in (carry.home.volume, carry.to)]
+            try:
+                self._step(
+                    "switch", verdict.nodes, lambda node: {"names": names, "inventory": self.text, **self._disks(node)}
+                )
+            except ProvisionError as error:
+                raise ProvisionError(f"{error}\n{self._unfinished()}") from error
+        return True
+
+    def end(self, ready: Collection[str]) -> tuple[str, ...]:
+        """Start the services again if all nodes that need the edit are `ready`. Returns what went wrong."""
+        if not self.verdict.nodes:
+            self._start_new_services(ready)
+            return ()
+        if not {*ready} >= {*self.verdict.nodes}:
+            return (self._unfinished(),)
+        try:
+            self._release(is_applied=True)
+        except PiclusterError as error:
+            return (f"{error}\n{self._unfinished()}",)
+        return ()
+
+    def _start_new_services(self, ready: Collection[str]) -> None:
+        """The agents may remember that a service of this name was stopped, such as for its renaming."""
+        known = [{one.name for one in inventory.services} for _, inventory in self._now.installed()] if self._now else []
+        if new := {one.name for one in self.inventory.services if known and one.name not in set.union(*known)}:
+            with suppress(ControlError):  # the report says that it does not run
+                agents = self.cluster(self.pool, self._nodes(ready))
+                for view in (view for view in agents.snapshot().services if view.stopped and view.name in new):
+                    agents.ask(None, {"do": "start-service", "service": view.name})
+
+    def _prepare(self, now: Situation) -> None:
+        """All that can be undone."""
+        verdict, is_first = self.verdict, not any(has.journal for has in now.seen.values())
+        services = [one for one in (*now.services(), *self.inventory.services) if one.name in verdict.stops]
+        try:
+            by_hand = self._by_hand() & {one.name for one in now.services()}
+            self._stopped = tuple(name for name in verdict.stops if name in self._stopped or name not in by_hand)
+            # The journal comes first, so that the next run knows what to start if this one is interrupted.
+            edit = plain(Journal(verdict.nodes, self._stopped, verdict.carries))
+            self._step("hold", verdict.nodes, lambda _node: {"units": [], "edit": edit})
+            self._order("stop", verdict.stops[::-1])
+            self._step("hold", verdict.nodes, lambda _node: {"units": [one.unit for one in services], "edit": edit})
+            self._check(now)
+            if verdict.carries:
+                self._step("copy", verdict.nodes, self._copies)
+        except PiclusterError as error:
+            result = self._unfinished()
+            with suppress(PiclusterError):  # then the next run finds the journal
+                if is_first:
+                    self._release(is_applied=False)
+                    result = "The edit was not applied, and the data is where it was"
+            raise ProvisionError(f"{error}\n{result}") from error
+
+    def _check(self, before: Situation) -> None:
+        seen = self._look(before.seen, paths_to_look_at(self.inventory, before.seen))[0]
+        again = judge(replace(before, seen=seen, changeable=before.changeable & {*seen}))
+        if again.refusals:
+            raise ProvisionError(f"{again.refusals[0].reason}. {again.refusals[0].way}")
+        if again.carries != self.verdict.carries:
+            raise ProvisionError("the data has moved since the plan was made. Run picluster up again")
+
+    def _release(self, *, is_applied: bool) -> None:
+        now = self._now
+        assert now is not None
+        everywhere = [one for one in self.inventory.services if one.run is Run.EVERYWHERE and one.name in self._stopped]
+
+        def units(node: str) -> dict[str, object]:
+            here = (one for one in everywhere if node in runners(self.inventory, one) and (node, one.name) not in now.unable)
+            return {"enable": [one.unit for one in here if is_applied]}
+
+        self._step("release", self.verdict.nodes, units)
+        self._order("start", self._stopped)
+
+    def _by_hand(self) -> set[str]:
+        with suppress(ControlError):  # without an agent nothing runs
+            return {view.name for view in self._agents().snapshot().services if view.stopped}
+        return set()
+
+    def _order(self, deed: str, names: Sequence[str]) -> None:
+        """Through the agents, so that they do not take it for a failure. Raises ControlError if they refuse."""
+        try:
+            agents = self._agents()
+        except ControlError:
+            return
+        known = {view.name for view in agents.snapshot().services}
+        for name in (name for name in names if name in known):
+            if deed == "start":  # one may wait for another
+                agents.ask(None, {"do": "start-service", "service": name})
+        for name in (name for name in names if name in known):
+            change(agents, deed, name, self.pause)
+
+    def _agents(self) -> Cluster:
+        return self.cluster(self.pool, self._nodes(self.verdict.nodes))
+
+    def _unfinished(self) -> str:
+        waiting = f"{listed(self.verdict.stops)} stays stopped" if self.verdict.stops else "the edit is not complete"
+        return f"{waiting} until picluster up has succeeded on {listed(self.verdict.nodes)}. No data is lost"
+
+    def _copies(self, node: str) -> dict[str, object]:
+        mine = [(carry.home, carry.to) for carry in self.verdict.carries if node in carry.copiers]
+        copies = [
+            {"name": old.name, "path": old.path, "kind": home.kind, "disk": old.disk_on(node), "to": to.path}
+            for home, to in mine
+            for old in (home.volume,)
+        ]
+        return {"copies": copies, **self._disks(node)}
+
+    def _disks(self, node: str) -> dict[str, object]:
+        return {"disks": sorted({carry.home.volume.disk_on(node) for carry in self.verdict.carries} - {""})}
+
+    def _look(self, names: Collection[str], paths: Sequence[str] = ()) -> tuple[dict[str, Holdings], dict[str, str]]:
+        """What the nodes have, and why the others do not tell."""
+
+        def task(_node: Node, shell: Shell) -> Holdings:
+            answers = _ask(shell, {"do": "holdings", "paths": list(paths)})
+            if not answers:
+                raise ProvisionError(WORDLESS)
+            return read_holdings(answers[-1])
+
+        outcomes = self.pool.each(self._nodes(names), task, LOOK_S, quietly=True)
+        seen = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
+        return seen, {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}
+
+    def _step(self, step: str, names: Collection[str], more: Callable[[str], Mapping[str, object]]) -> None:
+        def task(node: Node, shell: Shell) -> None:
+            _ask(shell, {"do": "edit", "who": self.who, "step": step, **more(node.name)})
+
+        outcomes = self.pool.each(self._nodes(names), task, math.inf, "moving data" * (step == "copy"), quietly=True)
+        if failures := [f"{name}: {outcome.failure}" for name, outcome in outcomes.items() if not outcome.ok]:
+            raise ProvisionError("\n".join(failures))
+
+    def _nodes(self, names: Collection[str]) -> list[Node]:
+        return [node for node in self.inventory.nodes if node.name in names]
+
+
+def _ask(shell: Shell, request: Mapping[str, object]) -> list[dict[str, Any]]:
+    answers = list(shell.talk(request))
+    for answer in answers:
+        refuse(answer)
+    return answers

@@ -1,0 +1,167 @@
+"""Judges what an edit does to services: where they run, which folders they see, and their backups."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Refusal, Stop, listed
+from picluster.controller.edits.holdings import Situation, runners
+from picluster.core.model.containers import LOCAL_DATA, MOUNTS, Mount, is_within
+from picluster.core.model.services import Run, Service
+from picluster.sites.settings import HTTP_PORTS, Sites
+
+__all__ = ["judge_backups", "judge_services", "successors_of"]
+
+
+def successors_of(now: Situation) -> dict[Service, Service]:
+    """For each installed service that stays, what the edit makes of it, also under another name."""
+    asked, installed = {service.name: service for service in now.asked.services}, now.services()
+    found = {old: asked[old.name] for old in installed if old.name in asked}
+    names = {old.name for old in installed}
+    for old in (old for old in installed if old not in found):
+        # A node that was off may still have the old name, while the others have the new one.
+        others = (new for new in asked.values() if new.name not in names or _is_ahead(now, old, new))
+        likeness = {new: _likeness(old, new) for new in others}
+        if any(likeness.values()):
+            found[old] = max(likeness, key=likeness.__getitem__)
+    return found
+
+
+def _is_ahead(now: Situation, old: Service, new: Service) -> bool:
+    names = ({service.name for service in inventory.services} for _, inventory in now.installed())
+    return not any({old.name, new.name} <= some for some in names)
+
+
+def _likeness(old: Service, new: Service) -> int:
+    images = [service.container.image.rpartition(":")[0] for service in (old, new) if service.container]
+    shares = {volume.name for volume in old.volumes} & {volume.name for volume in new.volumes}
+    return 2 * (old.unit == new.unit or (len(images) == 2 and images[0] == images[1])) + bool(shares)
+
+
+def judge_services(now: Situation, successors: Mapping[Service, Service]) -> Iterator[Finding]:
+    for old, nodes in now.services().items():
+        new = successors.get(old)
+        if new is None:
+            yield Notice(f"{old.name} stops, and is removed")
+        elif old.name != new.name:
+            yield Notice(f"{old.name} stops, and starts as {new.name}")
+            if old.volumes and now.asked.backup:
+                yield Notice(f"the backups so far keep the name {old.name}: picluster backup --list")
+        if new is None or new.name != old.name:
+            local = f"{LOCAL_DATA}/{old.name}"
+            if having := [node for node, has in now.seen.items() if has.has_data(local)]:
+                yield Notice(f"what {old.name} wrote outside of volumes stays in {local} on {listed(having)}")
+        yield from _other_lease(now, old, new, nodes)
+        if new is not None:
+            yield from _ports(now, old, new, nodes)
+            yield from _folders(now, old, new)
+            yield from _runnable(now, old, new, nodes)
+
+
+def _other_lease(now: Situation, old: Service, new: Service | None, nodes: tuple[str, ...]) -> Iterator[Finding]:
+    """Only one lease prevents two copies, and each node takes the lease that its own inventory names."""
+    names = {volume.name for volume in old.volumes}
+    heirs = [one for one in now.asked.services if one is new or any(v.name in names and v.is_copied for v in one.volumes)]
+    for heir in heirs:
+        is_replaced = heir.name == old.name and heir.unit != old.unit and bool(names)
+        if is_replaced or (Run.ONCE in (old.run, heir.run) and (heir.address, heir.run) != (old.address, old.run)):
+            what = "unit" if is_replaced else "address" if heir.run is old.run else "value of run"
+            yield from (Needs(heir.name, f"the new {what} of {heir.name}", nodes), Stop(old.name), Stop(heir.name))
+
+
+def _ports(now: Situation, old: Service, new: Service, nodes: tuple[str, ...]) -> Iterator[Finding]:
+    """An update comes last, so the service would still have a port when another one starts with it."""
+    given_up = _node_ports(now, old) - _node_ports(now, new)
+    for other in now.asked.services:
+        if other is not new and given_up & _node_ports(now, other) and {*nodes} & {*runners(now.asked, other)}:
+            yield from (Needs(new.name, "", tuple(node for node in nodes if node in now.changeable)), Stop(old.name))
+
+
+def _node_ports(now: Situation, service: Service) -> set[str]:
+    """The ports that it takes at all addresses of a node."""
+    if service.answers_at and (sites := now.asked.setting(Sites)):
+        return {str(port) for port in (*HTTP_PORTS, *(site.listen for site in sites.sites if site.listen))}
+    return {str(port) for port in service.ports if not port.at}
+
+
+def _folders(now: Situation, old: Service, new: Service) -> Iterator[Finding]:
+    """A container that finds another folder at the same place starts without its data."""
+    targets = {mount.target: mount for mount in _data_mounts(new)}
+    still_seen = {_folder(service, mount) for service in now.asked.services for mount in _data_mounts(service)}
+    names = {volume.name for service in now.asked.services for volume in service.volumes}
+    for mount in _data_mounts(old):
+        volume, folder = before = _folder(old, mount)
+        if before in still_seen or (volume and volume not in names):
+            continue
+        other = targets.get(mount.target)
+        new_volume, new_folder = _folder(new, other) if other else ("", "")
+        place = next((f"{one.path}{new_folder}" for one in old.volumes if one.name == new_volume), "")
+        if volume and volume == new_volume and not any(has.has_data(place) for has in now.seen.values()):
+            reason = f"{new.name} would find an empty folder at {mount.target}, while its data is in {mount.source}"
+            way = f"Keep the folder, or first copy it on the Pi that runs {old.name}: sudo cp -a {mount.source} {place}"
+            if new.app:
+                way = f'Write folders = {{ "{new_folder[1:]}" = "{folder[1:]}" }} in [apps.{new.app}]'
+            yield Refusal(Code.FOLDER_CHANGED, new.name, reason, way)
+        elif not mount.read_only:
+            yield Notice(f"{new.name} no longer has {mount.source} at {mount.target}. The files stay where they are")
+
+
+def _data_mounts(service: Service) -> list[Mount]:
+    return [mount for mount in service.container.mounts if not is_within(mount.source, MOUNTS)] if service.container else []
+
+
+def _folder(service: Service, mount: Mount) -> tuple[str, str]:
+    """The name of a volume and the path in it; or no name, and the path on the node."""
+    inside = (volume for volume in service.volumes if is_within(mount.source, volume.path))
+    volume = max(inside, key=lambda volume: len(volume.path), default=None)
+    return (volume.name, mount.source.removeprefix(volume.path)) if volume else ("", mount.source)
+
+
+def _runnable(now: Situation, old: Service, new: Service, before: tuple[str, ...]) -> Iterator[Refusal]:
+    """Services that run once with one address need a node that can run them all."""
+    together = now.asked.services_of(new.address, Run.ONCE) if new.address and new.run is Run.ONCE else (new,)
+    known = {service.name for service in now.services()}
+    is_edited = _demands(old) != _demands(new) or set(before) != set(runners(now.asked, new))
+    if not is_edited and all(service.name in known for service in together):
+        return
+    lacks = {node.name: _lack(now, new, node.name) for node in now.asked.candidates(new)}
+    if all(lacks.values()):
+        if not is_edited or not now.seen:
+            return
+    else:
+        for other in (one for one in together if not all(_lack(now, one, node) for node in runners(now.asked, one))):
+            lacks = {
+                node: why or ((found := _lack(now, other, node)) and f"for {other.name}, {found}")
+                for node, why in lacks.items()
+            }
+    if all(lacks.values()):
+        reason = f"no Pi could run {new.name} any more ({'; '.join(f'{node}: {why}' for node, why in lacks.items())})"
+        yield Refusal(Code.NO_NODE, new.name, reason, "Undo that part of the edit, or give one Pi all that it needs")
+
+
+def _demands(service: Service) -> object:
+    return service.name, service.address, service.run, service.devices, service.memory_mb, service.volumes
+
+
+def _lack(now: Situation, service: Service, node: str) -> str:
+    if why := service.data_elsewhere(node) or now.unable.get((node, service.name)):
+        return why
+    if node not in now.seen:
+        return "it does not answer"
+    hardware = {(one.devices, one.memory_mb) for one in now.services() if one.name == service.name} or {((), 0)}
+    is_unknown = node not in now.changeable and (service.devices, service.memory_mb) not in hardware
+    return "it is left out of this run" if is_unknown else ""
+
+
+def judge_backups(now: Situation) -> Iterator[Notice]:
+    new = now.asked.backup
+    for old in (inventory.backup for _, inventory in now.installed() if inventory.backup):
+        if new is None or new.to != old.to:
+            what = "backups end" if new is None else f"backups begin anew in {new.to}"
+            yield Notice(f"{what}. The versions so far stay in {old.to}, and restore needs that in [backup] to find them")
+        if new is None:
+            continue
+        if omitted := [name for name in new.without if name not in old.without]:
+            yield Notice(f"backups of {listed(omitted)} end")
+        if fewer := [key for key in ("days", "weeks", "months") if getattr(new, key) < getattr(old, key)]:
+            yield Notice(f"the next backup deletes older versions, since fewer {listed(fewer)} are kept")

@@ -1,0 +1,147 @@
+"""Compares what the nodes have with what is asked, and decides what `up` does about it. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+
+from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Refusal, Stop, listed
+from picluster.controller.edits.holdings import Carry, Holdings, Situation, kind_of, runners, volumes_of
+from picluster.controller.edits.service_rules import judge_backups, judge_services, successors_of
+from picluster.controller.edits.volume_rules import judge_volumes, removed_volumes
+from picluster.core.model.containers import LOCAL_DATA, Volume
+from picluster.core.model.inventory import Inventory
+from picluster.volumes.install.volume_space import COPIES
+
+__all__ = ["Verdict", "is_edited", "judge", "needs_up", "paths_to_look_at"]
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    refusals: tuple[Refusal, ...] = ()
+    """With any of these, no node is changed."""
+    notices: tuple[str, ...] = ()
+    stops: tuple[str, ...] = ()
+    """Services that must not run until all of `nodes` have the new inventory."""
+    nodes: tuple[str, ...] = ()
+    carries: tuple[Carry, ...] = ()
+    removed: tuple[Volume, ...] = ()
+    resumes: bool = False
+    """Whether an earlier run has copied the data, and some nodes have given up the old files already."""
+
+
+def judge(now: Situation) -> Verdict:
+    journals = [has.journal for has in now.seen.values() if has.journal]
+    stages = {has.stage for has in now.seen.values() if has.journal and has.journal.carries}
+    resumes = "switching" in stages or stages >= {"held", "switched"}
+    found = list(_finish(now) if resumes else _rules(now))
+    for journal in journals:
+        found += [Needs("", "finishing the interrupted edit", journal.nodes), *map(Stop, journal.stopped)]
+    needs = [one for one in found if isinstance(one, Needs)]
+    refusals = [one for one in found if isinstance(one, Refusal)] or list(_missing(now, needs))
+    if refusals:
+        return Verdict(tuple(dict.fromkeys(refusals)))
+    stops = tuple(dict.fromkeys(one.service for one in found if isinstance(one, Stop)))
+    notices = [one.text for one in found if isinstance(one, Notice)]
+    if running := [service.name for service in now.services() if service.name in stops]:
+        notices.insert(0, f"{listed(running)} stays stopped until all nodes have this edit, which is not tried or undone")
+    nodes = {node for need in needs for node in need.nodes}
+    nodes |= {node for one in now.asked.services if one.name in stops for node in runners(now.asked, one)}
+    carries = tuple(dict.fromkeys(one for one in found if isinstance(one, Carry)))
+    renamed = {carry.home.volume.name for carry in carries}
+    return Verdict(
+        notices=tuple(dict.fromkeys(notices)),
+        stops=stops,
+        nodes=tuple(node for node in now.asked.node_names if node in nodes & now.changeable and (stops or journals)),
+        carries=carries,
+        removed=tuple(volume for name, volume in removed_volumes(now).items() if name not in renamed),
+        resumes=resumes,
+    )
+
+
+def _rules(now: Situation) -> Iterator[Finding]:
+    successors = successors_of(now)
+    yield from judge_volumes(now, successors)
+    yield from judge_services(now, successors)
+    yield from judge_backups(now)
+
+
+def _finish(now: Situation) -> Iterator[Finding]:
+    """The data is where the interrupted run has put it, so there is no way back."""
+    for carry in (carry for has in now.seen.values() if has.journal for carry in has.journal.carries):
+        yield carry
+        if volumes_of(now.asked).get(carry.to.name) != carry.to:
+            reason = f"an interrupted run has moved the data of {carry.to.name}, and the volume was edited since"
+            way = f"Write [volumes.{carry.to.name}] as it was for that run, and finish it: picluster up"
+            yield Refusal(Code.UNFINISHED, carry.to.name, reason, way)
+
+
+def _missing(now: Situation, needs: Iterable[Needs]) -> Iterator[Refusal]:
+    for need in needs:
+        missing = [node for node in need.nodes if node in now.asked.node_names and node not in now.changeable]
+        if missing:
+            way = "Run picluster up without --limit and --only"
+            if any(node not in now.seen for node in missing):
+                way += " when they all answer. If a Pi is lost for good, undo this edit, and replace or remove that Pi first"
+            yield Refusal(Code.NODES_MISSING, need.subject, f"{need.change} needs {listed(missing)} in the same run", way)
+
+
+def is_edited(asked: Inventory, has: Holdings) -> bool:
+    """Whether the node's part in services, volumes or backups changes."""
+    if has.inventory is None:
+        return bool(asked.services)
+    return has.journal is not None or _layout(has.inventory) != _layout(asked)
+
+
+def needs_up(installed: Inventory, asked: Inventory) -> str:
+    """A service whose edit is only safe with `up`, for commands that send nothing but the inventory; empty if there is
+    none."""
+    services, volumes = {service.name: service for service in asked.services}, volumes_of(asked)
+    for old in installed.services:
+        new = services.get(old.name)
+        if new is None and old.volumes:
+            return old.name
+        if new and (new.unit, new.run, new.address) != (old.unit, old.run, old.address):
+            return old.name
+        for was in old.volumes:
+            volume = volumes.get(was.name)
+            if volume is None or (volume.path, kind_of(volume)) != (was.path, kind_of(was)):
+                return old.name
+            if volume.nodes[0] not in was.nodes or not ({*was.nodes} <= {*volume.nodes} and {*was.disks} <= {*volume.disks}):
+                return old.name
+    return ""
+
+
+def _layout(inventory: Inventory) -> object:
+    services = {
+        (
+            one.name,
+            one.unit,
+            one.run,
+            one.address,
+            one.devices,
+            one.memory_mb,
+            one.volumes,
+            one.ports,
+            runners(inventory, one),
+        )
+        for one in inventory.services
+    }
+    return services, {one.container.mounts for one in inventory.services if one.container}, inventory.backup
+
+
+def paths_to_look_at(asked: Inventory, seen: Mapping[str, Holdings]) -> tuple[str, ...]:
+    """The directories whose content matters to `judge`. They are measured, so those of unchanged volumes are left out."""
+    inventories = [asked, *(has.inventory for has in seen.values() if has.inventory)]
+    volumes = [set(volumes_of(inventory).values()) for inventory in inventories]
+    edited = set.union(*volumes) - set.intersection(*volumes)
+    edited |= {volume for has in seen.values() for volume in has.left.values() if volume.name in {v.name for v in edited}}
+    paths = {path for volume in edited for path in (volume.path, f"{COPIES}/{volume.name}/live")}
+    names = [{service.name for service in inventory.services} for inventory in inventories]
+    paths |= {f"{LOCAL_DATA}/{name}" for name in set.union(*names) - names[0]}
+    sources = [{m.source for one in some.services if one.container for m in one.container.mounts} for some in inventories]
+    kept = {volume.name: volume for some in volumes[1:] for volume in some}
+    for source in sources[0] - set.intersection(*sources):
+        for volume in (one for one in volumes[0] if one.name in kept and f"{source}/".startswith(f"{one.path}/")):
+            paths.add(kept[volume.name].path + source.removeprefix(volume.path))
+    return tuple(sorted(paths))

@@ -1,0 +1,314 @@
+"""Judges what an edit does to the data of volumes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Refusal, Stop, listed
+from picluster.controller.edits.holdings import Carry, Home, Situation, kind_of, runners, volumes_of
+from picluster.core.model.containers import Volume, is_within
+from picluster.core.model.readable_sizes import size
+from picluster.core.model.services import Service
+from picluster.core.units import MEGABYTE
+from picluster.volumes.install.volume_sizes import why_it_stays
+from picluster.volumes.install.volume_space import COPIES
+from picluster.volumes.rules.record import is_majority
+
+__all__ = ["SET_ASIDE", "judge_volumes", "removed_volumes"]
+
+SET_ASIDE = f"{COPIES}/_set-aside"
+SPARE_BYTES = 100 * MEGABYTE
+USABLE = 0.9
+"""About so much of a small file system is for data."""
+START_EMPTY = "To give that data up, remove the service, run picluster up, and add it again with a volume of another name"
+
+
+def judge_volumes(now: Situation, successors: Mapping[Service, Service]) -> Iterator[Finding]:
+    """`successors` has, for installed services, what the edit makes of them."""
+    homes = {name: now.home(name) for name in volumes_of(now.asked)}
+    gone = {name: home for name in removed_volumes(now) if (home := now.home(name))}
+    for volume in volumes_of(now.asked).values():
+        home = homes[volume.name]
+        if home is None:
+            earlier = _earlier_names(volume, gone, successors, homes)
+            if len(earlier) > 1:
+                reason = f"{volume.name} may be the new name of {listed(earlier)}"
+                yield Refusal(Code.UNCLEAR_RENAME, volume.name, reason, "Rename or remove one volume in each picluster up")
+                continue
+            home = gone.pop(earlier[0]) if earlier else None
+        if refusals := [*_foreign_mounts(now, volume, home), *_two_versions(now, volume, home)]:
+            yield from refusals
+        elif home is None:
+            yield from _new(now, volume)
+        else:
+            yield from _from_copies(now, home, volume) if home.kind else _from_directory(now, home, volume)
+    for name, home in gone.items():
+        if home.nodes:
+            yield Notice(f"the volume {name} is no longer used or backed up. Its data stays in {_places(home)}")
+
+
+def removed_volumes(now: Situation) -> dict[str, Volume]:
+    names = {name for _, inventory in now.installed() for name in volumes_of(inventory)} - volumes_of(now.asked).keys()
+    return {name: versions[0][1] for name in sorted(names) if (versions := now.versions(name))}
+
+
+def _earlier_names(
+    volume: Volume, gone: Mapping[str, Home], successors: Mapping[Service, Service], homes: Mapping[str, Home | None]
+) -> list[str]:
+    """The removed volumes whose place this new one takes: at the same path, or in the same service."""
+    if same_path := [name for name, home in gone.items() if home.volume.path == volume.path]:
+        return same_path
+    found: list[str] = []
+    for old, new in successors.items():
+        if volume not in new.volumes:
+            continue
+        lost = [one for one in old.volumes if one.name in gone and one.path not in {other.path for other in new.volumes}]
+        if old.container and new.container:
+            found += [one.name for one in lost if _targets(old, one) & _targets(new, volume)]
+        elif lost:
+            rivals = [one.name for one in new.volumes if one != volume and homes[one.name] is None]
+            taken = {one.path for one in old.volumes}
+            found += [one.name for one in lost] + [name for name in rivals if _path_of(new, name) not in taken]
+    return list(dict.fromkeys(found))
+
+
+def _path_of(service: Service, name: str) -> str:
+    return next(volume.path for volume in service.volumes if volume.name == name)
+
+
+def _targets(service: Service, volume: Volume) -> set[str]:
+    mounts = service.container.mounts if service.container else ()
+    return {mount.target for mount in mounts if is_within(mount.source, volume.path)}
+
+
+def _foreign_mounts(now: Situation, volume: Volume, home: Home | None) -> Iterator[Refusal]:
+    is_running = home is not None and bool(home.kind) and home.volume.path == volume.path
+    for node in volume.nodes if volume.is_copied else ():
+        mounts = now.seen[node].mounts if node in now.seen else ()
+        if found := [path for path in mounts if path == volume.path or (is_within(path, volume.path) and not is_running)]:
+            reason = f"{volume.name} cannot be copied at {volume.path}, since {node} mounts a disk of its own at {found[0]}"
+            way = f"To use that disk, delete keep and name only {node} in nodes. For copies, write another path"
+            if home is None:
+                way += f", and first copy the files there on {node}: sudo cp -a {volume.path}/. NEW-PATH"
+            yield Refusal(Code.MOUNT_POINT, volume.name, reason, way + ": the data comes along" * (home is not None))
+            return
+
+
+def _two_versions(now: Situation, volume: Volume, home: Home | None) -> Iterator[Refusal]:
+    """Earlier versions applied a change of `keep` without the data, so only the user knows which data is right."""
+    name = volume.name
+    for node in (node for node in volume.nodes if node in now.seen):
+        kinds, was = now.seen[node].kinds(name), dict(now.versions(name)).get(node)
+        files = [f"{COPIES}/{name}.{kind}" for kind in kinds]
+        if len(kinds) > 1:
+            way = f"Move the one that you do not need out of {COPIES} on each node, and restart picluster-volumes there"
+            yield Refusal(Code.TWO_VERSIONS, name, f"{node} has data of {name} in both {listed(files)}", way)
+        elif kinds and home and was and not was.is_copied and kinds[0] != kind_of(volume):
+            keep = "every write" if kinds[0] == "drbd" else "10 s"
+            way = f'To use the file, write keep = "{keep}" again. To use the directory, move the file out of {COPIES}'
+            yield Refusal(Code.TWO_VERSIONS, name, f"{node} has data of {name} in both {was.path} and {files[0]}", way)
+
+
+def _new(now: Situation, volume: Volume) -> Iterator[Finding]:
+    first = volume.nodes[0]
+    if first in now.seen and now.seen[first].inventory and not now.record(volume.name).turn:
+        has_data = now.seen[first].has_data(volume.path)
+        how = f"with what {first} has in {volume.path}" if has_data else "empty"
+        yield Notice(f"the new volume {volume.name} starts {how}")
+        yield from _fits(volume, first, now.seen[first].filled.get(volume.path, 0))
+
+
+# ── the data is in a plain directory ────────────────────────────────────────────────────────────────────────────────────
+
+
+def _from_directory(now: Situation, home: Home, volume: Volume) -> Iterator[Finding]:
+    was = home.volume
+    if was == volume and now.versions(volume.name):
+        return
+    kinds = {kind for has in now.seen.values() for kind in has.kinds(was.name)}
+    if not was.is_copied and was.name == volume.name and now.record(was.name).turn and kinds == {kind_of(volume)}:
+        yield Notice(f"{volume.name} goes back to the data that it had when it was last copied, not that in {was.path}")
+        return
+    keepers = tuple(node for node in home.nodes if node in (volume.nodes[:1] if volume.is_copied else volume.nodes))
+    if home.nodes and not keepers:
+        node = home.nodes[0]
+        way = f"Name {node} first in nodes"
+        if node not in volume.nodes:
+            way += ", and set keep; after picluster up, move the service and then drop that node"
+        reason = f"the data of {was.name} is in {was.path} on {listed(home.nodes)}, and would stay behind"
+        yield Refusal(Code.DATA_ELSEWHERE, volume.name, reason, way + f". {START_EMPTY}" * (node not in now.seen))
+        return
+    if others := [node for node in home.nodes if node not in keepers]:
+        yield Notice(f"what {was.name} has in {was.path} on {listed(others)} is no longer used, and stays there")
+    is_stale = bool(now.record(was.name).turn) or (bool(kinds) and (kinds, was.name) != ({kind_of(volume)}, volume.name))
+    copiers = keepers if was.path != volume.path else ()
+    if copiers or is_stale:
+        yield from _carried(now, Carry(home, volume, copiers))
+        return
+    begins = volume.is_copied and not was.is_copied
+    if begins:
+        nodes = (*now.asked.configuration.voters, *was.nodes, *volume.nodes[: 2 if volume.mirrored else 1])
+        yield Needs(volume.name, f"the first copy of {volume.name}", nodes)
+        for node in (node for node in keepers if node in now.seen):
+            yield from _fits(volume, node, now.seen[node].filled[was.path])
+    # The first service that restarts would take the copy, while the others still write to the directory.
+    if was.path != volume.path or (begins and len({service.name for service in _users(now, was.name)}) > 1):
+        yield from _stopped(now, was.name, f"the new place of {volume.name}", was.nodes)
+
+
+# ── the data is in a copied volume ──────────────────────────────────────────────────────────────────────────────────────
+
+
+def _from_copies(now: Situation, home: Home, volume: Volume) -> Iterator[Finding]:
+    was, [source] = home.volume, home.nodes
+    is_installed = bool(now.versions(was.name))
+    present_mb = now.seen[source].files.get(f"{was.name}.{home.kind}", 0) if source in now.seen else 0
+    stays = why_it_stays(volume, present_mb) if volume.is_copied and present_mb not in (0, volume.size_mb) else ""
+    is_same = (was.name, home.kind) == (volume.name, kind_of(volume)) and not (stays and was.size_mb != volume.size_mb)
+    leaves_disk = _is_on_disk(now, home, source) and volume.disk_on(source) != was.disk_on(source)
+    if not is_same or (leaves_disk and len(was.nodes) == 1):
+        if source not in (volume.nodes[:1] if volume.is_copied else volume.nodes):
+            yield _elsewhere(now, home, volume, volume.nodes[:1], f"Name {source} first in nodes")
+        elif source in now.seen and not present_mb and not was.disk_on(source):
+            reason = f"the data of {was.name} was last on {source}, which no longer has it"
+            way = f"Undo this edit, and restore a backup first: picluster restore. {START_EMPTY}"
+            yield Refusal(Code.DATA_MISSING, volume.name, reason, way)
+        else:
+            yield from _carried(now, Carry(home, volume, (source,)))
+        return
+    able = [node for node in volume.nodes if all(node in runners(now.asked, one) for one in _new_users(now, volume))]
+    could = any(source in nodes for one, nodes in now.services().items() if was in one.volumes) or not is_installed
+    if leaves_disk:
+        others = tuple(node for node in able if node != source and volume.disk_on(node) == was.disk_on(node))
+        yield _elsewhere(now, home, volume, others, f"Keep the disk {was.disk_on(source)} of {source}")
+    elif source not in able and could and (source not in volume.nodes or able):
+        yield _elsewhere(now, home, volume, tuple(able), f"Keep {source} in nodes, and as a candidate of the address")
+    else:
+        yield from _in_place(now, home, volume)
+        if stays and was.size_mb == volume.size_mb:
+            way = f"Write size_mb = {present_mb} and run picluster up; the next change of its size is carried out"
+            yield Notice(f"{volume.name} keeps its {size(present_mb * MEGABYTE)}, since {stays}. {way}")
+
+
+def _in_place(now: Situation, home: Home, volume: Volume) -> Iterator[Finding]:
+    """The volume keeps its files."""
+    was, name, voters = home.volume, volume.name, now.asked.configuration.voters
+    staying = (*home.nodes, *(node for node in was.nodes if node in volume.nodes))
+    versions = [version for node, version in now.versions(name) if node in volume.nodes or node in home.nodes]
+    if not now.versions(name):
+        yield Notice(f"{name} continues with the data that it had before, from {home.nodes[0]}")
+        yield Needs(name, f"the return of {name}", staying)
+        return
+    if any(version.path != volume.path for version in versions):
+        yield from _stopped(now, name, f"the new path of {name}", staying)
+    if volume.mirrored and set(was.nodes) != set(volume.nodes):
+        yield from _stopped(now, name, f"the new mirror of {name}", staying)
+    if dropped := [node for node in was.nodes if node not in volume.nodes]:
+        # Fewer voters may not know whose copy is current.
+        is_known = is_majority(sum(voter in now.seen for voter in voters), voters)
+        yield Needs(name, f"taking {name} from {listed(dropped)}", (*staying, *(() if is_known else voters)))
+        yield Notice(f"{listed(dropped)} gets no more copies of {name}. The last one stays in {_places(home, dropped)}")
+    for node in (node for node in was.nodes if node in volume.nodes and was.disk_on(node) != volume.disk_on(node)):
+        if _is_on_disk(now, home, node):
+            yield Needs(name, f"the new disk of {name}", (node, *home.nodes))
+            yield Notice(f"{node} gets a new copy of {name}. The old one stays on the disk {was.disk_on(node)}")
+        elif volume.disk_on(node):
+            move = "" if volume.mirrored else f" until you run there: sudo picluster volumes move {name}"
+            yield Notice(f"{name} stays on the card of {node}{move}")
+
+
+def _elsewhere(now: Situation, home: Home, volume: Volume, heirs: tuple[str, ...], keep: str) -> Refusal:
+    was, [source] = home.volume, home.nodes
+    heir = next((node for node in heirs if node in was.nodes), "")
+    address = next((service.address for service in _users(now, was.name)), None)
+    if not address:
+        way = f"{keep}, run picluster up, and move the service before you change that"
+    elif not heir:
+        way = f"{keep}. First add the new node to nodes, run picluster up, and move the service there"
+    elif source in now.seen:
+        way = f"{keep}, or first move the service: picluster move {address} --to {heir}"
+    else:
+        move, accept = f"picluster move {address} --to {heir} --force", f"sudo picluster volumes accept {was.name}"
+        way = f"Switch {source} on. If it is lost for good, first run {move}, and on {heir}: {accept}"
+    reason = f"the newest data of {was.name} is on {source}, and would stay behind"
+    return Refusal(
+        Code.DATA_ELSEWHERE, volume.name, reason, way + f". {START_EMPTY}" * (source not in now.seen and not heir)
+    )
+
+
+# ── a new beginning with the old data ───────────────────────────────────────────────────────────────────────────────────
+
+
+def _carried(now: Situation, carry: Carry) -> Iterator[Finding]:
+    """All nodes take part: none may keep an old copy or record under the name."""
+    home, volume, was = carry.home, carry.to, carry.home.volume
+    yield from _stopped(now, was.name, f"moving the data of {was.name}", now.asked.node_names)
+    yield from (Stop(service.name) for service in _new_users(now, volume))
+    for node, has in now.seen.items():
+        data = has.filled.get(f"{COPIES}/{was.name}/live", 0) if home.kind == "btrfs" else has.filled.get(was.path, 0)
+        data *= node in carry.copiers
+        if node in carry.copiers:
+            yield from _fits(volume, node, data)
+            yield from _path_in_use(now, carry, node)
+        file = volume.size_mb * MEGABYTE * (node in volume.nodes and not volume.disk_on(node))
+        free = min(has.free.get(path, 0) for path in (COPIES,) * bool(file) + (volume.path,) * bool(data) or (COPIES,))
+        if data + file and data + file + SPARE_BYTES > free:
+            reason = (
+                f"moving the data of {was.name} needs {size(data + file + SPARE_BYTES)} on {node}, which has {size(free)}"
+            )
+            yield Refusal(Code.NO_ROOM, volume.name, reason, "Free space there, or undo this edit")
+    yield carry
+    if carry.copiers:
+        old = f"{SET_ASIDE} on {listed(was.nodes)}" if home.kind else f"{was.path} on {listed(carry.copiers)}"
+        old += ", or _set-aside on their disks" * bool(was.disks)
+        new = f"the new volume {volume.name}" if volume.is_copied else volume.path
+        yield Notice(f"the data of {was.name} is copied to {new}. The old files stay in {old} until you delete them")
+
+
+def _path_in_use(now: Situation, carry: Carry, node: str) -> Iterator[Refusal]:
+    was, volume = carry.home.volume, carry.to
+    if was.path == volume.path:
+        return
+    if not carry.home.kind and (is_within(volume.path, was.path) or is_within(was.path, volume.path)):
+        reason = f"{volume.name} cannot move from {was.path} to {volume.path}, since one is inside the other"
+        yield Refusal(Code.PATH_IN_USE, volume.name, reason, "Write a path outside of both first, and run picluster up")
+    elif now.seen[node].has_data(volume.path):
+        reason = f"the data of {was.name} cannot go to {volume.path}, which is not empty on {node}"
+        way = f"Move those files out of {volume.path}, or write another path"
+        yield Refusal(Code.PATH_IN_USE, volume.name, reason, way)
+
+
+def _fits(volume: Volume, node: str, data_bytes: int) -> Iterator[Refusal]:
+    has_limit = volume.mirrored or (volume.is_copied and not all(map(volume.disk_on, volume.nodes)))
+    if has_limit and data_bytes > USABLE * volume.size_mb * MEGABYTE:
+        reason = f"{volume.name} has {size(data_bytes)} of data on {node}, too much for {size(volume.size_mb * MEGABYTE)}"
+        way = f"Write size_mb = {2 * data_bytes // MEGABYTE} in [volumes.{volume.name}]"
+        yield Refusal(Code.NO_ROOM, volume.name, reason, way)
+
+
+def _stopped(now: Situation, name: str, change: str, nodes: tuple[str, ...]) -> Iterator[Finding]:
+    yield Needs(name, change, nodes)
+    yield from (Stop(service.name) for service in _users(now, name))
+
+
+def _users(now: Situation, name: str) -> list[Service]:
+    return [service for service in now.services() if any(volume.name == name for volume in service.volumes)]
+
+
+def _new_users(now: Situation, volume: Volume) -> list[Service]:
+    return [service for service in now.asked.services if volume in service.volumes]
+
+
+def _is_on_disk(now: Situation, home: Home, node: str) -> bool:
+    """A volume that began on the card stays there, whatever `disks` says."""
+    return bool(home.volume.disk_on(node)) and not (node in now.seen and now.seen[node].kinds(home.volume.name))
+
+
+def _places(home: Home, nodes: list[str] | None = None) -> str:
+    volume = home.volume
+    if not home.kind:
+        return f"{volume.path} on {listed(home.nodes)}"
+    chosen = nodes or volume.nodes
+    cards = [node for node in chosen if not volume.disk_on(node)]
+    places = [f"{COPIES}/{volume.name}.{home.kind} on {listed(cards)}"] if cards else []
+    return listed((*places, *(f"the disk {volume.disk_on(node)} of {node}" for node in chosen if node not in cards)))

@@ -1,0 +1,228 @@
+"""The steps of an edit that stops services, in their order. Each may be repeated after a power cut.
+
+    hold      write the journal; while it exists, systemd starts none of the units
+    copy      copy the data to the directory from which the new volume begins
+    switch    set the old files aside, forget their records, and take the new inventory
+    release   delete the journal; before a switch, also what was copied
+
+`remember` notes volumes that have left the inventory. No step deletes anything but its own copies.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+from picluster.provision.remote.edits.holdings import INVENTORY, JOURNAL, LEFT, PLACE, RECORDS, has_files, mounts, read
+from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.lock import alone
+from picluster.provision.remote.manifest import private, synced
+from picluster.provision.remote.node import Node
+from picluster.provision.remote.protocol import Talk
+from picluster.provision.remote.steps.files import put_file
+
+__all__ = ["STEPS", "serve"]
+
+Request = dict[str, Any]
+SET_ASIDE = "_set-aside"
+SHARED = ("records.json", "records.new", "start.lists")
+"""Files of all volumes, beside those that begin with the name of one."""
+REPLICATOR = "picluster-volumes.service"
+DROP_IN = "/etc/systemd/system/{}.d/picluster-edit.conf"
+LONGEST_COPY_S = 86_400.0
+
+
+def serve(_talk: Talk, node: Node, request: Request) -> None:
+    """The request `edit`."""
+    with alone(node, request):
+        try:
+            STEPS[request["step"]](node, request)
+        except OSError as error:
+            raise Failure(f"{error.filename}: {error.strerror}") from error
+
+
+def hold(node: Node, request: Request) -> None:
+    earlier = read(node, JOURNAL)
+    _delete_copies(node, earlier)
+    units = sorted({*earlier.get("units", ()), *request["units"]})
+    _write(node, JOURNAL, {"stage": "held", "units": units, "made": [], "edit": request["edit"]})
+    for unit in units:
+        drop_in = node.at(DROP_IN.format(unit))
+        drop_in.parent.mkdir(parents=True, exist_ok=True)
+        put_file(drop_in, f"[Unit]\nConditionPathExists=!{JOURNAL}\n".encode(), 0o644)
+    node.commands.run("systemctl", "daemon-reload")
+    node.commands.run("sync")
+    for unit in units:
+        _stop(node, unit)
+
+
+def copy(node: Node, request: Request) -> None:
+    for serial in request["disks"]:
+        _device(node, serial)  # the switch needs it, and cannot be undone
+    for job in request["copies"]:
+        target = node.at(job["to"])
+        if busy := [path for path in (job["path"], job["to"]) if mounts(node).get(path)]:
+            raise Failure(f"the volume at {busy[0]} is still in use")
+        if has_files(target) and job["to"] != job["path"]:
+            raise Failure(f"{job['to']} is not empty")
+        with _source(node, job) as source:
+            if has_files(target):  # from before the volume was copied
+                target.rename(_unused(target.with_name(f"{target.name}.before-edit")))
+            journal = read(node, JOURNAL)
+            _write(node, JOURNAL, {**journal, "made": [*journal["made"], job["to"]]})
+            target.mkdir(parents=True, exist_ok=True)
+            node.commands.run("cp", "--archive", f"{source}/.", str(target), most_s=LONGEST_COPY_S)
+        node.commands.run("sync", "--file-system", str(target), most_s=LONGEST_COPY_S)
+
+
+def switch(node: Node, request: Request) -> None:
+    journal, names, place = read(node, JOURNAL), request["names"], node.at(PLACE)
+    if journal.get("stage") not in ("held", "switching"):
+        return
+    _write(node, JOURNAL, {**journal, "stage": "switching", "made": []})
+    has_run = _stop(node, REPLICATOR)
+    for serial in request["disks"]:
+        with _mounted(node, _device(node, serial), "noatime") as disk:
+            _set_aside(node, disk, names)
+    if place.is_dir():
+        _set_aside(node, place, names)
+    for path in (RECORDS, LEFT):
+        if (known := read(node, path)).keys() & set(names):
+            _write(node, path, {name: value for name, value in known.items() if name not in names})
+    if node.at(INVENTORY).exists():  # with the old one, the replicator would make the old files again
+        put_file(node.at(INVENTORY), request["inventory"].encode(), 0o644)
+    _write(node, JOURNAL, {**journal, "stage": "switched", "made": []})
+    if has_run:
+        node.commands.run("systemctl", "start", "--no-block", REPLICATOR)
+
+
+def release(node: Node, request: Request) -> None:
+    journal = read(node, JOURNAL)
+    _delete_copies(node, journal)
+    for unit in journal.get("units", ()):
+        drop_in = node.at(DROP_IN.format(unit))
+        drop_in.unlink(missing_ok=True)
+        if drop_in.parent.is_dir() and not has_files(drop_in.parent):
+            drop_in.parent.rmdir()
+    for unit in request["enable"]:
+        node.commands.run("systemctl", "enable", unit)
+    node.at(JOURNAL).unlink(missing_ok=True)
+    node.commands.run("sync")
+    node.commands.run("systemctl", "daemon-reload")
+
+
+def remember(node: Node, request: Request) -> None:
+    _write(node, LEFT, {**read(node, LEFT), **request["volumes"]})
+
+
+STEPS = {"hold": hold, "copy": copy, "switch": switch, "release": release, "remember": remember}
+
+
+def _write(node: Node, path: str, value: object) -> None:
+    private(node, "stamps")  # makes the folder above it, too
+    put_file(node.at(path), json.dumps(value).encode(), 0o644)
+
+
+def _stop(node: Node, unit: str) -> bool:
+    """Returns whether the node has this unit."""
+    is_there = "LoadState=not-found" not in node.commands.run("systemctl", "show", "--property=LoadState", unit)
+    if is_there:
+        node.commands.run("systemctl", "stop", unit)
+    return is_there
+
+
+def _delete_copies(node: Node, journal: Request) -> None:
+    """These folders were empty before, and their originals are untouched."""
+    for folder in map(node.at, journal.get("made", ())):
+        for file in folder.iterdir() if folder.is_dir() else ():
+            if file.is_symlink() or not file.is_dir():
+                file.unlink()
+            elif file.name != "lost+found":
+                shutil.rmtree(file)
+
+
+@contextmanager
+def _source(node: Node, job: Request) -> Iterator[Path]:
+    """A directory with the data."""
+    if not job["kind"]:
+        yield node.at(job["path"])
+    elif node.at(f"{PLACE}/{job['name']}.{job['kind']}").exists() or not job["disk"]:
+        with _opened(node, node.at(PLACE), job) as data:
+            yield data
+    else:
+        with _mounted(node, _device(node, job["disk"]), "noatime") as disk, _opened(node, disk, job) as data:
+            yield data
+
+
+@contextmanager
+def _opened(node: Node, place: Path, job: Request) -> Iterator[Path]:
+    top, file = place / job["name"], place / f"{job['name']}.{job['kind']}"
+    if job["kind"] == "drbd":
+        # DRBD has its own loop device, and its metadata after the file system. ext4 refuses a read-only device if it was
+        # not closed cleanly.
+        loop = node.commands.run("losetup", "--find", "--show", "--read-only", str(file))[-1]
+        try:
+            with _mounted(node, loop, "ro", "-t", "ext4") as data:
+                yield data
+        finally:
+            node.commands.run("losetup", "--detach", loop)
+    elif top.is_mount() or not file.exists():
+        yield _newest(top)
+    else:
+        with _mounted(node, str(file), "loop,noatime,nodiscard") as mounted:
+            yield _newest(mounted)
+
+
+def _newest(top: Path) -> Path:
+    """What the replicator would open (`picluster.volumes.system.btrfs`)."""
+    turn = int((top / "turn").read_text(encoding="ascii")) if (top / "turn").exists() else 0
+    snapshots = sorted((tuple(map(int, done.stem.split("-"))), done.stem) for done in top.glob("[0-9]*-*[0-9].done"))
+    newest = top / (snapshots[-1][1] if snapshots and snapshots[-1][0][0] > turn else "live")
+    if not newest.is_dir():
+        raise Failure(f"{top} has no data")
+    return newest
+
+
+def _set_aside(node: Node, place: Path, names: list[str]) -> None:
+    found = [file for file in place.iterdir() if file.name.partition(".")[0] in names and file.name not in SHARED]
+    folder = _unused(place / SET_ASIDE / time.strftime("%Y-%m-%d-%H%M"))
+    for file in found:
+        if str(file) in mounts(node):  # a subvolume only looks like a mount point
+            node.commands.run("umount", str(file))
+    for file in found:
+        folder.mkdir(parents=True, exist_ok=True)
+        file.rename(folder / file.name)
+        synced(folder)
+    synced(place)
+
+
+def _unused(path: Path) -> Path:
+    names = (path.with_name(f"{path.name}-{number}") if number > 1 else path for number in count(1))
+    return next(name for name in names if not name.exists())
+
+
+def _device(node: Node, serial: str) -> str:
+    device = (node.commands.ask("findfs", f"LABEL=picluster-{serial}") or "").strip()
+    if not device:
+        raise Failure(f"its disk {serial} is not connected")
+    return device
+
+
+@contextmanager
+def _mounted(node: Node, device: str, options: str, *more: str) -> Iterator[Path]:
+    place = Path(tempfile.mkdtemp(prefix="picluster-edit-", dir=node.at("/run")))
+    try:
+        node.commands.run("mount", "-o", options, *more, device, str(place))
+        try:
+            yield place
+        finally:
+            node.commands.run("umount", str(place))
+    finally:
+        place.rmdir()

@@ -1,0 +1,79 @@
+"""A node moves the data out of real file systems: those that the replicator makes, and the ext4 of a mirror."""
+
+import os
+import shutil
+import subprocess
+from contextlib import ExitStack
+from dataclasses import replace
+
+import pytest
+
+from picluster.core.model.containers import Volume, disk_label
+from picluster.provision.remote.edits import carry, holdings
+from picluster.volumes.system.btrfs import VolumeFiles
+from tests.loops import MISSING, loop_device
+from tests.provision.remote.stage import Pretended
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.needs("root", "btrfs", "mke2fs"),
+    pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}"),
+]
+
+
+@pytest.fixture
+def pi(tmp_path):
+    pi = Pretended(tmp_path)
+    for name in ("cp", "findfs", "losetup", "mount", "umount"):
+        (pi.programs / name).symlink_to(shutil.which(name))
+    pi.at(holdings.PLACE).mkdir(parents=True)
+    pi.at("/proc/self").symlink_to("/proc/self")
+    return pi
+
+
+def carried(pi, kind, serial=""):
+    """What the directory has after all steps."""
+    node, disks = pi.node(), [serial] * bool(serial)
+    job = {"name": "diary", "path": "/srv/diary", "kind": kind, "disk": serial, "to": "/srv/diary"}
+    carry.hold(node, {"units": ["diary.service"], "edit": {}})
+    carry.copy(node, {"copies": [job], "disks": disks})
+    carry.switch(node, {"names": ["diary"], "disks": disks, "inventory": ""})
+    carry.release(node, {"enable": []})
+    assert not [*pi.at(holdings.PLACE).glob("diary*")]
+    assert not [*pi.at("/run").glob("picluster-edit-*")]
+    return pi.at("/srv/diary/note")
+
+
+@pytest.mark.parametrize("where", ["mounted", "released", "disk"])
+def test_out_of_btrfs(pi, tmp_path, where):
+    serial = f"EDIT{os.getpid()}" * (where == "disk")
+    volume = Volume("diary", str(pi.at("/srv/diary")), ("pi1",), 4, 150)
+    files = VolumeFiles(pi.at(holdings.PLACE), "pi1")
+    pi.put("/srv/diary/note", "the first day")
+    with ExitStack() as last:
+        if serial:
+            device = last.enter_context(loop_device(tmp_path / "ssd", 300_000_000))
+            subprocess.run(["mkfs.btrfs", "-q", f"--label={disk_label(serial)}", device], check=True)
+            volume = replace(volume, disks=(("pi1", serial),))
+        last.callback(files.release, volume)
+        last.callback(files.close, volume)
+        files.prepare(volume)
+        files.open(volume, 1)
+        files.snapshot(volume, 1)
+        os.chown(pi.put("/srv/diary/note", "today", 0o600), 1234, 99)
+        files.close(volume)
+        if where == "released":
+            files.release(volume)
+        note = carried(pi, "btrfs", serial)
+        assert (note.read_text(), note.stat().st_uid, note.stat().st_mode & 0o777) == ("today", 1234, 0o600)
+        assert pi.at("/srv/diary.before-edit/note").read_text() == "the first day"
+        files.prepare(volume)
+        assert files.turn(volume) == 0, "the name is free"
+
+
+def test_out_of_a_mirror_whose_file_is_attached(pi):
+    file, data = pi.at(f"{holdings.PLACE}/diary.drbd"), pi.put("/data/note", "today").parent
+    subprocess.run(["mke2fs", "-q", "-t", "ext4", "-d", data, file, "20M"], check=True, capture_output=True)
+    with loop_device(file, 22_000_000) as device, os.fdopen(os.open(device, os.O_RDWR | os.O_EXCL)):
+        assert carried(pi, "drbd").read_text() == "today"
+    assert [*pi.at(holdings.PLACE).glob("_set-aside/*/diary.drbd")]

@@ -1,0 +1,288 @@
+"""The owner's edits one by one: what `up` says, and that each way out of a refusal works."""
+
+import json
+import os
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from picluster.controller.cluster.config_push import Dispatch, PushedFiles
+from picluster.controller.commands.up import hints
+from picluster.controller.edits.findings import Code
+from picluster.controller.edits.verdict import needs_up
+from picluster.controller.plan.report import NodeReport, Report, State
+from picluster.errors import ProvisionError
+from picluster.provision.plan_text import told
+from picluster.provision.remote.edits import holdings
+from tests.controller.agents import KEY, Agents
+from tests.controller.edits.house import PLACE, App, House, parsed
+from tests.provision.remote.stage import Pretended, everything
+
+PLAIN = App(keep="", nodes=("pi1",))
+MIRROR = App(keep="every write")
+
+
+@pytest.fixture
+def house_with(tmp_path):
+    houses = []
+
+    def build(app=None):
+        houses.append(House(tmp_path, app or App()))
+        return houses[0]
+
+    yield build
+    assert houses[0].faults == []
+
+
+def refused(house, code, **keys):
+    """The way out. Nothing may have changed for the app."""
+    app, where = house.app, house.runs_on
+    plan = house.edit(**keys)
+    assert code in [refusal.code for refusal in plan.refusals]
+    assert all(node.problem and not node.changes for node in plan.nodes)
+    assert (house.app, house.runs_on, house.stopped) == (app, where, set())
+    return next(refusal.way for refusal in plan.refusals if refusal.code == code)
+
+
+def applied(house, **keys):
+    """What the owner will notice."""
+    plan = house.edit(**keys)
+    assert (plan.refusals, bool(house.runs_on) or house.app.is_removed) == ((), True)
+    return "\n".join(plan.notices)
+
+
+@pytest.mark.parametrize(
+    ("app", "keys"),
+    [
+        (App(), {"keep": "every write"}),
+        (MIRROR, {"keep": "10 s"}),
+        (App(), {"keep": "", "nodes": ("pi1",)}),
+        (MIRROR, {"keep": "", "nodes": ("pi1",)}),
+        (App(), {"size_mb": 150}),
+        (MIRROR, {"size_mb": 400}),
+        (App(), {"volume": "files"}),
+        (App(unit="one"), {"volume": "files", "service": "journal"}),
+        (App(disks=(("pi1", "A"),)), {"volume": "files"}),
+        (PLAIN, {"path": "/mnt/usb"}),
+        (replace(PLAIN, disks=(("pi1", "A"),)), {"disks": ()}),
+    ],
+)
+def test_the_data_comes_along_and_the_old_files_stay(house_with, app, keys):
+    house = house_with(app)
+    count = house.count
+    assert "The old files stay in" in applied(house, **keys)
+    assert house.count > count
+    assert len([*house.pis["pi1"].root.rglob("count")]) >= 2
+    assert applied(house) == ""
+
+
+@pytest.mark.parametrize("keys", [{"keep": "1 min"}, {"size_mb": 400}, {"nodes": ("pi2", "pi1", "pi3")}])
+def test_a_harmless_edit_stops_nothing_and_needs_not_all_pis(house_with, keys):
+    house = house_with()
+    house.power("pi2", on=False)
+    assert applied(house, **keys) == ""
+
+
+@pytest.mark.parametrize("keys", [{"keep": "", "nodes": ("pi1",)}, {"keep": "every write"}, {"nodes": ("pi1", "pi3")}])
+def test_the_newest_data_is_not_left_behind(house_with, keys):
+    house = house_with()
+    house.move("pi2")
+    assert "picluster move web --to pi1" in refused(house, Code.DATA_ELSEWHERE, **keys)
+    house.move("pi1")
+    applied(house, **keys)
+
+
+def test_a_directory_gets_to_another_pi_by_way_of_copies(house_with):
+    house = house_with(PLAIN)
+    assert "set keep" in refused(house, Code.DATA_ELSEWHERE, nodes=("pi2",))
+    refused(house, Code.DATA_ELSEWHERE, nodes=("pi2", "pi1"), keep="10 s")
+    applied(house, nodes=("pi1", "pi2"), keep="10 s")
+    house.move("pi2")
+    applied(house, nodes=("pi2",), keep="")
+    assert house.runs_on == "pi2"
+
+
+@pytest.mark.parametrize(
+    "keys", [{"address": "other"}, {"address": "front", "addresses": ("front",)}, {"path": "/srv/new"}, {"volume": "files"}]
+)
+def test_some_edits_need_all_pis_of_the_service_in_one_run(house_with, keys):
+    house = house_with()
+    for narrower in ({"limit": ("pi1",)}, {"only": ("agent",)}, {"only": ("services",)}):
+        assert {one.code for one in house.up(replace(house.app, **keys), **narrower).refusals} == {Code.NODES_MISSING}
+    house.power("pi2", on=False)
+    refused(house, Code.NODES_MISSING, **keys)
+    house.power("pi2", on=True)
+    assert "app stays stopped until" in applied(house, **keys)
+
+
+def test_a_pi_that_is_lost_for_good_can_leave_the_volume(house_with):
+    house = house_with(MIRROR)
+    house.power("pi1", on=False)
+    assert f"The last one stays in {PLACE}/data.drbd on pi1" in applied(house, nodes=("pi2", "pi3"))
+    applied(house, address="other")
+
+
+def test_a_disk_is_not_taken_from_under_the_service(house_with):
+    house = house_with(App(disks=(("pi1", "A"),)))
+    assert "--to pi2" in refused(house, Code.DATA_ELSEWHERE, disks=(("pi1", "B"),))
+    house.move("pi2")
+    assert "The old one stays on the disk A" in applied(house, disks=(("pi1", "B"),))
+    assert "sudo picluster volumes move data" in applied(house, disks=(("pi1", "B"), ("pi2", "A")))
+
+
+@pytest.mark.parametrize(
+    ("file", "line"),
+    [
+        ("/proc/self/mountinfo", "40 29 8:1 / /mnt/my\\040usb rw - ext4 /dev/sda1 rw"),
+        ("/etc/fstab", "UUID=1 /mnt/my\\040usb/ ext4"),
+    ],
+)
+def test_a_copied_volume_cannot_be_on_the_owners_mount_point(house_with, file, line):
+    house = house_with(replace(PLAIN, path="/mnt/my usb"))
+    house.pis["pi1"].at(file).parent.mkdir(parents=True, exist_ok=True)
+    house.pis["pi1"].at(file).write_text(line)
+    assert "write another path" in refused(house, Code.MOUNT_POINT, keep="10 s", nodes=("pi1", "pi2"))
+    applied(house, keep="10 s", nodes=("pi1", "pi2"), path="")
+
+
+def test_no_data_is_written_over(house_with):
+    house = house_with(PLAIN)
+    applied(house, path="/srv/new")
+    refused(house, Code.PATH_IN_USE, path="/srv/new/inner")
+    assert "Move those files out of /srv/data" in refused(house, Code.PATH_IN_USE, path="")
+    house.pis["pi1"].at("/srv/data").rename(house.pis["pi1"].at("/srv/old"))
+    applied(house, path="")
+
+
+def test_a_move_needs_room(house_with):
+    house = house_with()
+    house.pis["pi2"].free_bytes = 350_000_000
+    refused(house, Code.NO_ROOM, volume="files")
+    applied(house, volume="files", size_mb=200)
+
+
+def test_some_pi_must_be_able_to_run_the_service(house_with):
+    house = house_with()
+    refused(house, Code.NO_NODE, memory_mb=2_000)
+    assert house.up(replace(house.app, memory_mb=2_000), limit=("pi1",)).refusals
+
+
+def test_a_container_does_not_get_an_empty_folder_for_its_data(house_with):
+    house = house_with(replace(PLAIN, folder="/a"))
+    assert "sudo cp -a /srv/data/a /srv/data/b" in refused(house, Code.FOLDER_CHANGED, folder="/b")
+    house.pis["pi1"].at("/srv/data/b").symlink_to("a")
+    assert "no longer has /srv/data/a at /data" in applied(house, folder="/b")
+
+
+@pytest.mark.parametrize(("app", "place"), [(App(), f"{PLACE}/data.btrfs on pi1 and pi2"), (PLAIN, "/srv/data on pi1")])
+def test_a_removed_volume_stays_and_comes_back(house_with, app, place):
+    house = house_with(app)
+    notices = applied(house, is_removed=True)
+    assert "app stops, and is removed" in notices
+    assert f"Its data stays in {place}" in notices
+    refused(house, Code.DATA_ELSEWHERE, is_removed=False, nodes=("pi3",))
+    applied(house, is_removed=False, path="/srv/elsewhere", keep="every write", nodes=("pi1", "pi3"))
+
+
+def test_what_an_earlier_version_has_left_in_two_files_is_for_the_owner_to_choose(house_with):
+    house = house_with()
+    other = house.pis["pi1"].at(f"{PLACE}/data.drbd")
+    other.touch()
+    refused(house, Code.TWO_VERSIONS)
+    other.unlink()
+    applied(house)
+
+
+def test_changes_of_backups_are_announced(house_with):
+    house = house_with(App(more='[backup]\nto = "pi3"'))
+    assert "the backups so far keep the name app" in applied(house, service="journal")
+    assert "stay in pi3" in applied(house, more='[backup]\nto = "pi2"')
+    assert "fewer months" in applied(house, more='[backup]\nto = "pi2"\nmonths = 1')
+    assert "backups of journal end" in applied(house, more='[backup]\nto = "pi2"\nmonths = 1\nwithout = ["journal"]')
+    assert "backups end" in applied(house, more="")
+
+
+def test_a_failed_copy_is_undone(house_with):
+    house = house_with()
+    house.cut = ("pi2", "copy")
+    with pytest.raises(ProvisionError, match="the data is where it was"):
+        house.edit(volume="files")
+    assert (house.runs_on, holdings.has_files(house.pis["pi1"].at("/srv/files"))) == ("pi1", False)
+
+
+@pytest.mark.parametrize("step", ["switch", "apply"])
+def test_after_the_switch_nothing_starts_until_the_edit_is_finished(house_with, step):
+    house = house_with()
+    house.cut = ("pi2", step)
+    with pytest.raises(ProvisionError, match="app stays stopped until picluster up has succeeded"):
+        house.edit(keep="every write")
+    house.cut = None
+    house.stopped.clear()  # the power is cut
+    house.live()
+    assert not house.runs_on
+    if step == "switch":
+        refused(house, Code.UNFINISHED)
+    applied(house, keep="every write")
+
+
+def test_a_service_that_was_stopped_by_hand_stays_so(house_with):
+    house = house_with()
+    house.ask(None, {"do": "stop-service", "service": "app"})
+    assert not house.edit(volume="files").refusals
+    assert not house.runs_on
+    house.ask(None, {"do": "start-service", "service": "app"})
+    assert house.runs_on
+
+
+def test_a_refusal_changes_no_file_and_is_shown_with_its_way(house_with, tmp_path):
+    house = house_with(PLAIN)
+    house.ask(None, {"do": "stop-service", "service": "app"})
+    before = everything(tmp_path)
+    plan = house.edit(nodes=("pi2",))
+    assert everything(tmp_path) == before
+    assert told(plan)[0] == "✗ the data of data is in /srv/data on pi1, and would stay behind"
+    [refusal] = json.loads(json.dumps(plan.as_json()))["refusals"]
+    assert (refusal["code"], refusal["subject"], f"    {refusal['way']}") == ("data-elsewhere", "data", told(plan)[1])
+
+
+def test_a_service_leaves_its_port_before_the_front_door_starts(house_with):
+    house = house_with(App(ports=("80:8080",)))
+    assert applied(house, ports=("81:8080",)) == ""
+    applied(house, ports=("80:8080",))
+    site = '[sites]\naddress = "other"\n[sites."news.home"]\nservice = "app"'
+    assert "app stays stopped until" in applied(house, ports=("8080:8080",), more=site)
+
+
+def test_commands_that_only_send_the_inventory_leave_such_edits_to_up():
+    agents, edited = Agents(App().text), App(keep="every write").text
+    with agents.pool() as pool:
+        files = PushedFiles(parsed(edited), edited.encode(), KEY)
+        outcomes = Dispatch(pool, "me", agents.pause, patience_s=0.0).deliver(files, files.inventory.nodes, "")
+    assert all("Apply that first: picluster up" in str(outcome.failure) for outcome in outcomes.values())
+    assert not needs_up(parsed(App().text), parsed(App(nodes=("pi1", "pi2", "pi3"), size_mb=500).text))
+
+
+def test_a_command_that_has_failed_on_all_its_nodes_is_not_proposed_as_it_is():
+    failed, done = NodeReport("pi1", State.FAILED), NodeReport("pi2", State.CHANGED)
+    assert hints(Report((failed, done), 1.0), Path("home.toml")) == ["  next: picluster up home.toml --limit pi1"]
+    [hint] = hints(Report((failed,), 1.0), Path("home.toml"), ("pi1",))
+    assert hint.startswith("  next: correct the cause above")
+
+
+def test_a_size_that_an_earlier_version_could_not_apply_is_explained(house_with):
+    house = house_with()
+    os.truncate(house.pis["pi1"].at(f"{PLACE}/data.btrfs"), 500_000_000)
+    assert "cannot shrink. Write size_mb = 500" in applied(house)
+    assert applied(house, size_mb=500) == ""
+    assert "is copied to the new volume" in applied(house, size_mb=300)
+
+
+def test_the_room_at_a_path_is_that_of_the_card_below_its_volume(tmp_path):
+    pi = Pretended(tmp_path)
+    mounts = (f"1 0 0:9 / {PLACE}/data rw - btrfs /dev/loop0 rw", "2 0 0:9 /live /srv/data rw - btrfs /dev/loop0 rw")
+    pi.put("/proc/self/mountinfo", "\n".join(mounts))
+    pi.at("/srv").mkdir()
+    pi.at("/srv/data").symlink_to("/proc")  # it has no free space
+    found = holdings.look(pi.node(), ["/srv/data"])
+    assert (found["mounts"], found["free"]["/srv/data"] > 0) == ([], True)
