@@ -7,19 +7,32 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Protocol, TypeVar
 
 from picluster.agent.clients.agent_client import ask_agent, ask_status
+from picluster.agent.clients.handover import RELEASE_S
 from picluster.core.model.inventory import Node
 from picluster.core.model.services import Run, Service, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceNodeView, ServiceView
-from picluster.core.texts.services import told_state
+from picluster.core.texts.services import told_refusal, told_state
 from picluster.errors import ControlError, PiclusterError, ProvisionError
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 
-__all__ = ["Cluster", "Remote", "broken", "change", "places", "until", "until_back", "view_of"]
+__all__ = [
+    "Cluster",
+    "OneAgent",
+    "Remote",
+    "broken",
+    "change",
+    "move_address_away",
+    "places",
+    "until",
+    "until_back",
+    "view_of",
+]
 
 Value = TypeVar("Value")
 
@@ -73,6 +86,19 @@ class Remote:
         return outcome.value
 
 
+class OneAgent:
+    """Access through the agent of one node, in that node's thread."""
+
+    def __init__(self, shell: Shell) -> None:
+        self._shell = shell
+
+    def snapshot(self) -> ClusterSnapshot:
+        return ask_status(self._shell).cluster
+
+    def ask(self, node: str | None, request: Mapping[str, str]) -> None:  # noqa: ARG002  there is only one
+        ask_agent(self._shell, **request)
+
+
 def view_of(snapshot: ClusterSnapshot, service: str) -> ServiceView:
     """Raises ControlError if the agents do not know the service."""
     found = next((one for one in snapshot.services if one.name == service), None)
@@ -116,13 +142,32 @@ def change(cluster: Cluster, deed: str, name: str, pause: Callable[[float], None
                     raise
         pause(NOTICE_S)
         return _await_start(cluster, name, lambda now: bool(now.runs_on) or _failed(now), pause)
-    for node in dict.fromkeys((*(one.node for one in view.nodes if one.state.is_trouble), *places(view))):
+    holder_last = sorted(places(view), key=lambda node: node == _holder(snapshot, view))
+    for node in dict.fromkeys((*(one.node for one in view.nodes if one.state.is_trouble), *holder_last)):
+        move_address_away(cluster, name, node, pause)
         cluster.ask(node, request)
+        asked_s = time.monotonic()
         pause(NOTICE_S)
-        view = _await_start(cluster, name, partial(_settled, node), pause)
+        view = _await_start(cluster, name, partial(_settled, node, asked_s), pause)
         if node not in view.runs_on:
             break
     return view
+
+
+def move_address_away(cluster: Cluster, name: str, node: str, pause: Callable[[float], None]) -> None:
+    """Before a service that runs everywhere restarts on the holder of its address: hand the address to a node on which the
+    service answers. It stays if there is none, or if a service that runs once would have to move with it."""
+    with suppress(ControlError):  # the restart is due in any case
+        snapshot = cluster.snapshot()
+        view = view_of(snapshot, name)
+        floating = next((one for one in snapshot.addresses if one.name == view.address and one.holder == node), None)
+        if floating is None or any(one.run is Run.ONCE and one.address == view.address for one in snapshot.services):
+            return
+        answering = {one.node for one in view.nodes if one.state is ServiceState.RUNNING}
+        heirs = (one for one in floating.successors if one in answering and not told_refusal(snapshot, floating.name, one))
+        if heir := next(heirs, None):
+            cluster.ask(node, {"do": "move", "address": floating.name, "to": heir})
+            until(cluster.snapshot, lambda now: _holder(now, view) not in (node, None), pause, RELEASE_S)
 
 
 def _runs(service: ServiceView) -> bool:
@@ -131,8 +176,10 @@ def _runs(service: ServiceView) -> bool:
     return bool(service.runs_on) and (service.run is Run.ONCE or all(node.state not in waiting for node in service.nodes))
 
 
-def _settled(node: str, service: ServiceView) -> bool:
-    return node in service.runs_on or _failed(service, node)
+def _settled(node: str, asked_s: float, service: ServiceView) -> bool:
+    """A service whose requests are still ending reports its old run."""
+    is_new = any(one.node == node and one.for_s <= time.monotonic() - asked_s for one in service.nodes)
+    return (node in service.runs_on and is_new) or _failed(service, node)
 
 
 def _failed(service: ServiceView, node: str | None = None) -> bool:

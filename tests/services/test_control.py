@@ -66,12 +66,51 @@ def test_a_service_that_runs_everywhere_has_started_when_it_runs_on_all_nodes_th
 
 
 def test_several_nodes_restart_one_after_the_other_until_one_fails():
-    both = home(RUNNING, RUNNING, RUNNING, run=Run.EVERYWHERE)
-    cluster, view = changed(
-        "restart", both, home(ServiceState.STARTING, RUNNING, RUNNING), both, home(RUNNING, FAILED, RUNNING)
-    )
+    both = home(RUNNING, RUNNING, RUNNING, run=Run.EVERYWHERE, address=None)
+    starting = home(ServiceState.STARTING, RUNNING, RUNNING)
+    cluster, view = changed("restart", both, both, starting, both, both, home(RUNNING, FAILED, RUNNING))
     assert [node for node, _, _ in cluster.asked] == ["pi1", "pi2"]
     assert view.runs_on == ("pi1", "pi3")
+
+
+class SlowProgram:
+    """It runs on three nodes, lets its requests end for 2 s, and takes 10 s to start. Time passes in `pause`."""
+
+    def __init__(self):
+        self.now_s, self.holder, self.moves, self.unanswered_s = 0.0, "pi1", 0, 0.0
+        self.asked_s = dict.fromkeys(("pi1", "pi2", "pi3"), -1_000.0)
+        self.fewest = 3
+
+    def state(self, node):
+        since_s = self.now_s - self.asked_s[node]
+        if 2 <= since_s < 12:
+            return ServiceNodeView(node, ServiceState.STARTING)
+        return ServiceNodeView(node, RUNNING, 1_000 if since_s < 2 or since_s >= 1_000 else 0)
+
+    def pause(self, seconds):
+        self.now_s += seconds
+        answering = [node for node in self.asked_s if self.state(node).state is RUNNING]
+        self.unanswered_s += seconds * (self.holder not in answering)
+        self.fewest = min(self.fewest, len(answering))
+
+    def snapshot(self):
+        service = replace(home(run=Run.EVERYWHERE), nodes=tuple(map(self.state, self.asked_s)))
+        others = tuple(node for node in self.asked_s if node != self.holder)
+        floating = replace(SCENE.addresses[0], name=service.address, holder=self.holder, successors=others)
+        return replace(SCENE, services=(service,), addresses=(floating,))
+
+    def ask(self, node, request):
+        if request["do"] == "move":
+            self.holder, self.moves = request["to"], self.moves + 1
+        else:
+            self.asked_s[node] = self.now_s
+
+
+def test_the_address_always_leads_to_a_node_on_which_a_slow_program_answers():
+    program = SlowProgram()
+    view = change(program, "restart", "home", program.pause)
+    assert (view.runs_on, min(program.asked_s.values())) == (("pi1", "pi2", "pi3"), 0)
+    assert (program.unanswered_s, program.fewest, program.moves) == (0, 2, 1)
 
 
 def test_what_has_failed_is_restarted_where_it_failed():

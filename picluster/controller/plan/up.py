@@ -40,7 +40,7 @@ from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change, NodePlan, Plan
 from picluster.provision.steps import ChangeUnit
 from picluster.services.answering import Silent, last_lines, until_all_answer
-from picluster.services.control import broken, until_back
+from picluster.services.control import OneAgent, broken, move_address_away, until_back
 from picluster.services.updates.of_plan import PlanUpdates
 from picluster.services.updates.rollout import Ending
 from picluster.sites.acme.waiting import until_certified
@@ -225,8 +225,11 @@ class Up:
         """The same task, which also waits until the changed services are healthy again."""
 
         def task(node: Node, shell: Shell) -> Applied:
-            applied = obey_there(node, shell)
             units = {change.rolls for change in changes[node.name]}
+            restarted = {change.rolls for change in changes[node.name] if _restarts(change, change.rolls)}
+            for service in (one for one in self._inventory.services if one.unit in restarted and one.address):
+                move_address_away(OneAgent(shell), service.name, node.name, self._pause)
+            applied = obey_there(node, shell)
             for service in self._inventory.services:
                 if service.unit in units:
                     self._pool.prompts.tell(Progress(node.name, Kind.STAGE, f"waiting until {service.name} is healthy"))
@@ -414,6 +417,10 @@ def _names(name: str, facts: Mapping[str, Facts]) -> str:
 def _stops_the_agent(change: Change) -> bool:
     units = [step for step in change.steps if isinstance(step, ChangeUnit)]
     return any(one.name == AGENT and one.state in {"restarted", "stopped"} for one in units)
+
+
+def _restarts(change: Change, unit: str) -> bool:
+    return any(isinstance(step, ChangeUnit) and (step.name, step.state) == (unit, "restarted") for step in change.steps)
 
 
 def _first_result(plan: NodePlan, survey: Survey) -> NodeReport:
