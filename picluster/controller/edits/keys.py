@@ -10,7 +10,7 @@ JUDGED = {
     "addresses.*": ("candidates",),
     "services.*": ("unit", "image", "run", "address", "volumes", "devices", "memory_mb", "ports", "ports_at"),
     "volumes.*": ("nodes", "path", "keep", "size", "size_mb", "disks"),
-    "backup": ("to", "without", "days", "weeks", "months"),
+    "backup": ("to", "also", "without", "days", "weeks", "months"),
 }
 """These decide where data is, or who may write it. `verdict.judge` has a rule for each, and a test edits each."""
 

@@ -161,6 +161,8 @@ def judge_backups(now: Situation) -> Iterator[Notice]:
             yield Notice(f"{what}. The versions so far stay in {old.to}, and restore needs that in [backup] to find them")
         if new is None:
             continue
+        if old.also and new.also != old.also:
+            yield Notice(f"{old.also} gets no more backups. The versions so far stay there")
         if omitted := [name for name in new.without if name not in old.without]:
             yield Notice(f"backups of {listed(omitted)} end")
         if fewer := [key for key in ("days", "weeks", "months") if getattr(new, key) < getattr(old, key)]:

@@ -161,7 +161,6 @@ def _from_directory(now: Situation, home: Home, volume: Volume) -> Iterator[Find
 
 def _from_copies(now: Situation, home: Home, volume: Volume) -> Iterator[Finding]:
     was, [source] = home.volume, home.nodes
-    is_installed = bool(now.versions(was.name))
     present_mb = now.seen[source].files.get(f"{was.name}.{home.kind}", 0) if source in now.seen else 0
     stays = why_it_stays(volume, present_mb) if volume.is_copied and present_mb not in (0, volume.size_mb) else ""
     is_same = (was.name, home.kind) == (volume.name, kind_of(volume)) and not (stays and was.size_mb != volume.size_mb)
@@ -177,7 +176,7 @@ def _from_copies(now: Situation, home: Home, volume: Volume) -> Iterator[Finding
             yield from _carried(now, Carry(home, volume, (source,)))
         return
     able = [node for node in volume.nodes if all(node in runners(now.asked, one) for one in _new_users(now, volume))]
-    could = any(source in nodes for one, nodes in now.services().items() if was in one.volumes) or not is_installed
+    could = all(source in nodes for one, nodes in now.services().items() if was in one.volumes)
     if leaves_disk:
         others = tuple(node for node in able if node != source and volume.disk_on(node) == was.disk_on(node))
         yield _elsewhere(now, home, volume, others, f"Keep the disk {was.disk_on(source)} of {source}")

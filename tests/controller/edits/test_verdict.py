@@ -200,6 +200,8 @@ def test_changes_of_backups_are_announced(house_with):
     assert "stay in pi3" in applied(house, more='[backup]\nto = "pi2"')
     assert "fewer months" in applied(house, more='[backup]\nto = "pi2"\nmonths = 1')
     assert "backups of journal end" in applied(house, more='[backup]\nto = "pi2"\nmonths = 1\nwithout = ["journal"]')
+    applied(house, more='[backup]\nto = "pi2"\nalso = "/mnt/usb"')
+    assert "/mnt/usb gets no more backups" in applied(house, more='[backup]\nto = "pi2"')
     assert "backups end" in applied(house, more="")
 
 
