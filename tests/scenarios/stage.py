@@ -18,6 +18,7 @@ import signal
 import statistics
 import subprocess
 import sys
+import tempfile
 import time
 import traceback
 from collections.abc import Callable, Mapping, Sequence
@@ -139,11 +140,16 @@ class Stage:
         """Who answers the client now; empty: nobody."""
         return self.director.holder
 
+    def awaited_holder(self) -> str:
+        """For acting on the holder: on a busy machine a single look may find none."""
+        held = self.director.awaited_holder(PATIENCE_S)
+        assert held, f"nobody answers within {PATIENCE_S:.0f} s"
+        return held
+
     def others(self, *besides: str) -> list[str]:
         """The Pis that run, the holder and these aside, in their order."""
-        return [
-            name for name in self.world.stack.names if name in self.world.running and name not in (self.holder, *besides)
-        ]
+        aside = (self.director.awaited_holder(WINDOW_S), *besides)
+        return [name for name in self.world.stack.names if name in self.world.running and name not in aside]
 
     def everywhere(self, deed: Callable[[str], object]) -> None:
         """Do something to each Pi, one right after the other."""
@@ -175,8 +181,7 @@ class Stage:
     ) -> Outage:
         """Do something to the stack, and count until the address is answered again: by another Pi if it `moves`, by nobody
         but the same one if it does not; None where the rules promise neither."""
-        held = self.director.awaited_holder(PATIENCE_S)
-        assert held, "the address is not answered before it begins"
+        held = self.awaited_holder()
         since_ns, double_ms = time.monotonic_ns(), self.ledger.double_ms
         deed()
         self.go_on(for_s)
@@ -265,7 +270,7 @@ def _played(make: Callable[[], SceneWorld], body: Body, rules: Mapping[str, bool
 
     Root needs no user namespace. Without one, agents are granted the real-time priority that they have on a board, and
     stacks can be played side by side."""
-    with os.fdopen(os.memfd_create("scenario"), "r+", encoding="utf-8") as told:
+    with tempfile.TemporaryFile("r+", encoding="utf-8") as told:
         code = run_isolated(lambda: _act(make, body, told.fileno(), **rules), users=os.getuid() != 0)
         told.seek(0)
         words = told.read()

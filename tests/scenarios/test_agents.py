@@ -13,14 +13,14 @@ TIMES = 5
 
 @scenario()
 def test_the_holders_agent_is_killed_and_starts_again(stage: Stage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.play("the holder's agent is killed", lambda: stage.world.end_agent(held, signal.SIGKILL), moves=True)
     stage.play("it starts again", lambda: stage.world.start_agent(held), moves=False)
 
 
 @scenario()
 def test_the_holders_agent_is_killed_and_starts_again_at_once(stage: Stage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
 
     def restart() -> None:
         stage.world.end_agent(held, signal.SIGKILL)
@@ -38,7 +38,7 @@ def test_another_voters_agent_is_killed_and_starts_again(stage: Stage) -> None:
 
 @scenario()
 def test_the_holders_agent_is_frozen_for_less_than_a_lease(stage: Stage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
 
     def freeze_shortly() -> None:
         stage.world.freeze(held)
@@ -50,7 +50,7 @@ def test_the_holders_agent_is_frozen_for_less_than_a_lease(stage: Stage) -> None
 
 def frozen(seconds: float, *, whole: bool) -> Callable[[Stage], None]:
     def play(stage: Stage) -> None:
-        held = stage.holder
+        held = stage.awaited_holder()
         who = "the whole holder" if whole else "the holder's agent"
         stage.play(
             f"{who} is frozen for {seconds:g} s", lambda: stage.world.freeze(held, whole=whole), moves=True, for_s=seconds
@@ -100,7 +100,7 @@ def by_turns(
     """Whoever holds leaves on purpose and comes back, and again the next one."""
     outages = []
     for _ in range(times):
-        held = stage.holder
+        held = stage.awaited_holder()
         outages.append(stage.play(title, partial(leave, held), moves=True, for_s=0.5, row=False))
         come_back(held)
         stage.all_well()
@@ -122,7 +122,7 @@ def test_the_address_is_moved_by_hand_and_goes_where_it_is_told(stage: Stage) ->
     outages = []
     for _ in range(TIMES):
         stage.all_well()
-        held, target = stage.holder, stage.others()[-1]
+        held, target = stage.awaited_holder(), stage.others()[-1]
         move = partial(stage.tell, held, do="move", address="web", to=target)
         outages.append(stage.play("move", move, moves=True, for_s=0.5, row=False))
         assert stage.path[:2] == (held, target)
@@ -147,7 +147,7 @@ def test_the_holder_reboots(stage: Stage) -> None:
 def test_an_agent_of_another_version_takes_part(stage: Stage) -> None:
     stage.world.changes["pi1"] = "import picluster; picluster.__version__ = '99.1'"
     stage.director.start()
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.play("one agent calls itself version 99.1: a power cut", lambda: stage.world.cut(held), moves=True)
     stage.play("it returns", lambda: stage.world.plug(held), moves=False)
 
@@ -159,7 +159,7 @@ def test_an_agent_of_another_wire_format_is_alone_and_holds_nothing(stage: Stage
     stage.until(lambda: bool(stage.holder), "the two that understand each other are a majority")
     assert stage.holder != "pi1"
     stage.play("one agent speaks another wire format", lambda: None, moves=False)
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.goes_dark("with it alone there is no majority", lambda: stage.world.cut(held))
     stage.world.plug(held)
     stage.until(lambda: bool(stage.holder), "the majority is back")
@@ -175,7 +175,7 @@ def test_a_cloned_card_runs_a_second_machine_under_the_holders_name(stage: Stage
         world.plug(name)
     stage.until(lambda: bool(stage.holder), "the address is answered")
     stage.go_on(1.0)
-    held = stage.holder
+    held = stage.awaited_holder()
     settings = world.run_dir("pi4") / "agent.toml"
     settings.write_text(settings.read_text(encoding="utf-8").replace('"pi4"', f'"{held}"'), encoding="utf-8")
     stage.play("a second machine runs under the holder's name", lambda: world.plug("pi4"), moves=None, for_s=4.0)
@@ -190,6 +190,6 @@ def test_the_wall_clock_is_years_ahead_of_what_the_agent_believed(stage: Stage) 
     ahead = "import time; real = time.time_ns; time.time_ns = lambda: real() + 100_000_000_000_000_000"
     stage.world.changes.update(dict.fromkeys(stage.world.stack.names, ahead))
     stage.director.start()
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.play("wall clock set back by years, and the agent freezes", lambda: stage.world.freeze(held), moves=True)
     stage.play("it thaws", lambda: stage.world.thaw(held), moves=False)

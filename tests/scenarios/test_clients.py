@@ -102,7 +102,7 @@ def all_reach(stage: Stage, clients: list[Reader], what: str) -> None:
 def healed(stage: Stage, what: str, part: Callable[[str, list[str], list[str]], None], heal: Callable[[], None]) -> None:
     """Something happens to the holder and to the clients on its side; then all is whole again."""
     clients = readers(stage)
-    held = stage.holder
+    held = stage.awaited_holder()
     others = stage.others()
     stage.play(what, lambda: part(held, others, [client.name for client in clients]), moves=True, for_s=SILENCE_S)
     third = next(name for name in others if name != stage.holder)
@@ -132,7 +132,7 @@ def test_clients_after_the_old_holder_has_come_back(stage: Stage) -> None:
     def part(held: str, _others: list[str], _clients: list[str]) -> None:
         stage.world.carrier(held, up=False)
 
-    held = stage.holder
+    held = stage.awaited_holder()
     healed(stage, "the holder's cable is out", part, lambda: stage.world.carrier(held, up=True))
 
 
@@ -140,7 +140,7 @@ def test_clients_after_the_old_holder_has_come_back(stage: Stage) -> None:
 def test_a_takeover_corrects_the_clients_at_once(stage: Stage) -> None:
     """No heal: the clients are where the new holder is, and hear its announcement."""
     clients = readers(stage)
-    held, (first, second) = stage.holder, stage.others()
+    held, (first, second) = stage.awaited_holder(), stage.others()
     mislead(stage, clients, held, second)
     stage.play(
         "the address is moved by hand", lambda: stage.tell(held, do="move", address="web", to=first), moves=True, for_s=0.1
@@ -155,7 +155,7 @@ def test_a_takeover_corrects_the_clients_at_once(stage: Stage) -> None:
 
 @scenario()
 def test_a_client_that_only_listens_learns_that_its_holder_has_lost_its_power(stage: Stage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
     with stage.world.machine(held).entered():
         service = socket.create_server(("", 1883))
     with stage.world.machine(CLIENT).entered():

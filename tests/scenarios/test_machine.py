@@ -30,7 +30,7 @@ def fill(directory: Path) -> None:
 @scenario()
 def test_the_run_directory_is_full(stage: Stage) -> None:
     """Nothing on the way of a lease writes a file. A restart has to do with what there is."""
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.play("every file system is full", lambda: fill(stage.world.directory), moves=False)
     stage.play("full, and the holder's agent is killed", lambda: stage.world.end_agent(held, signal.SIGKILL), moves=True)
     stage.play("still full, and it starts again", lambda: stage.world.start_agent(held), moves=False)
@@ -41,7 +41,7 @@ def test_the_run_directory_is_full(stage: Stage) -> None:
 
 @scenario()
 def test_the_run_directory_becomes_read_only(stage: Stage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
     with read_only(stage.world.directory / held):
         stage.play("the holder's /run is read-only", lambda: None, moves=False)
     other = stage.others()[0]
@@ -65,7 +65,7 @@ def test_an_agent_cannot_start_where_it_cannot_write_and_says_so(stage: Stage) -
 
 @scenario()
 def test_the_address_is_removed_by_hand(stage: Stage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
 
     def remove() -> None:
         with Links(stage.world.machine(held)) as links:
@@ -78,7 +78,7 @@ def test_the_address_is_removed_by_hand(stage: Stage) -> None:
 
 @scenario()
 def test_the_interface_is_switched_off_and_on(stage: Stage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
     with Links(stage.world.machine(held)) as links:
         stage.play("the holder's interface is switched off", lambda: links.down("eth0"), moves=True)
         stage.play("it is switched on again", lambda: links.up("eth0"), moves=False)
@@ -86,18 +86,18 @@ def test_the_interface_is_switched_off_and_on(stage: Stage) -> None:
 
 @scenario()
 def test_the_interface_is_gone_and_back(stage: Stage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.play("the holder's network adapter is pulled out", lambda: stage.world.unplug(held), moves=True)
     stage.play("it is back", lambda: stage.world.replug(held), moves=False)
     stage.all_well()
-    taken = stage.holder
+    taken = stage.awaited_holder()
     stage.play("and can be handed the address", lambda: stage.tell(taken, do="move", address="web", to=held), moves=True)
     assert stage.holder == held
 
 
 @scenario()
 def test_the_interface_is_renamed(stage: Stage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
 
     def rename(old: str, new: str) -> None:
         with Links(stage.world.machine(held)) as links:
@@ -127,7 +127,7 @@ def test_a_foreign_machine_has_the_address_before_anybody_takes_it(stage: Stage)
 def test_a_foreign_machine_takes_the_address_during_the_lease(stage: Stage) -> None:
     """Nobody can keep it from answering. The holder keeps its lease, names the other, and announces again; once that has
     gone, the client is the holder's."""
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.world.client.ledger.guests_count = False
     guest = stage.world.join(*FOREIGN, [f"{WEB}/24"])
     with Links(guest) as links:

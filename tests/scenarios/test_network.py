@@ -21,7 +21,7 @@ def block_and_heal(stage: Stage, title: str, ways: list[tuple[str, str]], *, mov
 
 @scenario()
 def test_a_clean_partition_with_a_client_on_each_side(stage: Stage) -> None:
-    held, others = stage.holder, stage.others()
+    held, others = stage.awaited_holder(), stage.others()
     second = stage.world.join_client(*OTHER_CLIENT)
     stage.go_on(0.3)
     began_ns = time.monotonic_ns()
@@ -30,7 +30,7 @@ def test_a_clean_partition_with_a_client_on_each_side(stage: Stage) -> None:
         stage.world.block(both_ways([held, OTHER_CLIENT[0]], [*others, CLIENT]))
 
     stage.play("partition, a client on each side", part, moves=True, for_s=2.0)
-    taken = stage.holder
+    taken = stage.awaited_holder()
     stage.play("it heals", stage.world.heal, moves=False, for_s=1.5)
 
     stage.until(lambda: second.answering() == taken, "the client on the old holder's side finds the new one")
@@ -43,7 +43,7 @@ def test_a_clean_partition_with_a_client_on_each_side(stage: Stage) -> None:
 @scenario()
 def test_the_holder_is_alone_with_the_client(stage: Stage) -> None:
     """The client reaches nobody but a node that may not answer; what is promised is only that it does not."""
-    held, others = stage.holder, stage.others()
+    held, others = stage.awaited_holder(), stage.others()
     stage.goes_dark("the holder is alone with the client", lambda: stage.world.block(both_ways([held, CLIENT], others)))
     stage.world.heal()
     stage.until(lambda: stage.holder in others, "the client finds the new holder")
@@ -51,25 +51,25 @@ def test_the_holder_is_alone_with_the_client(stage: Stage) -> None:
 
 @scenario()
 def test_the_client_reaches_both_sides(stage: Stage) -> None:
-    held, others = stage.holder, stage.others()
+    held, others = stage.awaited_holder(), stage.others()
     block_and_heal(stage, "partition, the client reaches both sides", both_ways([held], others), moves=True, for_s=2.0)
 
 
 @scenario()
 def test_the_holder_is_heard_and_hears_nothing(stage: Stage) -> None:
-    held, others = stage.holder, stage.others()
+    held, others = stage.awaited_holder(), stage.others()
     block_and_heal(stage, "one way: the holder hears no other Pi", [(other, held) for other in others], moves=True)
 
 
 @scenario()
 def test_the_holder_hears_and_is_not_heard(stage: Stage) -> None:
-    held, others = stage.holder, stage.others()
+    held, others = stage.awaited_holder(), stage.others()
     block_and_heal(stage, "one way: no other Pi hears the holder", [(held, other) for other in others], moves=True)
 
 
 @scenario()
 def test_one_link_to_the_holder_is_cut(stage: Stage) -> None:
-    held, first = stage.holder, stage.others()[0]
+    held, first = stage.awaited_holder(), stage.others()[0]
     block_and_heal(stage, "the link between the holder and one other is cut", both_ways([held], [first]), moves=False)
 
 
@@ -82,7 +82,7 @@ def test_the_holder_is_the_bridge_between_two_that_do_not_hear_each_other(stage:
 @scenario(Setting(5))
 def test_two_halves_meet_in_one_bridge_node(stage: Stage) -> None:
     """Two and two that do not hear each other, and a fifth that hears all: each half with the fifth is a majority."""
-    held = stage.holder
+    held = stage.awaited_holder()
     bridge, friend, *rest = stage.others()
     block_and_heal(stage, "two halves and a bridge", both_ways([held, friend], rest), moves=False, for_s=3.0)
     assert bridge != stage.holder
@@ -135,7 +135,7 @@ def test_the_holders_cable_flaps(stage: Stage) -> None:
 
 @scenario()
 def test_the_holders_cable_is_out_and_back(stage: Stage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.play("the holder's cable is pulled out", lambda: stage.world.carrier(held, up=False), moves=True)
     stage.play("it is back", lambda: stage.world.carrier(held, up=True), moves=False)
 
@@ -154,7 +154,7 @@ def spoil_all(stage: Stage, flaws: Flaws) -> None:
 @scenario()
 def test_datagrams_come_twice(stage: Stage) -> None:
     stage.play("half of all datagrams come twice", lambda: spoil_all(stage, Flaws(50, 0, 0)), moves=False, for_s=2.0)
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.play("and the holder's power is cut", lambda: stage.world.cut(held), moves=True)
     stage.world.plug(held)
 
@@ -162,7 +162,7 @@ def test_datagrams_come_twice(stage: Stage) -> None:
 @scenario()
 def test_datagrams_come_late_and_out_of_order(stage: Stage) -> None:
     stage.play("30 % late by up to 0.6 s, and repeated", lambda: spoil_all(stage, Flaws(30, 30, 600)), moves=None, for_s=3.0)
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.play("and the holder's power is cut", lambda: stage.world.cut(held), moves=True)
     stage.world.plug(held)
     for name in stage.world.stack.names:

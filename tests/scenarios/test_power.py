@@ -9,7 +9,7 @@ from tests.scenarios.stage import Setting, Stage, scenario
 
 @scenario()
 def test_the_holders_power_is_cut_and_returns(stage: Stage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.play("power cut of the holder", lambda: stage.world.cut(held), moves=True)
     stage.play("it returns", lambda: stage.world.plug(held), moves=False)
 
@@ -23,7 +23,7 @@ def test_another_voters_power_is_cut_and_nobody_notices(stage: Stage) -> None:
 
 @scenario(Setting(5))
 def test_two_of_five_go_dark_at_once(stage: Stage) -> None:
-    held, other = stage.holder, stage.others()[0]
+    held, other = stage.awaited_holder(), stage.others()[0]
 
     def cut_both() -> None:
         stage.world.cut(held)

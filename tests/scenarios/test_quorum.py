@@ -18,7 +18,7 @@ def test_the_witness_is_lost_and_returns(stage: Stage) -> None:
     stage.play("the witness is lost", lambda: stage.world.cut("pi3"), moves=False)
     stage.play("it returns", lambda: stage.world.plug("pi3"), moves=False)
     stage.all_well()
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.play("two Pis and a witness: power cut of the holder", lambda: stage.world.cut(held), moves=True)
     assert stage.holder != "pi3"
     stage.goes_dark("and of the witness: nobody is left to vote", lambda: stage.world.cut("pi3"))
@@ -30,7 +30,7 @@ def with_router(stage: Stage) -> str:
     """The stack begins, beside a router that answers ARP; who holds."""
     stage.world.join(*ROUTER)
     stage.director.start()
-    return stage.holder
+    return stage.awaited_holder()
 
 
 @scenario(GATEWAY, begins=False)
@@ -40,7 +40,7 @@ def test_the_gateway_breaks_the_tie(stage: Stage) -> None:
     stage.play("it returns", lambda: stage.world.plug(held), moves=False)
     stage.all_well()
     stage.play("the gateway is lost", lambda: stage.world.leave(ROUTER[0]), moves=False)
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.goes_dark("and the holder: nobody breaks the tie", lambda: stage.world.cut(held))
     stage.world.plug(held)
 
@@ -69,7 +69,7 @@ def test_what_the_gateway_does_not_cover(stage: Stage) -> None:
 @scenario(Setting(3, also={"db": DB}))
 def test_two_addresses_live_apart_and_meet_on_the_last_that_is_fit(stage: Stage) -> None:
     """The client asks `web`; a socket beside it asks `db`."""
-    web, db = stage.holder, answerer(stage, DB)
+    web, db = stage.awaited_holder(), answerer(stage, DB)
     if web == db:  # who is ready first may take both: docs/concepts/failover.md
         db = next(name for name in ("pi1", "pi2", "pi3") if name != web)
         stage.tell(web, do="move", address="db", to=db)
@@ -78,7 +78,7 @@ def test_two_addresses_live_apart_and_meet_on_the_last_that_is_fit(stage: Stage)
     assert answerer(stage, DB) not in ("", db)
     stage.play("it returns, and both stay", lambda: stage.world.plug(db), moves=False)
     stage.all_well()
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.play("two addresses: the holder of web is cut", lambda: stage.world.cut(held), moves=True)
     assert answerer(stage, DB) not in ("", held)
     stage.world.plug(held)
