@@ -12,6 +12,7 @@ import functools
 import getpass
 import os
 import pwd
+import shlex
 import shutil
 import signal
 import socket
@@ -29,14 +30,13 @@ from picluster.provision.ssh.keys import make_key_pair
 from picluster.provision.trust.host_key import HostKey
 from tests.needs import lack, program
 from tests.patience import until
-from tests.support.python import PYTHON_WORD
+from tests.support.python import NODE_PYTHON
 
 __all__ = ["PI", "Sshd", "free_port", "reason_to_skip", "running"]
 
 ROOTED = os.getuid() == 0
 PI_NUMBER = 31_415
-PYTHON = "/usr/bin/python3" if Path("/usr/bin/python3").exists() else PYTHON_WORD
-"""The tests' own may lie where only root may look."""
+PYTHON = shlex.quote(NODE_PYTHON)
 TOOLS = ("sh", "sleep", "cat", "head", "seq", "tr", "kill", "id", "false", "true")
 
 OWN_MOUNTS = ("unshare", "--mount", *(() if ROOTED else ("--map-current-user", "--keep-caps")))

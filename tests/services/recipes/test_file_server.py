@@ -8,7 +8,6 @@ import shutil
 import signal
 import socket
 import subprocess
-import sys
 import tempfile
 import threading
 from contextlib import ExitStack, contextmanager
@@ -25,6 +24,7 @@ from picluster.core.system.network.namespaces import NetworkNamespace
 from tests.monitoring.doctor.scene import HEALTHY
 from tests.needs import need_ipv6
 from tests.patience import until
+from tests.support.python import NODE_PYTHON
 
 PROGRAMS = "/usr/sbin:/usr/bin:/sbin:/bin"
 SERVER, NODE, STRANGER = "192.0.2.7", "192.0.2.11", "192.0.2.66"
@@ -145,7 +145,7 @@ def lan(place):
                 other.sendto(b"", (NODE_BY_IPV6, 7654))
             log = stack.enter_context((place / "log").open("w+"))
             server = subprocess.Popen(
-                [sys.executable, place / "etc/serve.py"],
+                [NODE_PYTHON, place / "etc/serve.py"],
                 stdout=log,
                 stderr=log,
                 env={"PATH": PROGRAMS},
