@@ -91,6 +91,7 @@ class PlanUpdates:
 
     def _update(self, group: Group, held: Mapping[str, Held], ready: Collection[str]) -> Ending:
         ending = Ending(tuple(dict.fromkeys(name for some in held.values() for name in some.changed)), self.new_id)
+        ending.reloads = all(some.reloads for some in held.values())
         names, nodes = " and ".join(ending.names), [name for name in held if name in ready]
         copies = {name for one in group.services for volume in one.volumes if volume.is_copied for name in volume.nodes}
         if (absent := sorted(copies - {*ready})) and any(some.images for some in held.values()):

@@ -24,6 +24,7 @@ from picluster.provision.nodes.pool import NodePool, Task, Value
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.steps import Stamp, encoded
+from picluster.services.control import OneAgent, move_address_away
 from picluster.services.updates.changes import Group, Held
 from picluster.services.updates.record import (
     PROGRAM,
@@ -59,6 +60,8 @@ class Ending:
     """The nodes that have the new version."""
     is_undone: bool = False
     """Whether the new version itself has failed."""
+    reloads: bool = False
+    """Whether the services go on answering, so that their address can stay."""
 
 
 def offer_of(group: Group, held: Held, new_id: str, inventory: str, inventory_before: str) -> Update:
@@ -150,8 +153,16 @@ class Rollout:
 
     def _try(self, group: Group, name: str, ending: Ending, *, rehearses: bool) -> Result:
         words = ("try", group.name, *["rehearse"] * rehearses, *["first"] * (not ending.updated), f"id={ending.id}")
+
+        def task(node: Node, shell: Shell) -> Any:
+            for service in (
+                one for one in group.services if one.run is Run.EVERYWHERE and one.address and not ending.reloads
+            ):
+                move_address_away(OneAgent(shell), service.name, name, self._pause)
+            return self.call(node, shell, *words)
+
         try:
-            return rebuilt(Result, self.on([name], lambda node, shell: self.call(node, shell, *words), TRIAL_S)[name])
+            return rebuilt(Result, self.on([name], task, TRIAL_S)[name])
         finally:
             self._pool.prompts.watcher.hear(Progress(name, Kind.ENDED, ""))
 
