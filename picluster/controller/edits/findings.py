@@ -7,9 +7,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from picluster.controller.edits.holdings import Carry
+from picluster.core.model.containers import Volume
 from picluster.provision.plan import Refusal
 
-__all__ = ["Code", "Finding", "Needs", "Notice", "Refusal", "Stop", "listed"]
+__all__ = ["Code", "Finding", "Needs", "Notice", "Refusal", "Removed", "Stop", "listed", "stay_stopped"]
 
 
 class Code(enum.StrEnum):
@@ -51,7 +52,19 @@ class Stop:
     service: str
 
 
-Finding = Refusal | Notice | Needs | Stop | Carry
+@dataclass(frozen=True, slots=True)
+class Removed:
+    """The nodes remember where its data is."""
+
+    volume: Volume
+
+
+Finding = Refusal | Notice | Needs | Stop | Carry | Removed
+
+
+def stay_stopped(services: Iterable[str]) -> str:
+    names = dict.fromkeys(services)
+    return f"{listed(names)} {'stay' if len(names) > 1 else 'stays'} stopped"
 
 
 def listed(names: Iterable[str]) -> str:

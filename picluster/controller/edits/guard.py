@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from picluster.controller.edits.findings import listed
+from picluster.controller.edits.findings import listed, stay_stopped
 from picluster.controller.edits.holdings import Holdings, Journal, Situation, read_holdings, runners
 from picluster.controller.edits.verdict import Verdict, is_edited, judge, paths_to_look_at
 from picluster.core.model.inventory import Inventory, Node
@@ -80,9 +80,9 @@ class EditGuard:
             return False
         if any(is_edited(self.inventory, has) and has.inventory for has in now.seen.values()):
             self._check(now)  # a service may have moved while the user read the plan
-        if verdict.removed:
+        if verdict.removed or verdict.returned:
             volumes = {volume.name: plain(volume) for volume in verdict.removed}
-            self._step("remember", sorted(now.changeable), lambda _node: {"volumes": volumes})
+            self._step("remember", sorted(now.changeable), lambda _node: {"volumes": volumes, "forget": verdict.returned})
         if not verdict.nodes:
             return False
         self._stopped = tuple(name for has in now.seen.values() if has.journal for name in has.journal.stopped)
@@ -185,7 +185,7 @@ class EditGuard:
         return self.cluster(self.pool, self._nodes(self.verdict.nodes))
 
     def _unfinished(self) -> str:
-        waiting = f"{listed(self.verdict.stops)} stays stopped" if self.verdict.stops else "the edit is not complete"
+        waiting = stay_stopped(self.verdict.stops) if self.verdict.stops else "the edit is not complete"
         return f"{waiting} until picluster up has succeeded on {listed(self.verdict.nodes)}. No data is lost"
 
     def _copies(self, node: str) -> dict[str, object]:

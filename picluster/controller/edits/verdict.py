@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Refusal, Stop, listed
-from picluster.controller.edits.holdings import Carry, Holdings, Situation, kind_of, runners, volumes_of
+from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Refusal, Removed, Stop, listed, stay_stopped
+from picluster.controller.edits.holdings import Carry, Holdings, Journal, Situation, kind_of, runners, volumes_of
 from picluster.controller.edits.service_rules import judge_backups, judge_services, successors_of
-from picluster.controller.edits.volume_rules import judge_volumes, removed_volumes
+from picluster.controller.edits.volume_rules import judge_volumes
 from picluster.core.model.containers import LOCAL_DATA, Volume
 from picluster.core.model.inventory import Inventory
 from picluster.volumes.install.volume_space import COPIES
@@ -26,15 +26,16 @@ class Verdict:
     nodes: tuple[str, ...] = ()
     carries: tuple[Carry, ...] = ()
     removed: tuple[Volume, ...] = ()
+    returned: tuple[str, ...] = ()
+    """Installed volumes that some node still remembers as removed."""
     resumes: bool = False
     """Whether an earlier run has copied the data, and some nodes have given up the old files already."""
 
 
 def judge(now: Situation) -> Verdict:
     journals = [has.journal for has in now.seen.values() if has.journal]
-    stages = {has.stage for has in now.seen.values() if has.journal and has.journal.carries}
-    resumes = "switching" in stages or stages >= {"held", "switched"}
-    found = list(_finish(now) if resumes else _rules(now))
+    half_done = next((journal for journal in journals if _is_half_switched(now, journal)), None)
+    found = list(_finish(now, half_done) if half_done else _rules(now))
     for journal in journals:
         found += [Needs("", "finishing the interrupted edit", journal.nodes), *map(Stop, journal.stopped)]
     needs = [one for one in found if isinstance(one, Needs)]
@@ -44,18 +45,18 @@ def judge(now: Situation) -> Verdict:
     stops = tuple(dict.fromkeys(one.service for one in found if isinstance(one, Stop)))
     notices = [one.text for one in found if isinstance(one, Notice)]
     if running := [service.name for service in now.services() if service.name in stops]:
-        notices.insert(0, f"{listed(running)} stays stopped until all nodes have this edit, which is not tried or undone")
+        notices.insert(0, f"{stay_stopped(running)} until all nodes have this edit, which has no trial")
     nodes = {node for need in needs for node in need.nodes}
     nodes |= {node for one in now.asked.services if one.name in stops for node in runners(now.asked, one)}
     carries = tuple(dict.fromkeys(one for one in found if isinstance(one, Carry)))
-    renamed = {carry.home.volume.name for carry in carries}
     return Verdict(
         notices=tuple(dict.fromkeys(notices)),
         stops=stops,
         nodes=tuple(node for node in now.asked.node_names if node in nodes & now.changeable and (stops or journals)),
         carries=carries,
-        removed=tuple(volume for name, volume in removed_volumes(now).items() if name not in renamed),
-        resumes=resumes,
+        removed=tuple(one.volume for one in found if isinstance(one, Removed)),
+        returned=tuple({name: None for has in now.seen.values() for name in has.left if now.versions(name)}),
+        resumes=half_done is not None,
     )
 
 
@@ -66,9 +67,15 @@ def _rules(now: Situation) -> Iterator[Finding]:
     yield from judge_backups(now)
 
 
-def _finish(now: Situation) -> Iterator[Finding]:
+def _is_half_switched(now: Situation, journal: Journal) -> bool:
+    """Other nodes may still have the journal of an earlier edit."""
+    stages = {has.stage for has in now.seen.values() if has.journal == journal}
+    return "switching" in stages or stages >= {"held", "switched"}
+
+
+def _finish(now: Situation, journal: Journal) -> Iterator[Finding]:
     """The data is where the interrupted run has put it, so there is no way back."""
-    for carry in (carry for has in now.seen.values() if has.journal for carry in has.journal.carries):
+    for carry in journal.carries:
         yield carry
         if volumes_of(now.asked).get(carry.to.name) != carry.to:
             reason = f"an interrupted run has moved the data of {carry.to.name}, and the volume was edited since"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Refusal, Stop, listed
+from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Refusal, Removed, Stop, listed
 from picluster.controller.edits.holdings import Carry, Home, Situation, kind_of, runners, volumes_of
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.readable_sizes import size
@@ -14,7 +14,7 @@ from picluster.volumes.install.volume_sizes import why_it_stays
 from picluster.volumes.install.volume_space import COPIES
 from picluster.volumes.rules.record import is_majority
 
-__all__ = ["SET_ASIDE", "judge_volumes", "removed_volumes"]
+__all__ = ["SET_ASIDE", "judge_volumes"]
 
 SET_ASIDE = f"{COPIES}/_set-aside"
 SPARE_BYTES = 100 * MEGABYTE
@@ -26,7 +26,7 @@ START_EMPTY = "To give that data up, remove the service, run picluster up, and a
 def judge_volumes(now: Situation, successors: Mapping[Service, Service]) -> Iterator[Finding]:
     """`successors` has, for installed services, what the edit makes of them."""
     homes = {name: now.home(name) for name in volumes_of(now.asked)}
-    gone = {name: home for name in removed_volumes(now) if (home := now.home(name))}
+    gone = {name: home for name in _removed_names(now) if (home := now.home(name))}
     for volume in volumes_of(now.asked).values():
         home = homes[volume.name]
         if home is None:
@@ -43,13 +43,14 @@ def judge_volumes(now: Situation, successors: Mapping[Service, Service]) -> Iter
         else:
             yield from _from_copies(now, home, volume) if home.kind else _from_directory(now, home, volume)
     for name, home in gone.items():
+        yield Removed(home.volume)
         if home.nodes:
             yield Notice(f"the volume {name} is no longer used or backed up. Its data stays in {_places(home)}")
 
 
-def removed_volumes(now: Situation) -> dict[str, Volume]:
+def _removed_names(now: Situation) -> list[str]:
     names = {name for _, inventory in now.installed() for name in volumes_of(inventory)} - volumes_of(now.asked).keys()
-    return {name: versions[0][1] for name in sorted(names) if (versions := now.versions(name))}
+    return [name for name in sorted(names) if now.versions(name)]
 
 
 def _earlier_names(
@@ -147,9 +148,11 @@ def _from_directory(now: Situation, home: Home, volume: Volume) -> Iterator[Find
         return
     begins = volume.is_copied and not was.is_copied
     if begins:
+        yield from _first_start(now, volume)
         nodes = (*now.asked.configuration.voters, *was.nodes, *volume.nodes[: 2 if volume.mirrored else 1])
         yield Needs(volume.name, f"the first copy of {volume.name}", nodes)
         for node in (node for node in keepers if node in now.seen):
+            yield Notice(f"{volume.name} begins with a copy of {was.path} on {node}, and hides the files that stay there")
             yield from _fits(volume, node, now.seen[node].filled[was.path])
     # The first service that restarts would take the copy, while the others still write to the directory.
     if was.path != volume.path or (begins and len({service.name for service in _users(now, was.name)}) > 1):
@@ -243,6 +246,7 @@ def _carried(now: Situation, carry: Carry) -> Iterator[Finding]:
     home, volume, was = carry.home, carry.to, carry.home.volume
     yield from _stopped(now, was.name, f"moving the data of {was.name}", now.asked.node_names)
     yield from (Stop(service.name) for service in _new_users(now, volume))
+    yield from _first_start(now, volume)
     for node, has in now.seen.items():
         data = has.filled.get(f"{COPIES}/{was.name}/live", 0) if home.kind == "btrfs" else has.filled.get(was.path, 0)
         data *= node in carry.copiers
@@ -262,6 +266,17 @@ def _carried(now: Situation, carry: Carry) -> Iterator[Finding]:
         old += ", or _set-aside on their disks" * bool(was.disks)
         new = f"the new volume {volume.name}" if volume.is_copied else volume.path
         yield Notice(f"the data of {was.name} is copied to {new}. The old files stay in {old} until you delete them")
+
+
+def _first_start(now: Situation, volume: Volume) -> Iterator[Refusal]:
+    """A copied volume begins when a service opens it on its first node."""
+    first = volume.nodes[0]
+    for service in _new_users(now, volume) if volume.is_copied else ():
+        is_runner = first in runners(now.asked, service)
+        if why := now.unable.get((first, service.name), "") if is_runner else "it is not among the nodes of the service":
+            reason = f"{volume.name} would begin on {first}, which cannot run {service.name}: {why}"
+            way = f"Let {first} run the service for this picluster up, and change that afterwards"
+            yield Refusal(Code.NO_NODE, volume.name, reason, way)
 
 
 def _path_in_use(now: Situation, carry: Carry, node: str) -> Iterator[Refusal]:

@@ -288,3 +288,31 @@ def test_the_room_at_a_path_is_that_of_the_card_below_its_volume(tmp_path):
     pi.at("/srv/data").symlink_to("/proc")  # it has no free space
     found = holdings.look(pi.node(), ["/srv/data"])
     assert (found["mounts"], found["free"]["/srv/data"] > 0) == ([], True)
+
+
+def test_a_second_interrupted_edit_is_not_taken_for_the_rest_of_the_first(house_with):
+    house = house_with()
+    for cut, keys in ((("pi2", "apply"), {"volume": "files"}), (("pi2", "hold"), {"volume": "store"})):
+        house.cut = cut
+        with pytest.raises(ProvisionError):
+            house.edit(**keys)
+    house.cut = None
+    applied(house, volume="store")
+
+
+@pytest.mark.parametrize("app", [PLAIN, MIRROR])
+def test_a_volume_begins_on_a_node_that_can_run_its_service(house_with, app):
+    house = house_with(app)
+    refused(house, Code.NO_NODE, keep="10 s", nodes=("pi1", "pi2"), candidates=("pi2", "pi3"))
+    applied(house, keep="10 s", nodes=("pi1", "pi2"))
+    house.move("pi2")
+    applied(house, candidates=("pi2", "pi3"))
+
+
+def test_a_name_that_a_directory_had_before_does_not_bring_old_data_back(house_with):
+    house = house_with(replace(PLAIN, path="/srv/one"))
+    applied(house, is_removed=True)
+    applied(house, is_removed=False)
+    applied(house, volume="files")
+    applied(house, path="/srv/two")
+    applied(house, volume="data", path="/srv/three")

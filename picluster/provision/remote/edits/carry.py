@@ -119,7 +119,8 @@ def release(node: Node, request: Request) -> None:
 
 
 def remember(node: Node, request: Request) -> None:
-    _write(node, LEFT, {**read(node, LEFT), **request["volumes"]})
+    known = {name: volume for name, volume in read(node, LEFT).items() if name not in request["forget"]}
+    _write(node, LEFT, {**known, **request["volumes"]})
 
 
 STEPS = {"hold": hold, "copy": copy, "switch": switch, "release": release, "remember": remember}
