@@ -17,6 +17,7 @@ from picluster.provision.plan import Change
 from picluster.provision.steps import ChangeUnit, LoadImage, RefreshUnit, Restore, Stamp, Step, Write
 from picluster.services.containers.install import unit_path
 from picluster.services.install.service_resources import LIST, drop_in_path, listed, unit_entry
+from picluster.services.updates.record import own_part
 
 __all__ = ["NEXT", "Group", "Held", "groups_of", "hold_back", "notes_of"]
 
@@ -116,7 +117,7 @@ def hold_back(
             continue
         installed = [service for service in group.services if unit_entry(service.unit) in listed(facts)]
         found = {service.name: list(_changes_of(service, services, changes)) for service in installed}
-        found = {name: some for name, some in found.items() if any(not _is_restart(change) for change in some)}
+        found = {name: some for name, some in found.items() if any(_is_new_version(change, facts) for change in some)}
         mine = tuple(change for change in changes if any(change in some for some in found.values()))
         if mine and all(users[change.what] < 2 for change in mine):
             held[group.name] = Held(tuple(found), mine)
@@ -165,6 +166,14 @@ def _former_owner(path: str, services: Sequence[Service], changes: Sequence[Chan
     leaves = any(isinstance(step, ChangeUnit) and step.enabled is False for change in changes for step in change.steps)
     restarted = [one for one in services if not one.container and any(_is_restart(change, one) for change in changes)]
     return restarted[0] if len(restarted) == 1 and not leaves else None
+
+
+def _is_new_version(change: Change, facts: Facts) -> bool:
+    before = found.content if (found := facts.files.get(change.what)) else None
+    for step in change.steps:
+        if isinstance(step, Write) and before not in (None, step.content):
+            return own_part(step.path, before or b"") != own_part(step.path, step.content)
+    return not _is_restart(change)
 
 
 def _is_restart(change: Change, service: Service | None = None) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 import json
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -12,9 +13,25 @@ from picluster.core.model.file_format import newer_format
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.errors import ProvisionError
 
-__all__ = ["PROGRAM", "Data", "Phase", "Result", "Side", "Update", "UpdateVolume", "Verdict", "offer_name", "step_texts"]
+__all__ = [
+    "PROGRAM",
+    "Data",
+    "Phase",
+    "Result",
+    "Side",
+    "Update",
+    "UpdateVolume",
+    "Verdict",
+    "offer_name",
+    "own_part",
+    "step_texts",
+]
 
 PROGRAM = ("/opt/picluster/bin/python3", "-m", "picluster.services.updates.system.program")
+GENERATED = re.compile(
+    rb"(?m)^ExecStartPre=.* inet picluster_containers .*\n| --no-healthcheck| --mac-address=02:70:[0-9a-f:]+|/\.(?=/)"
+)
+"""What the unit of a container has had only since picluster 0.4.0."""
 
 
 class Phase(enum.Enum):
@@ -132,6 +149,12 @@ class Result:
 def offer_name(name: str) -> str:
     """The stamp in which the controller hands an update to a node."""
     return f"update-{name}"
+
+
+def own_part(path: str, content: bytes) -> bytes:
+    """What counts as the service's version in a file. The rest differs between releases of picluster, and an upgrade must
+    not take the place of the user's last update."""
+    return GENERATED.sub(b"", content) if path.startswith("/etc/systemd/system/container-") else content
 
 
 def step_texts(steps: Iterable[Mapping[str, Any]]) -> tuple[str, ...]:

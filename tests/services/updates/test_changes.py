@@ -131,3 +131,16 @@ def test_a_setting_of_an_app_restarts_one_container_and_an_image_all():
     part = group.narrowed(split(text.replace("/etc/notes.conf", "/etc/other.conf"), facts)[1].values())
     assert (part.name, [service.name for service in part.services], part.volumes) == ("database", ["notes"], ())
     assert noted(text) == ["if the update of notes fails, the data of database, which keeps running, is not put back"]
+
+
+def test_what_a_new_release_adds_to_a_unit_is_no_update():
+    text = NOTES.replace("notes:/data", "notes/inner:/data") + 'options = ["--ip=10.88.128.1"]\n'
+    facts = installed(text)
+    lines = facts.files[UNIT].content.decode().splitlines(keepends=True)
+    earlier = "".join(line for line in lines if "nft" not in line).replace("/./", "/")
+    earlier = re.sub(r" --no-healthcheck| --mac-address=\S+", "", earlier)
+    unit = replace(facts.files[UNIT], digest="earlier", content=earlier.encode())
+    facts = replace(facts, files={**facts.files, UNIT: unit})
+    direct, held = split(text, facts)
+    assert (held, [step.path for step in direct if isinstance(step, Write)]) == ({}, [UNIT])
+    assert list(split(text, facts, "2")[1]) == list(split(text.replace("128.1", "128.2"), facts)[1]) == ["notes"]

@@ -105,3 +105,12 @@ def test_an_interrupted_update_is_continued_when_its_group_has_another_name(node
     files.adopt(OFFER.units)
     files.stage(replace(OFFER, name="database", id="second", new=()))
     assert (version(node), before.open()) == (OLD, None)
+
+
+def test_the_previous_version_outlasts_what_a_new_release_adds_to_a_unit(node):
+    files, unit = UpdateFiles(node.node(), "home"), "/etc/systemd/system/container-home.service"
+    offer = replace(OFFER, new=step_texts([encoded(Write(unit, b"ExecStart=podman run 2\n"))]))
+    files.conclude(files.stage(offer), Side.NEW)
+    for content, stays in ((b"ExecStart=podman run --no-healthcheck 2\n", True), (b"ExecStart=podman run 3\n", False)):
+        node.do(Write(unit, content))
+        assert files.is_in_place(files.previous()) is stays

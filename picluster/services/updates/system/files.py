@@ -27,7 +27,7 @@ from picluster.provision.remote.node import Node
 from picluster.provision.remote.step_context import Work
 from picluster.provision.remote.steps.files import put_file, put_link
 from picluster.services.install.service_resources import drop_in_path
-from picluster.services.updates.record import PROGRAM, Phase, Side, Update, offer_name, step_texts
+from picluster.services.updates.record import PROGRAM, Phase, Side, Update, offer_name, own_part, step_texts
 
 __all__ = ["RUN", "UpdateFiles"]
 
@@ -152,7 +152,7 @@ class UpdateFiles:
     def is_in_place(self, update: Update) -> bool:
         """Whether no file has changed since this update."""
         steps = tuple(step for step in update.new if json.loads(step)["do"] != "stamp")
-        return self.present(steps) == steps
+        return list(map(_version, self.present(steps))) == list(map(_version, steps))
 
     def is_opened(self, update: Update, volume: str) -> bool:
         """Whether its units still use this copied volume: the inventory may have changed since an interruption."""
@@ -201,6 +201,11 @@ class UpdateFiles:
             return None
         except ProvisionError as error:
             raise ProvisionError(f"{error}. Delete {self._place / name}, then run picluster up") from error
+
+
+def _version(text: str) -> Step:
+    step: Step = json.loads(text)
+    return {**step, "content": own_part(step["path"], base64.b64decode(step["content"]))} if step["do"] == "write" else step
 
 
 def _hook_path(unit: str) -> str:
