@@ -26,6 +26,7 @@ SERVES = {
     "volume_file": "picluster.provision.remote.volume_file",
     "holdings": "picluster.provision.remote.edits.holdings",
     "edit": "picluster.provision.remote.edits.carry",
+    "delete_volume": "picluster.provision.remote.delete_volume",
     "check": "picluster.provision.remote.lock",
 }
 """The module that answers each request, with `serve(talk, node, request)`."""
