@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from picluster.volumes.rules.record import Record
-from picluster.volumes.rules.snapshots import is_before, turn_of
+from picluster.volumes.rules.snapshots import is_before, sorted_names, turn_of
 
 __all__ = ["Holding", "Lineage", "Obstacle", "Refusal", "is_same", "refusal", "valid_record"]
 
@@ -61,7 +61,7 @@ class Obstacle(Enum):
     ELSEWHERE = auto()
     """Another node has newer data."""
     OLD = auto()
-    """The newest data is gone, and some node has older."""
+    """The newest data is gone, and the node that is named has the best that is left."""
     LOST = auto()
     """No node of the volume has any data."""
     SILENT = auto()
@@ -98,7 +98,8 @@ def refusal(node: str, record: Record, own: Holding, others: Mapping[str, Holdin
         proof = slice(-1, None) if record.writer == node else slice(1)
         ahead = tuple(other for other, holding in good.items() if is_before(own.reached, "".join(holding.have[proof])))
         return Refusal(Obstacle.ELSEWHERE, ahead) if ahead else None
-    older = tuple(other for other, holding in {node: own, **others}.items() if holding and holding.reached)
+    holdings = sorted({node: own, **others}.items())
+    older = {holding.reached: other for other, holding in holdings if holding and holding.reached}
     if not record.had_data and not older:
         return None if node in record.current else Refusal(Obstacle.ELSEWHERE, record.current)
     if good:
@@ -108,7 +109,7 @@ def refusal(node: str, record: Record, own: Holding, others: Mapping[str, Holdin
         return Refusal(Obstacle.SILENT if node in record.current and not own.reached else Obstacle.ELSEWHERE, unseen)
     former = tuple(other for other in record.current if other != node and other not in others)  # not in the inventory
     if older:
-        return Refusal(Obstacle.ELSEWHERE, former) if former else Refusal(Obstacle.OLD, older)
+        return Refusal(Obstacle.ELSEWHERE, former) if former else Refusal(Obstacle.OLD, (older[sorted_names(older)[-1]],))
     return Refusal(Obstacle.SILENT, silent) if silent else Refusal(Obstacle.LOST, former)
 
 

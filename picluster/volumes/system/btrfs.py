@@ -81,7 +81,6 @@ class VolumeFiles:
         check_no_mirror(volume, self._place)
         try:
             top.mkdir(parents=True, exist_ok=True)
-            Path(volume.path).mkdir(parents=True, exist_ok=True)  # the card may be full at a takeover
             if not serial and not file.exists():
                 self._make(volume, file)
         except OSError as error:

@@ -154,6 +154,18 @@ def test_the_record_shows_an_old_card_while_the_newer_copy_is_off_and_a_user_may
     assert [(kept / "file").read_bytes() for kept in house.kept] == [b"June"]
 
 
+def test_if_only_older_copies_are_left_all_nodes_name_the_best_one(house):
+    images = january(house)
+    june = house.cut("pi2")
+    house.pis["pi1"].write(b"July")
+    house.stop("pi1")
+    house.cut("pi1")
+    house.boot("pi1", images["pi1"])
+    house.boot("pi2", june)
+    told = "its newest data is lost. To use the older copy on pi2: sudo picluster volumes accept diary"
+    assert (house.note("pi1"), house.note("pi2")) == (told, told)
+
+
 def test_lost_data_waits_for_a_user_and_a_card_that_is_found_later_is_set_aside(house):
     house.pis["pi1"].file.parent.mkdir()
     house.start("pi1")

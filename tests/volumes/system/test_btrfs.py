@@ -52,6 +52,7 @@ class Pi:
     def move_path_to_card(self):
         self.volume = replace(self.volume, path=str(self.place / "srv/diary"))
         self.file = Path(self.volume.path, "file")
+        self.file.parent.mkdir(parents=True)  # as `up` does
 
     def after_a_power_cut(self):
         return Pi(self._directory, self._last, self._image)
