@@ -11,8 +11,6 @@ from tests.machines.support.image_server import serving
 from tests.machines.support.stage import refused
 from tests.own_network import outside
 
-pytestmark = pytest.mark.rare
-
 COMMAND = 'exec "$0" "$@"'
 REDIS = images.Program("redis", "8", ("redis-server",), lambda _root: None, COMMAND, {"Volumes": {"/data": {}}})
 PYTHON = images.Program("python", "3", ("python3", "python3-psycopg2", "python3-redis"), lambda _root: None, COMMAND, {})

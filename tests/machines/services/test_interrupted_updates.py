@@ -4,8 +4,6 @@ import json
 import signal
 import urllib.request
 
-import pytest
-
 from tests.machines.support.fresh import WEB, fresh, new, put_cards_in
 from tests.machines.support.image_server import ENDS, PORT, Images, serving
 
@@ -80,7 +78,6 @@ def settled(stage):
     return found[0]["runs_on"][0], found[0]["if_it_died"].split()[0]
 
 
-@pytest.mark.rare
 @fresh(3, powered=False, most_s=900.0)
 def test_ctrl_c_a_power_cut_and_a_rollback_leave_no_mixture(stage):
     new(stage)
