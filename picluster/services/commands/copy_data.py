@@ -71,14 +71,14 @@ def copy_data(arguments: argparse.Namespace) -> int:
                 raise PiclusterError(f"no node with the volume of {app.name} holds its address. See picluster services")
             filling = _Filling(volume, user.name, machine, found, aside)
             [outcome] = there.pool.each(nodes, filling.on_node, math.inf, quietly=True).values()
+            if not outcome.ok:
+                raise PiclusterError(f"the data of {app.name} was not copied to {holder}: {outcome.failure}")
+            show_lines(
+                f"✓ {app.name} has its data on {holder}; picluster services shows when the other Pis have their copy",
+                f"  What it had before is in {volume.path}/{aside}, until you delete that",
+            )
         finally:
             views = change_all(cluster, "start", running)
-    if not outcome.ok:
-        raise PiclusterError(f"the data of {app.name} was not copied to {holder}: {outcome.failure}")
-    show_lines(
-        f"✓ {app.name} has its data on {holder}; picluster services shows when the other Pis have their copy",
-        f"  What it had before is in {volume.path}/{aside}, until you delete that",
-    )
     return max((finish(view, "start") for view in views), default=0)
 
 

@@ -84,6 +84,14 @@ WATCH_HEALTH = (
 )
 """The loop stays in the unit's control group, and ends with it. `podman exec` would write its database to the card each
 time. Every user may read the file, so the command's output goes to the journal only."""
+UNTIL_FREE = (
+    "for turn in $(seq 120); do "
+    'grep -q " 00000000:$(printf %04X "$0") 00000000:0000 0A " /proc/net/tcp || exit 0; '
+    '[ "$turn" != 1 ] || echo "waiting for port $0, which another program has at all addresses"; sleep 1; '
+    "done"
+)
+"""The `up` that brings a container with such a port also makes the front door leave it, but a little later."""
+DOOR_PORTS = ("80", "443")
 IS_MOUNTED = (
     'for path; do [ "$(findmnt --noheadings --output=TARGET --target "$path/." || echo /)" != / ] || '
     '{ echo "$path is not on a mounted share or disk. Mount it on this node, in /etc/fstab"; exit 1; }; done'
@@ -193,6 +201,11 @@ def unit_text(
         *([] if container.host_network else [f"ExecStartPre=-{_line(*SHELL, BESIDE_DOCKER)}"]),
         *([f"ExecStartPre={_line(*SHELL, IS_MOUNTED, service.name, *container.shares)}"] if container.shares else []),
         *([] if container.host_network else [f"ExecStartPre=-{_line(*SHELL, CLOSE_UNPUBLISHED)}"]),
+        *(
+            f"ExecStartPre=-{_line(*SHELL, UNTIL_FREE, str(port))}"
+            for port in service.ports
+            if port.at and str(port) in DOOR_PORTS
+        ),
         f"ExecStartPre=-{_line(*SHELL, AFTER_A_KILL, service.name)}",
         f"ExecStart={_line(*((*SHELL, ONESHOT, service.name) if container.oneshot else ()), *run)}",
         *([f"ExecStartPost={_line(*SHELL, UNTIL_READY, service.name, *ready)}"] if ready else []),

@@ -3,6 +3,7 @@
 import os
 import signal
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
@@ -36,6 +37,22 @@ def test_the_front_door_leaves_port_80_of_another_address_alone():
     door = load(HOME + at("news", 60, 'ports = ["80:8080"]', 'ports_at = "address"') + site, "home.toml").services[-1]
     binds = [line.split()[1] for _, text in door.made_files for line in text.splitlines() if line.startswith("    bind ")]
     assert binds == ["192.168.1.200:80,127.0.0.1:80", ":443"]
+
+
+DOOR = """
+import socket, subprocess, sys
+with socket.create_server(("", 80)):
+    waiting = subprocess.Popen(sys.argv[1:], stdout=subprocess.PIPE)
+    assert waiting.stdout.readline().startswith(b"waiting for port 80")
+sys.exit(waiting.wait())
+"""
+
+
+@pytest.mark.needs("root", "unshare")
+def test_a_container_waits_until_the_front_door_has_left_its_port():
+    unit = unit_of(f'{APP}ports = ["80"]\nports_at = "address"', "id")
+    [line] = [line.replace("=-", "=", 1) for line in unit.splitlines() if "waiting for" in line]
+    subprocess.run(["unshare", "--net", sys.executable, "-c", DOOR, *words(line, "ExecStartPre")], check=True, timeout=100)
 
 
 def test_a_service_without_data_has_its_ports_only_where_its_address_can_go():
