@@ -53,6 +53,10 @@ def remove_service(arguments: argparse.Namespace) -> int:
         old = replace_file(path, document.encode(draft.text))
         if not arguments.json:
             show_lines(f"✓ {name} is out of the inventory (as it was before: {old.name})", "Next:", "  picluster up")
+            for volume in (volume for volume in left if volume.copy_s and not volume.disks):
+                show_lines(
+                    f"  picluster services remove {volume.name} --delete-data     then deletes its data, if you want that"
+                )
     if arguments.json:
         data = [{"volume": volume.name, "nodes": list(volume.nodes)} for volume in left]
         print(json.dumps({"sections": list(map(spelled_out, paths)), "services": stopping, "data": data}, indent=2))

@@ -5,7 +5,7 @@
     picluster services add ./immich     add an app: the folder with its Docker Compose file
     picluster services copy immich      bring the data that it had; --from USER@HOST:FOLDER for another machine
     picluster services import FILE      copy the services of a Compose file into the inventory, once
-    picluster services remove immich    take it out of the inventory; its data stays
+    picluster services remove immich    take it out of the inventory; its data stays, until you add --delete-data
     picluster services update           look for newer container images; `picluster up` installs them
     picluster services rollback home    go back to the version and the data from before its last update
     picluster services stop home        stop it on all nodes until you start it again
@@ -81,6 +81,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--from", dest="source", metavar="FOLDER", help="copy: where its Compose file was, also USER@HOST:FOLDER"
     )
+    parser.add_argument(
+        "--delete-data", action="store_true", help="remove: delete what it has left; without a name, list it"
+    )
     parser.add_argument("--keep-data", action="store_true", help="rollback: keep the present data")
     parser.add_argument("-y", "--yes", action="store_true", help="add, import: accept all defaults; others: do not ask")
     parser.add_argument("--json", action="store_true", help="print everything as JSON")
@@ -105,6 +108,10 @@ def run(arguments: argparse.Namespace) -> int:
         from picluster.services.commands.import_services import import_services  # noqa: PLC0415  as above
 
         return import_services(arguments)
+    if arguments.delete_data and arguments.do == "remove":
+        from picluster.services.commands.left_data import delete_data  # noqa: PLC0415  as above
+
+        return delete_data(arguments)
     if arguments.service is None:
         raise PiclusterError(f"which service? Name one: picluster services {arguments.do} NAME")
     if arguments.do == "rollback":
@@ -276,12 +283,17 @@ def act_on(cluster: Cluster, inventory: Inventory | None, arguments: argparse.Na
 
 
 def change_all(cluster: Cluster, do: str, names: Sequence[str]) -> list[ServiceView]:
-    """`names` are in the order of their start."""
+    """`names` are in the order of their start. It ends with one that does not start, since others may wait for that."""
     from picluster.services.control import change  # noqa: PLC0415  as above
 
     for name in names if do == "start" and len(names) > 1 else ():
         cluster.ask(None, {"do": "start-service", "service": name})  # one may answer only when a later one runs
-    return [change(cluster, do, name) for name in (reversed(names) if do == "stop" else names)]
+    views = []
+    for name in reversed(names) if do == "stop" else names:
+        views.append(change(cluster, do, name))
+        if do != "stop" and not views[-1].runs_on:
+            break
+    return views
 
 
 def known(inventory: Inventory, name: str, path: Path) -> tuple[Service, ...]:

@@ -145,4 +145,8 @@ def test_an_app_is_added_with_its_data_loses_its_pi_is_edited_and_removed(stage)
         assert "The data of news stays on pi1 and pi2" in stage.picluster("services", "remove", "news", "--yes").text
         stage.picluster("up", "--yes", most_s=300.0)
     assert stage.pi(other).run("podman", "ps", "--quiet") == ""
-    assert stage.pi(other).inside("/var/lib/picluster-volumes/news.btrfs").exists()
+    files = [stage.pi(name).inside("/var/lib/picluster-volumes/news.btrfs") for name in ("pi1", "pi2")]
+    assert all(file.exists() for file in files)
+    stage.picluster("services", "remove", "news", "--delete-data", "--yes")
+    assert not any(file.exists() for file in files)
+    assert "no data is left over" in stage.picluster("services", "remove", "--delete-data").text

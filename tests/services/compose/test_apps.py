@@ -1,7 +1,12 @@
 """`[apps.NAME]`: a Compose file that is read with the inventory."""
 
+import io
+import tarfile
+
 import pytest
 
+from picluster.backup.secrets import Makers, backup_material
+from picluster.core.system.files import create_file
 from picluster.errors import InventoryError
 from picluster.inventory import load
 from picluster.inventory.apps import apps_of, data_service, services_named
@@ -97,6 +102,19 @@ def test_passwords_in_commands_and_labels_reach_neither_inventory_nor_unit(desk)
     assert not [word for word in ("sesame", "$b", "k3y") if word in text.decode() + unit]
     assert "id ${PICLUSTER_WORD_0} ${PICLUSTER_WORD_1} ${PICLUSTER_WORD_2}\n" in unit
     assert 'PICLUSTER_WORD_2="sesame\\"\\$b"\n' in apps_of(inventory)["news"].secrets["news-web.words"]
+
+
+def test_the_archive_in_backups_has_the_compose_files(desk, tmp_path_factory):
+    far = tmp_path_factory.mktemp("far") / "more.env"
+    far.write_text("A=1")
+    desk.keys('[backup]\nto = "pi3"').write({"news/compose.override.yml": f"services: {{web: {{env_file: '{far}'}}}}"})
+    (secrets := desk.folder / "home.secrets").mkdir(mode=0o700)
+    makers = Makers(lambda: "word", lambda _name: ("key", "public"), create_file, lambda content, _password: content)
+    archive = backup_material(read_inventory(desk.path), desk.path, Secrets(secrets), makers).cluster
+    with tarfile.open(fileobj=io.BytesIO(archive)) as files:
+        names = set(files.getnames())
+    assert {"news/compose.yml", "news/compose.override.yml", "news/.env"} < names
+    assert any(name.startswith("outside/") and name.endswith("/more.env") for name in names)
 
 
 def test_a_site_takes_the_name_of_an_app(desk):

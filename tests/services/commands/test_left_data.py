@@ -1,0 +1,40 @@
+"""The data of volumes that have left the inventory: what a node reports, and its deletion."""
+
+import json
+
+import pytest
+
+from picluster.inventory import load
+from picluster.provision.remote.delete_volume import delete
+from picluster.provision.remote.edits.holdings import LEFT, PLACE, RECORDS, look
+from picluster.provision.remote.node import Node
+from picluster.services.commands.left_data import left_volumes
+from tests.services.compose.folder import HOME
+
+STAYS = """
+[addresses.web]
+address = "192.168.1.9"
+[services.stays]
+image = "a"
+address = "web"
+volumes = ["news-2"]
+[volumes.news-2]
+nodes = ["pi1", "pi2"]
+keep = "10 s"
+"""
+
+
+@pytest.mark.needs("root", "unshare")  # util-linux, which has losetup
+def test_only_the_named_volume_is_deleted_and_forgotten(tmp_path):
+    node, inventory = Node(str(tmp_path)), load(HOME + STAYS, "home.toml")
+    node.at(f"{PLACE}/news").mkdir(parents=True)
+    node.at(LEFT).parent.mkdir(parents=True)
+    node.at(LEFT).write_text(json.dumps({"news": {"copy_s": 10}}))
+    node.at(RECORDS).write_text(json.dumps({name: [1, 2, "pi1", ["pi1"]] for name in ("news", "news-2")}))
+    for name in ("news", "news-2"):
+        node.at(f"{PLACE}/{name}.btrfs").write_bytes(bytes(2_000_000))
+    assert left_volumes(inventory, {"pi1": look(node, [])}) == {"news": {"pi1": 2}}
+    for _ in range(2):
+        delete(node, "news")
+    has = look(node, [])
+    assert (left_volumes(inventory, {"pi1": has}), [*has["files"]], [*has["records"]]) == ({}, ["news-2.btrfs"], ["news-2"])
