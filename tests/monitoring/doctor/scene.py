@@ -79,6 +79,7 @@ INVENTORY = load(
     keep = "every write"
     [backup]
     to = "pi3"
+    also = "rest:https://nas.lan/home"
     [nodes.pi1]
     address = "192.168.1.11"
     switch = "prompts"
