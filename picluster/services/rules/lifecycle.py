@@ -236,8 +236,11 @@ class Tenancies:
             held_address.asked.clear()
         units = {task.name: task.unit for task in ordered}
         elsewhere = {task.name for other in self._addresses.values() if other is not held_address for task in other.tasks}
-        # A service that has left the inventory is stopped with its own `stop_s`, and stays stopped here.
-        left = [replace(task, stopped=True) for task in held_address.tasks if task.name not in elsewhere | units.keys()]
+        # A service that has left the inventory is stopped with its own `stop_s`, and stays stopped here; but its unit is
+        # spared if that goes on under another name. What still runs under the old name is killed when its last permit ends.
+        gone = (task for task in held_address.tasks if task.name not in elsewhere | units.keys())
+        in_use = {task.unit for other in self._addresses.values() for task in other.tasks if task.name in elsewhere}
+        left = [replace(task, stopped=True) for task in gone if task.unit not in in_use.union(units.values())]
         self._renamed += [task for task in held_address.tasks if units.get(task.name, task.unit) != task.unit]
         held_address.tasks, held_address.until_ns = (*ordered, *left), max(held_address.until_ns, until_ns)
         life_end_ns = self._life_end_ns(held_address)

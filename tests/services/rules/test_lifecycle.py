@@ -197,6 +197,14 @@ def test_a_service_with_another_unit_ends_the_one_before():
     assert Stop(HOME) in tenancies.hold("home", 5 * S, [DATABASE, replace(HOME, unit="other.service")])
 
 
+def test_the_unit_of_a_renamed_service_is_not_stopped_for_its_old_name():
+    tenancies, journal = held(database=UP, home=UP), replace(HOME, name="journal")
+    tenancies.hold("home", 50 * S, [DATABASE, journal])
+    seen = {**views(database=UP, home=replace(UP, pids=frozenset())), "journal": UP}
+    assert tenancies.tick(20 * S, [*BOTH, journal], seen) == []
+    assert Kill(HOME) in tenancies.tick(21 * S, [*BOTH, journal], {**seen, "home": UP}), "a process in its old slice"
+
+
 STOPPED = replace(HOME, stopped=True)
 
 
