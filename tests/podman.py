@@ -7,12 +7,13 @@ import re
 import shutil
 import subprocess
 import tarfile
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from picluster.inventory import load
 from picluster.services.containers.container_mounts import STARTER, STARTER_TEXT
 from picluster.services.containers.install import unit_text
+from tests.patience import until
 from tests.provision.example_nodes import INVENTORY
 
 OWNER = 1234
@@ -99,6 +100,16 @@ def own_podman(place):
         yield podman
     finally:
         podman.run("podman", "rm", "--all", "--force", "--time=0")
+        # conmon starts another Podman when a container has ended, which makes its folders again.
+        until(lambda: not _is_used(place), f"no process uses {place}")
+
+
+def _is_used(place):
+    for words in Path("/proc").glob("[0-9]*/cmdline"):
+        with suppress(OSError):
+            if f"{place}/".encode() in words.read_bytes():
+                return True
+    return False
 
 
 def layer():
