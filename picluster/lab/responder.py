@@ -52,7 +52,8 @@ def main(arguments: Sequence[str]) -> None:
         for address in addresses:
             selector.register(listen(address, int(port)), selectors.EVENT_READ)
         with suppress(OSError):  # an answer that waits for a CPU would count as an outage
-            os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(PRIORITY))
+            if sys.platform == "linux":
+                os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(PRIORITY))
         print("ready", flush=True)
         while True:
             for key, _ in selector.select():
