@@ -120,6 +120,13 @@ class Service:
         port = next((port for port in self.ports if port.protocol == "tcp"), None)
         return None if port is None else Check(CheckKind.TCP, (str(port.number),), at=port.at)
 
+    firewall_files: tuple[tuple[str, str], ...] = ()
+    """As `made_files`: rules that limit what is reached through it."""
+
+    @property
+    def generated_files(self) -> tuple[tuple[str, str], ...]:
+        return (*self.made_files, *self.firewall_files)
+
     @property
     def tcp_port(self) -> int | None:
         """The first of its TCP ports. Without a check, it runs when this one answers."""

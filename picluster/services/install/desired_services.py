@@ -235,7 +235,7 @@ def _entries(service: Service) -> Iterator[str]:
     if service.container:
         yield file_entry(unit_path(service))
     yield from (file_entry(_path(service, path)) for path, _ in (*service.files, *service.secrets))
-    yield from (file_entry(path) for path, _ in (*service.made_files, *service.certificates))
+    yield from (file_entry(path) for path, _ in (*service.generated_files, *service.certificates))
     if is_drained(service):
         yield from (unit_entry(drain_unit(service.name)), file_entry(drain_path(service.name)))
 
@@ -262,7 +262,7 @@ def _files(context: NodeContext, service: Service) -> tuple[ServiceFile, ...]:
     files = [(path, contents[source].content, contents[source].mode, False) for path, source in service.files]
     files += [(path, secrets[name], private, True) for path, name in service.secrets]
     found = [(_path(service, path), content, mode, secret) for path, content, mode, secret in files]
-    found += [(path, text.encode(), 0o644, False) for path, text in service.made_files]
+    found += [(path, text.encode(), 0o644, False) for path, text in service.generated_files]
     found += [(path, secrets[name], 0o600, True) for path, name in service.certificates if name in secrets]
     image = _image(service, context)
     if service.container and isinstance(image, NodeImage):

@@ -144,7 +144,7 @@ def _own_paths(service: Service) -> set[str]:
     mounted = {mount.source for mount in service.container.mounts} if service.container else set()
     paths = [place if (place := place_of(service.name, path)) in mounted else path for path in given]
     paths += [unit_path(service)] if service.container else []
-    paths += [path for path, _ in (*service.made_files, *service.certificates)]
+    paths += [path for path, _ in (*service.generated_files, *service.certificates)]
     return {path for path in paths if not path.startswith("/etc/systemd/") or f"/{service.unit}" in path}
 
 

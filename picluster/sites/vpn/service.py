@@ -12,6 +12,7 @@ from picluster.core.model.inventory import FloatingAddress, Inventory
 from picluster.core.model.services import Service
 from picluster.inventory.value_reader import Table
 from picluster.sites.settings import HTTP_PORTS, Sites
+from picluster.sites.vpn.forwarding import limit_files
 
 __all__ = ["CONFIGURATION", "RULES", "TEMPLATE", "vpn_service", "with_vpn_rules"]
 
@@ -20,19 +21,11 @@ UNIT = f"wg-quick@{INTERFACE}.service"
 CONFIGURATION, RULES = f"/etc/wireguard/{INTERFACE}.conf", f"/etc/wireguard/{INTERFACE}.nft"
 TEMPLATE = "/etc/wireguard/device.template"
 """The settings for new devices. They are a file of the service, so that backups have them."""
-ALLOW = (
-    f'tr -cd "[:print:][:space:]" <{TEMPLATE} | grep -i "^[[:space:]]*AllowedIPs" | cut -d "#" -f 1'
-    ' | grep -Eo "([0-9]+[.]){3}[0-9]+(/[0-9]+)?"'
-    " | xargs -r -I NET /usr/sbin/nft add rule ip picluster_vpn allowed ct original ip daddr NET accept || true"
-)
-"""Lets devices reach the networks of the template. A wrong one is reported in the journal, and stays closed."""
 UNIT_TEXT = f"""\
 [Service]
 ExecStartPre=/usr/sbin/nft -f {RULES}
-ExecStartPre=/bin/sh -c '{ALLOW}'
 ExecStartPre=/bin/sh -c 'echo 1 >/proc/sys/net/ipv4/ip_forward'
 ExecReload=/usr/sbin/nft -f {RULES}
-ExecReload=/bin/sh -c '{ALLOW}'
 # wg-quick adds routes to devices only when it starts.
 ExecReload=/bin/sh -c 'wg show %i allowed-ips | grep -o "[0-9.]*/32" | xargs -r -n 1 ip route replace dev %i to'
 ExecStopPost=-/usr/sbin/nft delete table ip picluster_vpn
@@ -54,14 +47,6 @@ table ip picluster_vpn {{
     chain to_devices {{
         type filter hook forward priority 0;
         oifname "{interface}" ct state != {{ established, related }} drop
-    }}
-    chain allowed {{
-{home}    }}
-    # AllowedIPs in a device's own settings limits nothing, since its user can change it.
-    chain from_devices {{
-        type filter hook forward priority 0;
-        iifname "{interface}" jump allowed
-        iifname "{interface}" drop
     }}
     # wireguard-go may answer from the node's own address, which the router does not expect. And a device follows its
     # server to any address, so it would stay with a node that has lost the floating one.
@@ -99,13 +84,12 @@ def with_vpn_rules(root: Table, inventory: Inventory) -> Inventory:
         mend = 'Write address = "wireguard" for one with IPv4, and ports = ["51820/udp"] as its ListenPort'
         root.findings.add(("services", service.name), "the VPN needs a floating IPv4 address and one UDP port", mend)
         return inventory
-    subnet = inventory.subnet
-    home = f"        ct original ip daddr {subnet} accept\n" if subnet and subnet.version == 4 else ""
     rules = RULES_TEXT.format(
-        home=home, interface=INTERFACE, address=floating.address, port=ports[0], to_door=_to_door(inventory, floating)
+        interface=INTERFACE, address=floating.address, port=ports[0], to_door=_to_door(inventory, floating)
     )
     made = ((RULES, rules), (f"/etc/systemd/system/{UNIT}.d/rules.conf", UNIT_TEXT))
-    completed = replace(service, made_files=(*service.made_files, *made))
+    limit = limit_files(inventory, UNIT, INTERFACE, TEMPLATE)
+    completed = replace(service, made_files=(*service.made_files, *made), firewall_files=limit)
     return replace(inventory, services=tuple(completed if one is service else one for one in inventory.services))
 
 

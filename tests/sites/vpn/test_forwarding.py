@@ -10,7 +10,8 @@ import pytest
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.inventory import load
 from picluster.services.install.container_firewall import CLOSE_UNPUBLISHED
-from picluster.sites.vpn.service import RULES, TEMPLATE, vpn_service
+from picluster.sites.vpn.forwarding import LIMIT
+from picluster.sites.vpn.service import TEMPLATE, vpn_service
 from tests.sites.outside import run
 
 pytestmark = pytest.mark.needs("root", "nft", "ip")
@@ -73,10 +74,10 @@ def test_only_published_ports_of_containers_are_reached(networks):
 
 
 def test_devices_reach_the_home_and_what_the_template_adds(networks, tmp_path):
-    files = dict(vpn_service(load(HOME, "home.toml")).made_files)
+    files = dict(vpn_service(load(HOME, "home.toml")).firewall_files)
     rules, template = tmp_path / "rules", tmp_path / "template"
-    rules.write_text(files.pop(RULES))
-    [unit] = (text.replace(RULES, str(rules)).replace(TEMPLATE, str(template)) for text in files.values())
+    rules.write_text(files.pop(LIMIT))
+    [unit] = (text.replace(LIMIT, str(rules)).replace(TEMPLATE, str(template)) for text in files.values())
 
     def start(text, encoding="utf-8"):
         template.write_text(text, encoding)

@@ -18,6 +18,7 @@ from picluster.inventory.files import read_inventory
 from picluster.lab.switch import Switch
 from picluster.sites.system.wireguard_keys import new_keys
 from picluster.sites.vpn.devices import Device, device_configuration, free_address, setting, with_device, without_device
+from picluster.sites.vpn.forwarding import LIMIT
 from picluster.sites.vpn.service import RULES, TEMPLATE, vpn_service
 from tests.patience import until
 from tests.sites.outside import DNS, PUBLIC, ROUTER, ROUTER_MAC, SWITCH, VPN, interface_name, phone_beyond, run, tunnel
@@ -43,12 +44,15 @@ to = "{SWITCH}:5000"
 class Pi:
     def __init__(self, number, switch, made_files, directory, stack):
         self.name, self.network = interface_name(), stack.enter_context(NetworkNamespace.create())
-        self.file, rules = directory / f"{self.name}.conf", directory / f"{self.name}.nft"
+        self.file = directory / f"{self.name}.conf"
         switch.plug(f"pi{number}", self.network, f"02:00:00:00:01:0{number}", [f"10.77.0.1{number}/24"])
         run(self.network, "ip", "route", "add", "default", "via", ROUTER)
-        rules.write_text(made_files[RULES].replace('"picluster"', f'"{self.name}"'))
-        [unit] = [text for path, text in made_files.items() if path != RULES]
-        self.unit, self.stack = unit.replace("%i", self.name).replace(RULES, str(rules)), stack
+        unit = "".join(text for path, text in sorted(made_files.items()) if path.endswith(".conf"))
+        for name, path in {"rules": RULES, "limit": LIMIT}.items():
+            rules = directory / f"{self.name}-{name}.nft"
+            rules.write_text(made_files[path].replace('"picluster"', f'"{self.name}"'))
+            unit = unit.replace(path, str(rules))
+        self.unit, self.stack = unit.replace("%i", self.name), stack
         self.unit = self.unit.replace(TEMPLATE, str(directory / "wireguard/device.conf"))
         with self.network.entered():
             self.door = stack.enter_context(socket.create_server(("", 80)))
@@ -114,7 +118,7 @@ def test_a_phone_reaches_names_sites_and_the_home_through_whichever_pi_has_the_a
         stack.callback(switch.close)
         switch.plug("router", router, ROUTER_MAC, [f"{ROUTER}/24"])
         phone, printer = stack.enter_context(phone_beyond(router)), stack.enter_context(socket.create_server((SWITCH, 631)))
-        pi1, pi2 = (Pi(number, switch, dict(vpn_service(inventory).made_files), tmp_path, stack) for number in (1, 2))
+        pi1, pi2 = (Pi(number, switch, dict(vpn_service(inventory).generated_files), tmp_path, stack) for number in (1, 2))
         pi1.start(server)
         pi1.reload(with_device(server, device, keys))
         pi2.start(with_device(server, device, keys))
