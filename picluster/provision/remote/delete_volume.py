@@ -7,9 +7,11 @@ this is repeated; data without a record could be taken for the newest.
 from __future__ import annotations
 
 import json
+import time
+from pathlib import Path
 from typing import Any
 
-from picluster.provision.remote.edits.holdings import LEFT, PLACE, RECORDS, mounts, read
+from picluster.provision.remote.edits.holdings import LEFT, PLACE, RECORDS, read
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import alone
 from picluster.provision.remote.manifest import synced
@@ -20,6 +22,8 @@ from picluster.provision.remote.steps.files import put_file
 __all__ = ["delete", "serve"]
 
 REPLICATOR = "picluster-volumes.service"
+DETACH_S = 10.0
+"""The kernel detaches a loop device when the last program has closed it, such as udev."""
 
 
 def serve(_talk: Talk, node: Node, request: dict[str, Any]) -> None:
@@ -33,11 +37,8 @@ def serve(_talk: Talk, node: Node, request: dict[str, Any]) -> None:
 
 def delete(node: Node, name: str) -> None:
     file, top = node.at(f"{PLACE}/{name}.btrfs"), node.at(f"{PLACE}/{name}")
-    if str(top) in mounts(node):
-        node.commands.run("umount", str(top))
     if file.exists():
-        if any(node.commands.run("losetup", "--associated", str(file))):
-            raise Failure(f"{file} is still in use. Reboot this node, and run this again")
+        _unmount(node, file)
         file.unlink()
         synced(file.parent)
     if top.is_dir():
@@ -52,6 +53,22 @@ def delete(node: Node, name: str) -> None:
             if runs:
                 node.commands.run("systemctl", "start", REPLICATOR)
     _forget(node, LEFT, name)
+
+
+def _unmount(node: Node, file: Path) -> None:
+    """Also at the volume's own path: a replicator that has left with its last volume could not close that."""
+    sources = {line.split()[-2] for line in node.text("/proc/self/mountinfo").splitlines()}
+    for loop in sources.intersection(_loops(node, file)):
+        node.commands.run("umount", "--all-targets", loop)
+    deadline_s = time.monotonic() + DETACH_S
+    while _loops(node, file):
+        if time.monotonic() > deadline_s:
+            raise Failure(f"{file} is still in use. Reboot this node, and run this again")
+        time.sleep(0.1)
+
+
+def _loops(node: Node, file: Path) -> list[str]:
+    return [line.partition(":")[0] for line in node.commands.run("losetup", "--associated", str(file))]
 
 
 def _forget(node: Node, path: str, name: str) -> None:

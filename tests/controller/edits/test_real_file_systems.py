@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.core.model.containers import Volume, disk_label
+from picluster.provision.remote import delete_volume
 from picluster.provision.remote.edits import carry, holdings
 from picluster.volumes.system.btrfs import VolumeFiles
 from tests.loops import MISSING, loop_device
@@ -77,3 +78,14 @@ def test_out_of_a_mirror_whose_file_is_attached(pi):
     with loop_device(file, 22_000_000) as device, os.fdopen(os.open(device, os.O_RDWR | os.O_EXCL)):
         assert carried(pi, "drbd").read_text() == "today"
     assert [*pi.at(holdings.PLACE).glob("_set-aside/*/diary.drbd")]
+
+
+def test_a_volume_that_was_left_mounted_at_its_path_is_deleted(pi):
+    files, volume = VolumeFiles(pi.at(holdings.PLACE), "pi1"), Volume("diary", str(pi.at("/srv/diary")), ("pi1",), 4, 150)
+    with ExitStack() as last:
+        last.callback(files.release, volume)
+        last.callback(files.close, volume)
+        files.prepare(volume)
+        files.open(volume, 1)
+        delete_volume.delete(pi.node(), "diary")
+        assert (files.is_mounted(volume), list(pi.at(holdings.PLACE).iterdir())) == (False, [])
