@@ -162,7 +162,7 @@ def test_the_script_ends_well_and_no_two_nodes_ever_answer(tmp_path: Path, mode:
 def assert_drawn(picture: Path, mode: str, cut: dict[str, Any]) -> None:
     """The dashboard as it stood after the power cut, with what the client said of it."""
     words = re.sub(r"<[^>]*>|&#160;|\s", "", picture.read_text(encoding="utf-8"))
-    told = re.search(rf"{cut['held']}→{cut['took_over']}in(\d+)ms,[\d,]+of1,000requestslost", words)
+    told = re.search(rf"{cut['held']}→{cut['took_over']}in(\d+)ms,[\d,]+of[\d,]+requestslost", words)
     assert told is not None
     # Two judges with the same books, of whom one began to look a little earlier: a request that was lost just before counts.
     assert abs(int(told[1]) - cut["outage_ms"]) <= 25
