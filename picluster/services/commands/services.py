@@ -40,7 +40,7 @@ from picluster.core.console.time_arguments import count
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.serialization import plain
-from picluster.core.model.services import Service
+from picluster.core.model.services import Run, Service
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.maintenance import told_maintenance
 from picluster.core.texts.services import severity, told_failover, told_place, told_reason, told_successor
@@ -307,6 +307,8 @@ def known(inventory: Inventory, name: str, path: Path) -> tuple[Service, ...]:
 def finish(service: ServiceView, do: str, name: str = "") -> int:
     """Tell how it is now. `name` is what the user called it, or its app."""
     done = service.stopped if do == "stop" else bool(service.runs_on)
+    if do == "restart" and service.run is Run.EVERYWHERE:  # it ends at the first node where the service does not come back
+        done = done and not any(report.state.is_trouble for report in service.nodes)
     more = f", until picluster services start {name or service.name}" if do == "stop" else ""
     show_lines(f"{'✓' if done else '✗'} {service.name} {told_place(service)}{more}")
     return 0 if done else 1

@@ -117,6 +117,8 @@ class Executor:
         """By service, the warning that a volume was full when it was last open."""
         self._started: set[str] = set()
         """The services that this executor has started, and not stopped since."""
+        self._old_pids: dict[str, str] = {}
+        """By service whose restart was ordered and not seen yet, its main process before that."""
         self._told: tuple[ServiceReport, ...] = ()
         self._told_ns = 0
         self._maintenance = False
@@ -210,6 +212,8 @@ class Executor:
         if task.once:
             return self._lifecycle.restart(service, self._world.now_ns())
         self._world.tell(f"restarts {service} ({task.unit})")
+        self._world.detail(task.unit, "MainPID")  # systemd answers this before it restarts
+        self._old_pids[service] = ""
         self._world.systemd.restart(task.unit)
         return ()
 
@@ -245,6 +249,8 @@ class Executor:
             and state == "active"
         ):
             state = "activating"  # it has restarted between two looks
+        if self._has_restarted(task, state):
+            state = "activating"
         endings.follow_stop(now_ns, state, max(1, task.stop_s - PODMAN_S) if task.image else task.stop_s)
         if state == "failed" and endings.was_just_killed(now_ns):
             state = "inactive"
@@ -254,6 +260,18 @@ class Executor:
             self._reasons[task.name] = crashing
         pids, is_sending = world.processes.pids(task.name), self._is_sending(task, now_ns)
         return UnitView(state, pids, is_sending, crashing=bool(crashing), blocked=bool(obstacles.cause))
+
+    def _has_restarted(self, task: Task, state: str) -> bool:
+        """Between two looks, by order. The agent has to hear of the new run, or it gives that no time to answer."""
+        if state != "active":
+            self._old_pids.pop(task.name, None)
+        if task.name not in self._old_pids or not (pid := self._world.detail(task.unit, "MainPID")):
+            return False
+        if self._old_pids[task.name] in ("", pid):
+            self._old_pids[task.name] = pid
+            return False
+        del self._old_pids[task.name]
+        return True
 
     def _find_obstacles(self, task: Task, now_ns: int, state: str) -> Obstacles:
         obstacles, is_active = self._obstacles[task.name], state in ("active", "reloading")

@@ -15,11 +15,12 @@ from picluster.agent.system.control import ControlSocket
 from picluster.cli.main import main
 from picluster.core.model.executor_messages import Restart
 from picluster.core.model.serialization import plain
-from picluster.core.model.services import ServiceOrder
+from picluster.core.model.services import Run, ServiceOrder, ServiceState
+from picluster.core.model.snapshot import ServiceNodeView, ServiceView
 from picluster.provision.commands.console import Prefixed
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.prompts import Prompts
-from picluster.services.commands.services import lines_of, print_logs, show
+from picluster.services.commands.services import finish, lines_of, print_logs, show
 from tests.agent.support.workbench import Bench
 from tests.controller.shells import Answering, nodes_of
 from tests.dashboard.example import HEALTHY, SCENES
@@ -150,3 +151,10 @@ def test_every_service_says_how_it_is_why_it_runs_there_and_what_then(capsys):
     ]
     assert show(HEALTHY, as_json=False) == 0
     assert "no services" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("state", "code"), [(ServiceState.RUNNING, 0), (ServiceState.UNWELL, 1)])
+def test_a_restart_has_failed_if_the_service_does_not_come_back_on_one_of_its_nodes(state, code, capsys):
+    nodes = (ServiceNodeView("pi1", state, 5, ""), ServiceNodeView("pi2", ServiceState.RUNNING, 90, ""))
+    assert finish(ServiceView("names", "dnsmasq.service", Run.EVERYWHERE, "dns", nodes), "restart") == code
+    assert ("✓" in "".join(capsys.readouterr())) == (code == 0)

@@ -134,6 +134,18 @@ def test_a_service_that_runs_everywhere_is_left_to_systemd_until_somebody_stops_
     assert board.told() == {"names": ServiceState.RUNNING}
 
 
+def test_a_restart_between_two_looks_is_a_new_run_once_it_has_happened(board):
+    def states():
+        return [status.reports[0].state for status in board.said]
+
+    board.systemd.states[NAMES.unit], board.details["MainPID"] = "active", "7"
+    board.hears(Guard((NAMES,)), Restart("names"))
+    assert states() == [ServiceState.RUNNING], "its requests may still be ending"
+    board.details["MainPID"] = "8"
+    board.hears()
+    assert states() == [ServiceState.RUNNING, ServiceState.STARTING, ServiceState.RUNNING]
+
+
 def test_systemd_is_rarely_asked_about_a_service_that_runs_elsewhere(board):
     def queries_in_ten_turns():
         board.systemd.queries.clear()
