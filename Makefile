@@ -88,7 +88,7 @@ scenarios: $(VENV)/dev
 
 machines: $(VENV)/dev
 	@$(PROGRAMS) --if-root all
-	@$(BIN)/python -m pytest tests/machines -n $(STACKS) --dist loadgroup -m 'machine and not emulated and not rare' $(ARGS)
+	@$(BIN)/python -m pytest tests/machines -n $(CORES) --dist loadgroup -m 'machine and not emulated and not rare' $(ARGS)
 
 # Minutes for a test: it is not part of anything else.
 emulated: $(VENV)/dev
