@@ -17,6 +17,7 @@
 #   make bench     who holds the address: measured beside keepalived, Pacemaker and ucarp    make bench ARGS=--quick
 #                  as root and without ARGS, also:
 #   make bench-programs         how long clients of Mosquitto, PostgreSQL and Home Assistant wait after a power cut; needs root
+#   make bench-planned-work     DNS queries lost in restart, up, upgrade, reboot and system-update; needs root
 #   make bench-provisioning     fresh Pis: measured beside Ansible, Mitogen and pyinfra in the same run; needs root
 #   make bench-cards            ten cards from one image: time and disk beside ten plain decompressing copies
 #   make bench-jobs             one big job on 2 to 8 virtual Pis, beside GNU parallel by hand; needs root
@@ -50,7 +51,7 @@ WITHOUT_ENSUREPIP := $(PYTHON) -m venv --without-pip $(VENV) && cd $(VENV) && ap
 # Programs are started here by the hundred: Python is to keep what it has compiled, whatever this shell says.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: programs cuts household help demo quick test scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
+.PHONY: bench-planned-work programs cuts household help demo quick test scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
 help:
 	@sed -n 's/^#   //p' Makefile
 
@@ -112,14 +113,19 @@ format: $(VENV)/dev
 simulate: $(VENV)/console
 	@$(BIN)/picluster simulate --seeds $(SEEDS) $(ARGS)
 	@$(BIN)/picluster simulate --services --seeds $$(( ($(SEEDS) + 4) / 5 )) $(ARGS)
+	@$(BIN)/picluster simulate --recovery --services --seeds $$(( ($(SEEDS) + 19) / 20 )) $(ARGS)
 
 bench: $(VENV)/console
 	@$(BIN)/python -m benchmarks $(ARGS); code=$$?; \
-	    if $(if $(strip $(ARGS)),false,true) && [ "$$(id -u)" -eq 0 ]; then $(MAKE) --no-print-directory bench-programs || code=1; fi; exit $$code
+	    if $(if $(strip $(ARGS)),false,true) && [ "$$(id -u)" -eq 0 ]; then $(MAKE) --no-print-directory --keep-going bench-programs bench-planned-work || code=1; fi; exit $$code
 
 bench-programs: $(VENV)/dev
 	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd
 	@$(BIN)/python -m benchmarks.programs $(ARGS)
+
+bench-planned-work: $(VENV)/dev
+	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd
+	@$(BIN)/python -m benchmarks.programs.planned_work $(ARGS)
 
 bench-provisioning: $(VENV)/console
 	@$(BIN)/python -m benchmarks.provisioning $(ARGS)

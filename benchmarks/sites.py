@@ -166,7 +166,7 @@ def answering(words: dict[str, str]) -> Iterator[None]:
     over = threading.Event()
     threads = []
     for name, address in NODES.items():
-        arguments = (listen(AGENT_PORT, address), lambda _, name=name: words.get(name, READY), None, bytes, over.is_set)
+        arguments = (listen(AGENT_PORT, address), lambda _, name=name: words.get(name, READY), None, bytes, over.wait)
         threads.append(threading.Thread(target=serve, args=arguments))
         threads[-1].start()
     try:

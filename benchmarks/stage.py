@@ -31,7 +31,7 @@ SECOND_ADDRESS, SECOND_MAC = "10.77.0.4/24", "02:00:00:00:00:04"
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """What came after a deed."""
+    """What came after an action."""
 
     outage_ms: float
     """The longest time without answers."""
@@ -75,10 +75,10 @@ class Stage:
             raise LabError(f"nobody answers for {PATIENCE_S:.0f} s, though nothing is done to the stack. The logs say why")
         return known
 
-    def move(self, held: str, deed: Callable[[str], object]) -> Seen:
+    def move(self, held: str, action: Callable[[str], object]) -> Seen:
         """Do something to the holder after which another node has to answer, and watch until it does."""
         watch = OutputWatch(self, held)
-        deed(held)
+        action(held)
         self.until(lambda: self.holder not in ("", held), PATIENCE_S)
         self.go_on(SETTLED_S)
         return watch.seen()

@@ -22,6 +22,7 @@ from dataclasses import dataclass
 
 __all__ = [
     "AccessError",
+    "CertificateError",
     "ControlError",
     "DamagedRepositoryError",
     "DataElsewhereError",
@@ -114,6 +115,10 @@ class PowerError(PiclusterError, RuntimeError):
 
 class VolumeError(PiclusterError, RuntimeError):
     """The data of a service is not available here, or could not be copied. The message has the reason."""
+
+
+class CertificateError(PiclusterError, RuntimeError):
+    """A public certificate was not issued, or not exchanged with another node."""
 
 
 class BackupError(PiclusterError, RuntimeError):

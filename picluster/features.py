@@ -5,13 +5,13 @@
     PACKAGE/worker     what runs beside the agent           picluster.agent.companion.workers.Worker
     PACKAGE/checks     its checks for `picluster doctor`    picluster.monitoring.doctor.checks.Checks
     PACKAGE/evidence   what the controller finds for them   picluster.monitoring.doctor.evidence.Gatherer
-    PACKAGE/panel      its lines on the dashboard           picluster.core.console.canvas.Panel
+    PACKAGE/system/update_rehearsal   tries an update first picluster.services.updates.record.Rehearser
 
 Each part is a module, or a package, with an object `PART` of that type; a feature has only the parts that it needs. To
 add a feature, write its package and name it in `FEATURES`, and its commands in `picluster.cli.verbs`.
 
 They are names and not imports. So each program loads only the parts that it uses: an agent on a Pi Zero loads the inventory
-keys and no panels; and callers of `inventory.load` need not pass a list of features.
+keys and no checks; and callers of `inventory.load` need not pass a list of features.
 """
 
 from __future__ import annotations
@@ -57,5 +57,7 @@ def _part(module: str, kind: type[Part]) -> tuple[Part, ...]:
 @cache
 def _is_there(module: str) -> bool:
     """Looks at files only: other finders would load the table of modules that have moved."""
-    package = importlib.import_module(module.rpartition(".")[0])
-    return PathFinder.find_spec(module, package.__path__) is not None
+    package = module.rpartition(".")[0]
+    if package not in FEATURES and not _is_there(package):
+        return False
+    return PathFinder.find_spec(module, importlib.import_module(package).__path__) is not None

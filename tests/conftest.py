@@ -29,12 +29,13 @@ def pytest_configure() -> None:
             signal.signal(number, lambda *_: None)
 
 
-def pytest_sessionstart() -> None:
+def pytest_sessionstart(session: pytest.Session) -> None:
     """By now pytest has set up its own output by the person's settings."""
     surroundings.tidy(os.environ)
     os.umask(0o022)  # the files that tests make stand for those of other accounts and machines
+    is_fixed = session.config.getoption("hypothesis_seed") is None  # ARGS=--hypothesis-seed=7 draws other examples
     # By default an example fails if it takes 200 ms, as any may on a busy machine.
-    settings.register_profile("patient", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+    settings.register_profile("patient", deadline=None, derandomize=is_fixed, suppress_health_check=[HealthCheck.too_slow])
     settings.load_profile("patient")
 
 

@@ -31,10 +31,10 @@ SSH = {"fabric", "paramiko"}
 ROLES = {
     "rules": set(),
     "simulation": set(),
-    "system": WORLD - {"rich"} - SSH,
+    "system": WORLD - {"rich", "subprocess"} - SSH,
     "portable": WORLD - {"rich"} - SSH,
     "ssh": WORLD - {"rich", "subprocess"},
-    "software": {"os", "pathlib", "secrets", "subprocess", "sys", "tempfile"},
+    "software": {"os", "pathlib", "secrets", "sys", "tempfile"},
     "remote": {"fcntl", "os", "pathlib", "select", "shutil", "signal", "socket", "subprocess", "sys", "tempfile"}
     | {"threading", "time"},
     "commands": {"os", "pathlib", "rich", "sys", "time"},
@@ -63,9 +63,7 @@ OTHERS = {
     "backup/secrets": {"pathlib"},
     "lights/lamp_glyphs": {"rich"},
     "services/compose/project": {"os", "pathlib"},
-    "services/control": {"time"},
     "services/containers/image_choice": {"pathlib", "threading", "time"},
-    "services/maintenance_switch": {"time"},
     "monitoring/history": {"time"},
     "services/install/service_files": {"pathlib"},
     "volumes/daemon/entry": {"pathlib", "select", "sys", "threading", "time"},

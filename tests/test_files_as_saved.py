@@ -8,12 +8,12 @@ import pytest
 
 from picluster.cards.commands.card_commands import passphrase
 from picluster.core.secret_files import value_of
-from picluster.core.system.network.device_secrets import options_of
 from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.inventory.files import read_document, read_inventory
 from picluster.notifications.commands.new_receiver import Kind, new_receiver
 from picluster.power.outlets import read_secret
+from picluster.power.system.device_secrets import options_of
 from picluster.services.commands.add_service import recipe_named
 from picluster.services.system.registry_logins import Logins
 from picluster.sites.acme.settings import read_credentials

@@ -5,11 +5,7 @@ from __future__ import annotations
 import subprocess
 import sys
 
-from picluster.core.model.service_notes import NOTE_BYTES
-from picluster.failover.wire.fields import LONGEST_NAME, LONGEST_NOTE
-from picluster.failover.wire.services import reports_that_fit
 from picluster.lab.processes import environment
-from picluster.services.inventory_warnings import SURELY_REPORTED
 
 INVENTORY = """
 [cluster]
@@ -38,7 +34,7 @@ def test_the_companion_serves_pages_and_checks_ports_without_the_large_libraries
     loaded = loaded_by(
         "companion",
         READ_INVENTORY,
-        "import picluster.core.system.network.http_server, picluster.core.system.network.page_client",
+        "import picluster.core.system.network.http_server, picluster.monitoring.system.page_client",
         "import picluster.monitoring.web.routes, picluster.services.system.health_checks",
     )
     assert not loaded & {"asyncio", "email", "http.client", "logging", "ssl", "picluster.core.ports"}
@@ -69,9 +65,3 @@ def test_the_replicator_loads_no_snapshot_of_the_cluster() -> None:
 
 def test_the_list_of_services_loads_nothing_for_ssh_or_drawing() -> None:
     assert not loaded_by("services") & {"picluster.provision", "rich"}
-
-
-def test_limits_that_save_an_import_agree_with_the_datagrams() -> None:
-    names = ["n" * LONGEST_NAME] * SURELY_REPORTED
-    assert reports_that_fit(names, names) == SURELY_REPORTED
-    assert NOTE_BYTES == LONGEST_NOTE

@@ -1,7 +1,7 @@
-"""Modules of release 0.2.0 can be imported and run under their old names."""
+"""Modules of releases 0.2.0 and 0.3.0 can be imported and run under their old names."""
 
 import ast
-import importlib
+import importlib.util
 import re
 import subprocess
 import sys
@@ -10,34 +10,36 @@ from pathlib import Path
 import pytest
 
 from picluster.moved_modules import MOVED
+from tests.support.releases import GIT, need_history
 
 ROOT = Path(__file__).parents[1]
-RELEASE = "36c181c"
 REMOVED = {"picluster.dashboard.example", "picluster.cli.shared.feature_verbs"}
 """A fixture of the tests, and the type of a plug-in that no longer exists."""
 
 
 def git(*words):
-    return subprocess.run(
-        ["git", "-c", "safe.directory=*", "-C", ROOT, *words], capture_output=True, text=True, check=True
-    ).stdout
+    return subprocess.run([*GIT, *words], capture_output=True, text=True, check=True).stdout
 
 
 def python(*words):
     return subprocess.run([sys.executable, *words], capture_output=True, text=True, timeout=120, check=False)
 
 
-@pytest.mark.needs("git")
-def test_every_module_of_the_release_is_importable_and_packages_keep_their_names():
-    files = [file for file in git("ls-tree", "-r", "--name-only", RELEASE, "picluster").split() if file.endswith(".py")]
+@pytest.mark.parametrize("release", ["36c181c", "f1050b3e"])
+def test_every_module_of_a_release_is_importable_and_packages_keep_their_names(release):
+    need_history(release)
+    files = [file for file in git("ls-tree", "-r", "--name-only", release, "picluster").split() if file.endswith(".py")]
     assert len(files) > 600
     for file in files:
         name = file.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
         if name in REMOVED:
             continue
+        if name.startswith("picluster.core.portable.windows_"):
+            assert importlib.util.find_spec(name), name
+            continue
         module = importlib.import_module(name)
         if file.endswith("__init__.py") and (
-            listed := re.search(r"__all__ = (\[.*?\])", git("show", f"{RELEASE}:{file}"), re.S)
+            listed := re.search(r"__all__ = (\[.*?\])", git("show", f"{release}:{file}"), re.S)
         ):
             # `PART` is how picluster loads a feature, and no name for users.
             assert [one for one in ast.literal_eval(listed[1]) if not hasattr(module, one) and one != "PART"] == [], name

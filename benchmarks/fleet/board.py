@@ -16,7 +16,7 @@ from picluster.core.model.events import Event, Logged
 from picluster.core.model.executor_messages import Answer, Request
 from picluster.core.model.inventory import FloatingAddress, IPAddress
 from picluster.core.model.services import MaintenanceOrder, ServiceOrder
-from picluster.core.model.sighting import Sighting
+from picluster.core.model.sighting import DiscoveredAgent
 from picluster.core.ports import EVERYTHING, Observation
 from picluster.lab.simulation.timeline import NEVER_NS, Timeline
 
@@ -135,7 +135,7 @@ class NoBeacon:
     def fileno(self) -> int:
         return BEACON
 
-    def sightings(self) -> list[Sighting]:
+    def sightings(self) -> list[DiscoveredAgent]:
         return []
 
     def close(self) -> None:

@@ -1,4 +1,5 @@
-"""Real programs on three virtual Pis with slow cards and links: how long their clients wait after a power cut.
+"""Real programs on three virtual Pis with slow cards and links: how long their clients wait after a power cut, and how
+long the edit of an app takes.
 
     make bench-programs
     make bench-programs ARGS="--only mosquitto --cuts 5"
@@ -22,18 +23,19 @@ from contextlib import ExitStack
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from benchmarks.programs import costs
+from benchmarks.programs import costs, edits
 from benchmarks.programs.outages import Program, Takeover, power_cut, warm_start_s
 from picluster.errors import LabError
 from picluster.lab.booted.fresh_pis import FreshWorld, run_fresh
 from tests.household import clients, images
 from tests.household.home import DATABASE_PASSWORD, SERVICES, Home, until
+from tests.machines.apps.miniflux import MINIFLUX
 from tests.machines.support.fresh import FreshStage
 from tests.machines.support.image_server import serving
 from tests.scenarios.stage import Setting
 
 KEEP_S = 45
-BEYOND_START_S, SUBSCRIBER_S = 3.0, 6.0
+BEYOND_START_S, SUBSCRIBER_S, EDIT_S = 3.0, 6.0, 3.0
 SILENCE_S = 90.0
 """Longer than a subscriber takes to notice by its keepalive."""
 COMMANDS_S = {"status": 0.5, "services": 0.5, "doctor": 4.0}
@@ -60,10 +62,13 @@ def mosquitto(home: Home, cuts: int) -> Iterator[Row]:
     home.add_broker(KEEP_S)
     install(home)
     holder = next(name for name in home.stage.names if is_active(home, name, "mosquitto.service"))
-    memory_mb, percent = costs.daemons(home, holder)
-    yield Row("four daemons on the holder: memory", memory_mb, "MB", 60)
-    yield Row("four daemons on the holder: share of a core", percent, "%", 1.5)
-    yield from (Row(f"picluster {verb}", costs.command_s(home, verb), "s", aim_s) for verb, aim_s in COMMANDS_S.items())
+    daemons = costs.daemons(home, holder)
+    for column, (what, unit, aim) in enumerate((("memory", "MB", 60), ("share of a core", "%", 1.5))):
+        yield from (Row(f"{name}: {what}", cost[column], unit) for name, cost in daemons.items())
+        yield Row(f"four daemons on the holder: {what}", sum(cost[column] for cost in daemons.values()), unit, aim)
+    for verb, aim_s in COMMANDS_S.items():
+        wall_s, processor_s = costs.command_s(home, verb)
+        yield from (Row(f"picluster {verb}", wall_s, "s", aim_s), Row(f"picluster {verb}: processor time", processor_s, "s"))
     numbers = itertools.count(1)
     program = Program("mosquitto", "mosquitto.service", home.broker.PORT, lambda: home.broker.write(next(numbers)))
     yield from measured_with_listener(home, program, cuts, home.broker, "the next message at a subscriber", SUBSCRIBER_S)
@@ -91,7 +96,15 @@ def home_assistant(home: Home, cuts: int) -> Iterator[Row]:
     yield from measured_with_listener(home, program, cuts, home.assistant, "the next login of an idle websocket")
 
 
-PROGRAMS = {"mosquitto": mosquitto, "postgres": postgres, "home-assistant": home_assistant}
+def app(home: Home, _cuts: int) -> Iterator[Row]:
+    edits.add_app(home)
+    install(home)
+    restart_s = edits.podman_restart_s(home)
+    yield Row("Miniflux: podman restart", restart_s, "s")
+    yield Row("Miniflux: picluster up after a changed variable", edits.up_s(home), "s", round(2 * restart_s + EDIT_S, 2))
+
+
+PROGRAMS = {"mosquitto": mosquitto, "postgres": postgres, "home-assistant": home_assistant, edits.APP: app}
 
 
 def measured_with_listener(
@@ -164,7 +177,7 @@ def main() -> int:
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the results")
     arguments = parser.parse_args()
     try:
-        registry = images.Registry(images.HOME_ASSISTANT, images.POSTGRESQL)
+        registry = images.Registry(images.HOME_ASSISTANT, images.POSTGRESQL, MINIFLUX)
         return run_fresh(Setting(3), lambda world: measure(world, registry, arguments), print)
     except LabError as error:
         print(error, file=sys.stderr)

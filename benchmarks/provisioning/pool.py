@@ -22,7 +22,7 @@ from picluster.core.model.inventory import Node
 from picluster.errors import AccessError
 from picluster.provision.compare import compare, question
 from picluster.provision.facts import Facts
-from picluster.provision.nodes.node_client import FACTS_S, Applied, ask_facts, labelled, obey
+from picluster.provision.nodes.node_client import FACTS_S, Applied, apply_steps, ask_facts, labelled
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.progress import Progress
 from picluster.provision.nodes.prompts import Prompts
@@ -98,7 +98,7 @@ class Seen:
 
 
 class JobNodes:
-    """The nodes of a job, and a pool that works on them. Both deeds tell the plan, and return why what node failed."""
+    """The nodes of a job, and a pool that works on them. Both actions tell the plan, and return why what node failed."""
 
     def __init__(self, pool: NodePool, names: Sequence[str], resources: Resources) -> None:
         self._pool, self._nodes = pool, [Node(name) for name in names]
@@ -115,7 +115,7 @@ class JobNodes:
 
         def task(node: Node, shell: Shell) -> Applied:
             steps, there = labelled(seen[node.name].plan.changes), seen[node.name].facts.blobs
-            return obey(shell, node.name, steps, there, WHO, self._pool.prompts.tell)
+            return apply_steps(shell, node.name, steps, there, WHO, self._pool.prompts.emit)
 
         done = self._pool.each(due, task, STEPS_S, "applying")
         failures |= {name: str(outcome.failure) for name, outcome in done.items() if not outcome.ok}
@@ -125,7 +125,7 @@ class JobNodes:
 
     def _survey(self) -> tuple[dict[str, Seen], dict[str, str]]:
         seen, failures = self._look(self._nodes)
-        print("\n".join(told(Plan(tuple(one.plan for one in seen.values())))))
+        print("\n".join(told(Plan(tuple(one.plan for one in seen.values())), diff=True)))
         return seen, failures
 
     def _look(self, nodes: Sequence[Node]) -> tuple[dict[str, Seen], dict[str, str]]:

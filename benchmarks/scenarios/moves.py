@@ -15,16 +15,16 @@ COLUMNS = (
     Column("double_ms", "two at once", summary=Summary.TOTAL),
 )
 
-Deed = Callable[[str], object]
+Action = Callable[[str], object]
 
 
-def moved(stage: Stage, times: int, deed: Deed, undo: Deed) -> Figures:
+def moved(stage: Stage, times: int, action: Action, undo: Action) -> Figures:
     """Do something to the holder after which another node has to answer, undo it, and so on. Whether two answer is watched
     until all is calm again: a return can be the worse part."""
     figures: dict[str, list[float]] = {"outage_ms": [], "double_ms": []}
     for _ in range(times):
         watch, held = stage.watch(), stage.known_holder()
-        figures["outage_ms"].append(stage.move(held, deed).outage_ms)
+        figures["outage_ms"].append(stage.move(held, action).outage_ms)
         undo(held)
         stage.go_on(stage.calm_s)
         figures["double_ms"].append(watch.seen().double_ms)

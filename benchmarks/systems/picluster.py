@@ -7,6 +7,7 @@ from pathlib import Path
 
 from benchmarks.small_board import SmallBoard
 from benchmarks.systems.machines import Machines
+from picluster.agent.requests import Activate, Standby
 from picluster.agent.system.control import ask
 
 __all__ = ["PiclusterMachines", "SmallPiclusterMachines"]
@@ -23,7 +24,7 @@ class PiclusterMachines(Machines):
 
     def standby(self, name: str, *, on: bool) -> None:
         """As `picluster standby` and `picluster active` do."""
-        ask(self.run_dir(name), {"do": "standby" if on else "active"}, timeout_s=ANSWER_S)
+        ask(self.run_dir(name), Standby() if on else Activate(), timeout_s=ANSWER_S)
 
 
 class SmallPiclusterMachines(PiclusterMachines):

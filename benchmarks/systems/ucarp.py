@@ -18,10 +18,10 @@ class UcarpMachines(Machines):
         pi = self.stack.pi(name)
         home = self.run_dir(name)
         scripts = {}
-        for deed in ("add", "del"):
-            scripts[deed] = home / f"{deed}.sh"
-            scripts[deed].write_text(f"#!/bin/sh\nexec ip address {deed} {WEB}/32 dev eth0\n", encoding="ascii")
-            scripts[deed].chmod(0o700)
+        for action in ("add", "del"):
+            scripts[action] = home / f"{action}.sh"
+            scripts[action].write_text(f"#!/bin/sh\nexec ip address {action} {WEB}/32 dev eth0\n", encoding="ascii")
+            scripts[action].chmod(0o700)
         command = [
             "ucarp", "--interface=eth0", f"--srcip={pi.addresses[0].partition('/')[0]}", "--vhid=51", "--pass=lab",
             f"--addr={WEB}", f"--advskew={SKEW * (pi.number - 1)}", "--shutdown",

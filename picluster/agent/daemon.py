@@ -37,7 +37,7 @@ from picluster.agent.reachability import Reachability
 from picluster.agent.silent_holders import Silence
 from picluster.core.model.events import Event, EventKind, Logged, Severity
 from picluster.core.model.inventory import FloatingAddress
-from picluster.core.model.messages import Connected, DataReports, Heartbeat, Services
+from picluster.core.model.messages import Connected, DataReports, Fragment, Heartbeat, Services
 from picluster.core.model.snapshot import ClusterSnapshot, EventView, NodeView
 from picluster.core.ports import (
     EVERYTHING,
@@ -109,7 +109,7 @@ class Agent:
         self._services_ns = 0
         """When others are told next how the services are."""
         self._quorum = QuorumWatch()
-        self._terms = Terms(ports.boot, self.tell)
+        self._terms = Terms(ports.boot, self.emit)
         self.services = LocalServices(ports.executor, ports.boot, identity.node, settings.inventory)
         self.data = LocalData()
         self._told_data = False
@@ -129,14 +129,15 @@ class Agent:
             self.services,
             self.placement,
             self._terms,
-            self.tell,
+            self.emit,
             self._refusal,
+            lambda floating: self._connections.hand_over(ports.clock.now_ns(), floating),
         )
         self.stayed: dict[str, str] = {}
         """By address, why its last handover was cancelled."""
         self._forced: dict[str, str] = {}
         """By address, the node that a user wants it on, although its services may not run there."""
-        self._obey = self._effects.run
+        self._carry_out = self._effects.run
         self._silence = Silence(self.messenger, self.member, self.services.maintains)
         self.surveyor = Surveyor(ports.clock, self.messenger, self.member)
         self._connections = DeadConnections(ports.clients, self.messenger, self.member, self.placement)
@@ -163,15 +164,15 @@ class Agent:
     def start(self) -> None:
         own = self.messenger.identity
         text = f"{own.node} started in cluster {self.inventory.cluster}, epoch {self.inventory.configuration.epoch}"
-        self.tell(Event(EventKind.STARTED, Severity.INFO, text, node=own.node))
+        self.emit(Event(EventKind.STARTED, Severity.INFO, text, node=own.node))
         if self.ports.boot.standby():
             self.set_standby(True)
         incapable = self.ports.keeper.incapable()
         if incapable and any(floating.priority_of(own.node) for floating in self.inventory.configuration.addresses):
-            self._obey(self.member.set_problem(self.ports.clock.now_ns(), "rights", incapable))
-        self._obey(self.placement.look(self.ports.clock.now_ns(), self.member))
+            self._carry_out(self.member.set_problem(self.ports.clock.now_ns(), "rights", incapable))
+        self._carry_out(self.placement.look(self.ports.clock.now_ns(), self.member))
         for gap in self.ports.keeper.not_covered():
-            self.tell(Event(EventKind.NOT_COVERED, Severity.WARNING, gap))
+            self.emit(Event(EventKind.NOT_COVERED, Severity.WARNING, gap))
 
     # ── the loop ────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -191,19 +192,19 @@ class Agent:
         ports, clock = self.ports, self.ports.clock
         now_ns = clock.now_ns()
         if now_ns >= self.member.deadline_ns:
-            self._obey(self.member.tick(now_ns))
+            self._carry_out(self.member.tick(now_ns))
         self.surveyor.turn()
         if self.member.fences:
-            self._obey(self._silence.turn(clock.now_ns()))
+            self._carry_out(self._silence.turn(clock.now_ns()))
         for ear in self._ears if readable else ():
             if ear in readable:
                 self._hear(readable)
                 break
         for observation in ports.keeper.observations(readable):
-            self._obey(self._observe(clock.now_ns(), observation))
+            self._carry_out(self._observe(clock.now_ns(), observation))
         self._continue_handovers(readable)
         if self.services.news:
-            self._tell_services(clock.now_ns())
+            self._send_services(clock.now_ns())
             self.on_service_change()
         if now_ns >= self._connections.due_ns:
             self._connections.tickle(clock.now_ns())
@@ -220,17 +221,17 @@ class Agent:
         """With the answers of the executor and the replicator."""
         clock = self.ports.clock
         for address in self.services.left(clock.now_ns(), readable):
-            self._obey(self.member.services_stopped(clock.now_ns(), address))
+            self._carry_out(self.member.services_stopped(clock.now_ns(), address))
         for address, problem in self.services.handovers.results().items():
-            self._obey(self.member.data_copied(clock.now_ns(), address, problem))
+            self._carry_out(self.member.data_copied(clock.now_ns(), address, problem))
         for address in self.services.drained():
-            self._obey(self.member.requests_ended(clock.now_ns(), address))
+            self._carry_out(self.member.requests_ended(clock.now_ns(), address))
 
     def _note_surroundings(self, readable: Collection[int]) -> None:
         """This machine's own addresses may have changed, and mDNS may have seen somebody."""
         ports = self.ports
         if ports.keeper.own_addresses_changed():
-            self._obey(self.placement.look(ports.clock.now_ns(), self.member))
+            self._carry_out(self.placement.look(ports.clock.now_ns(), self.member))
         if ports.beacon.fileno() in readable:
             self.messenger.sighted(ports.clock.now_ns(), ports.beacon.sightings())
 
@@ -238,7 +239,7 @@ class Agent:
         """New observers. The heartbeat comes last, since it ends their wait."""
         if observers := self._greetings.due(now_ns):
             if self.services.concern_others and not self.messenger.heard(now_ns).isdisjoint(observers):
-                self._tell_services(now_ns)
+                self._send_services(now_ns)
             now_ns = self.ports.clock.now_ns()  # or the time until here would count as part of the round trip
             self.messenger.beat(now_ns, self._heartbeat(now_ns), observers)
 
@@ -249,17 +250,17 @@ class Agent:
                 self.services.learn(clock.now_ns(), received.message)
             elif isinstance(received.message, Connected):
                 self._connections.learn(clock.now_ns(), received.message)
-            elif not isinstance(received.message, Heartbeat | DataReports):
+            elif not isinstance(received.message, Heartbeat | DataReports | Fragment):
                 # A voter counts its grant from now on, so the clock is read after the claim was taken from the socket.
                 now_ns = clock.now_ns()
                 if not self.surveyor.recognises(now_ns, received):
-                    self._obey(self.member.receive(now_ns, received.sender, received.incarnation, received.message))
+                    self._carry_out(self.member.receive(now_ns, received.sender, received.incarnation, received.message))
 
     def stop(self) -> None:
         """Hand everything over; turn on until `finished`."""
         self._leaving = True
         self.surveyor.end("the agent stops")
-        self._obey(self.member.stop(self.ports.clock.now_ns()))
+        self._carry_out(self.member.stop(self.ports.clock.now_ns()))
         self._heartbeats.hurry(self.ports.clock.now_ns())
 
     def close(self) -> None:
@@ -267,7 +268,7 @@ class Agent:
         now_ns = self.ports.clock.now_ns()
         self.messenger.beat(now_ns, self._heartbeat(now_ns), self.messenger.links)
         text = f"{self.messenger.identity.node} stopped"
-        self.tell(Event(EventKind.STOPPED, Severity.INFO, text, node=self.messenger.identity.node))
+        self.emit(Event(EventKind.STOPPED, Severity.INFO, text, node=self.messenger.identity.node))
 
     # ── what people ask ─────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -280,7 +281,7 @@ class Agent:
             if floating and moving and (refusal := self._refusal(held.address, self.member.heir(now_ns, floating))):
                 raise ValueError(f"{refusal}. To go on without it: picluster services stop {moving[0].name}")
             self.stayed.pop(held.address, None)
-        self._obey(self.member.set_standby(self.ports.clock.now_ns(), standby))
+        self._carry_out(self.member.set_standby(self.ports.clock.now_ns(), standby))
         self._heartbeats.hurry(self.ports.clock.now_ns())
 
     def move(self, address: str, to: str, *, force: bool = False) -> None:
@@ -292,7 +293,7 @@ class Agent:
         if is_held and is_well and floating and to in floating.candidate_names and (refusal := self._refusal(address, to)):
             raise ValueError(f"{refusal}. To try it anyway, add --force")
         self.stayed.pop(address, None)
-        self._obey(self.member.move(self.ports.clock.now_ns(), address, to))
+        self._carry_out(self.member.move(self.ports.clock.now_ns(), address, to))
 
     def _refusal(self, address: str, heir: str) -> str:
         """Why that node could not run the services of the address; empty if it could."""
@@ -309,17 +310,17 @@ class Agent:
         """The companion has switched that node off, as an event had asked it to; or why it could not."""
         if problem:
             text = f"{node} could not be switched off: {problem}"
-            self.tell(Event(EventKind.FENCED, Severity.BAD, text, node=node, reason="failed"))
+            self.emit(Event(EventKind.FENCED, Severity.BAD, text, node=node, reason="failed"))
             return
         now_ns = self.ports.clock.now_ns()
-        self._obey(self.member.power_is_off(now_ns, node, silent=self._silence.is_silent(now_ns, node)))
+        self._carry_out(self.member.power_is_off(now_ns, node, silent=self._silence.is_silent(now_ns, node)))
 
     def identify(self, seconds: float) -> None:
         """Show for so long which board this is. ValueError where that is not a valid time."""
         self.condition.identify(self.ports.clock.now_ns(), seconds)
         node = self.messenger.identity.node
         text = f"{node} shows itself for {seconds:g} s" if seconds else f"{node} no longer blinks"
-        self.tell(Event(EventKind.IDENTIFYING, Severity.INFO, text, node=node))
+        self.emit(Event(EventKind.IDENTIFYING, Severity.INFO, text, node=node))
         self._heartbeats.hurry(self.ports.clock.now_ns())
 
     def measure(self, seconds: float, listener: Listener) -> None:
@@ -329,7 +330,7 @@ class Agent:
         self.surveyor.begin(self.inventory, seconds, listener)
 
     def reconfigure(self, settings: AgentConfiguration) -> None:
-        """Live by a newer inventory and newer keys from now on. If it lacks services that may not run twice, it comes into
+        """Use a newer inventory and newer keys from now on. If it lacks services that may not run twice, it comes into
         force when they have stopped: until then their lease must not become shorter. TransitionError, and nothing has
         changed, where the agent has to be restarted for it."""
         changed = self.settings.fixed_at_start.items() - settings.fixed_at_start.items()
@@ -337,23 +338,23 @@ class Agent:
             raise TransitionError(f"{', '.join(sorted(what for what, _ in changed))} changed: restart the agent for that")
         self.member.check_step(self.member.configuration, settings.inventory.configuration)
         self._newer = settings
-        self._live_by_newer(self.ports.clock.now_ns())
+        self._apply_newer(self.ports.clock.now_ns())
 
-    def _live_by_newer(self, now_ns: int) -> None:
+    def _apply_newer(self, now_ns: int) -> None:
         settings = self._newer
         if settings is None or self.services.stop_removed(now_ns, settings.inventory):
             return
         self._newer, inventory = None, settings.inventory
         for address, term_us in self._terms.expect(inventory.configuration).items():
             self.member.term_remembered(term_us, address)
-        # Effects concern what was in force before: they are obeyed by the old inventory.
-        self._obey(self.member.reconfigure(self.ports.clock.now_ns(), inventory.configuration))
+        # Effects concern what was in force before: they are carried out by the old inventory.
+        self._carry_out(self.member.reconfigure(self.ports.clock.now_ns(), inventory.configuration))
         self.surveyor.end("the inventory was read again")
         self._forget(self.placement.floats, inventory.configuration.addresses)
         self.settings, self.inventory = settings, inventory
         self.services.use_inventory(inventory)
         self.placement.expect(inventory)
-        self._obey(self.placement.look(self.ports.clock.now_ns(), self.member))
+        self._carry_out(self.placement.look(self.ports.clock.now_ns(), self.member))
         self.messenger.expect(inventory, settings.keyring)
         self._heartbeats.hurry(self.ports.clock.now_ns())
 
@@ -369,7 +370,7 @@ class Agent:
             self.ports.keeper.forget(floating)
         except KernelError as error:
             text = f"{floating.name} was removed, but the kernel keeps its guard until the agent is restarted: {error}"
-            self.tell(Event(EventKind.NOT_COVERED, Severity.WARNING, text, floating.name, reason=str(error)))
+            self.emit(Event(EventKind.NOT_COVERED, Severity.WARNING, text, floating.name, reason=str(error)))
 
     def view(self) -> NodeView:
         """This node alone: what its own lamps need, at a fraction of what the whole snapshot takes."""
@@ -393,7 +394,7 @@ class Agent:
         elsewhere = self.member.elsewhere(now_ns)
         return take_snapshot(self.inventory, valid, self.messenger.silent_ns, clock, events, notices, elsewhere)
 
-    def tell(self, event: Event) -> None:
+    def emit(self, event: Event) -> None:
         logged = self._log(event)
         self.events.append(logged)
         for listener in self.listeners:
@@ -411,15 +412,15 @@ class Agent:
 
     def _beat(self, now_ns: int) -> None:
         self._effects.retry_let_go()
-        self._live_by_newer(now_ns)
+        self._apply_newer(now_ns)
         self.services.remind(now_ns)
         if self.services.concern_others and now_ns >= self._services_ns:
-            self._tell_services(now_ns)
+            self._send_services(now_ns)
         self._waiting.follow(now_ns)
         self._connections.share(now_ns)
         self._effects.retry_interfaces(now_ns)
         if now_ns >= self.placement.due_ns:
-            self._obey(self.placement.look(now_ns, self.member))
+            self._carry_out(self.placement.look(now_ns, self.member))
         peers = list(self.messenger.links)
         self.messenger.beat(now_ns, self._heartbeat(now_ns), self._heartbeats.take(peers))
         if self._heartbeats.ends_round(peers):
@@ -430,24 +431,25 @@ class Agent:
         timing = self.inventory.configuration.timing
         self._heartbeats.plan(now_ns, peers, self.inventory.heartbeat_ns, timing.renewal_ns)
 
-    def _tell_services(self, now_ns: int) -> None:
+    def _send_services(self, now_ns: int) -> None:
         """To everybody, and to the rules: an address goes where its services are well."""
         self.services.news, self._services_ns = False, now_ns + TELL_SERVICES_NS
         self._waiting.follow(now_ns)
         for event in self.services.new_events(now_ns):
-            self.tell(event)
+            self.emit(event)
         self.member.maintained = self.services.maintained
-        self._obey(self.member.set_unable(now_ns, self.services.unable(now_ns)))
+        self._carry_out(self.member.set_unable(now_ns, self.services.unable(now_ns)))
         data = self.data.reports(now_ns, self.inventory.services)
-        if data.reports or self._told_data:  # first, since `status` waits only for the services
+        if data.reports or data.free_memory_mb or self._told_data:  # first, since `status` waits only for the services
             self._told_data = True
-            self.messenger.tell_data(now_ns, data)
-        self.messenger.tell_services(now_ns, self.services.summary(now_ns))
+            self.messenger.send_data(now_ns, data)
+        self.messenger.send_services(now_ns, self.services.summary(now_ns))
 
     def _heartbeat(self, now_ns: int) -> Heartbeat:
         """What everybody is told; challenge and hearings are each peer's own."""
         own, member = self.messenger.identity, self.member
         holds = member.held(now_ns)
+        notes = (member.fitness.note, self._lossy_link.note, *self._reachability.reports(), self.placement.note)
         return Heartbeat(
             role=own.role,
             epoch=self.inventory.configuration.epoch,
@@ -457,7 +459,7 @@ class Agent:
             uptime_us=(now_ns - self._started_ns) // 1_000,
             version=__version__,
             challenge=0,
-            note="; ".join(filter(None, (member.fitness.note, self._lossy_link.note, *self._reachability.reports()))),
+            note="; ".join(filter(None, notes)),
             holds=holds,
             vitals=self.condition.vitals(now_ns),
             identifying=self.condition.identifying(now_ns),
@@ -466,18 +468,19 @@ class Agent:
     def _look_around(self, now_ns: int) -> None:
         """Whoever came, went or changed its mind changes the order among the candidates."""
         self._look_ns = now_ns + LOOK_NS
+        self._carry_out(self.member.hear_epoch(now_ns, self.messenger.recovered_epoch))
         held = [held.address for held in self.member.held(now_ns)]
         for event in self.messenger.new_events(now_ns, [*held, *self.member.elsewhere(now_ns)]):
             if event.kind not in PRESENCE or event.node in self.inventory.node_names:  # observers come and go
-                self.tell(event)
+                self.emit(event)
             if event.kind is EventKind.PEER_UP:
                 self._services_ns = now_ns  # it may have missed that somebody stopped one
         self.messenger.news = False
-        self._obey(self.member.see(now_ns, self.messenger.views(now_ns)))
+        self._carry_out(self.member.see(now_ns, self.messenger.views(now_ns)))
         arriving = now_ns - self._started_ns < self.messenger.silent_ns
         change = self._quorum.change(self.inventory.configuration, self.messenger.voters_heard(now_ns), arriving=arriving)
         if change is not None:
-            self.tell(change)
+            self.emit(change)
         self._check_reachability(now_ns)
         self._check_link(now_ns)
 
@@ -487,20 +490,20 @@ class Agent:
         link.judge(now_ns, self.messenger.hearings(now_ns), peers, self.inventory.heartbeat_ns)
         if bool(link.note) != self.member.lossy:
             self.member.lossy = bool(link.note)
-            self.tell(link.event())
+            self.emit(link.event())
         for held in self.member.held(now_ns):
             if link.is_due(now_ns, held):
                 effects = self.member.evade(self.ports.clock.now_ns(), held.address, link.clean_peers)
                 if effects:
                     link.handover_begun(now_ns, held.address)
-                self._obey(effects)
+                self._carry_out(effects)
 
     def _check_reachability(self, now_ns: int) -> None:
         held = [held.address for held in self.member.held(now_ns)]
         peers = self.messenger.heartbeats(now_ns)
         problem = self._reachability.turn(now_ns, self.placement.floats, held, peers)
         if problem != self.member.fitness.problems.get("broadcasts", ""):
-            self._obey(self.member.set_problem(now_ns, "broadcasts", problem))
+            self._carry_out(self.member.set_problem(now_ns, "broadcasts", problem))
 
     def _observe(self, now_ns: int, observation: Observation) -> Sequence[Effect]:
         """Something happened on the wire or in the kernel."""
@@ -513,6 +516,6 @@ class Agent:
             return self._effects.gateway_answered(now_ns, observation.number)
         if isinstance(observation, GateRestored):
             text = "somebody had removed the firewall rules that end a lease in the kernel; they are back"
-            self.tell(Event(EventKind.RESTORED, Severity.WARNING, text))
+            self.emit(Event(EventKind.RESTORED, Severity.WARNING, text))
             return ()
         return self.placement.link_changed(now_ns, self.member, observation.interface, up=observation.up)

@@ -21,6 +21,7 @@ from picluster.failover.effects import (
     AskGateway,
     CopyData,
     Effect,
+    Emit,
     EndRequests,
     Hold,
     LetGo,
@@ -30,13 +31,14 @@ from picluster.failover.effects import (
     ResumeServices,
     Send,
     StopServices,
-    Tell,
 )
 from picluster.failover.member import Member
 
 __all__ = ["EffectRunner"]
 
 QUESTIONS_KEPT = 64
+SPARE_NS = 50_000_000
+"""With less of its lease left, an address is let go of at once."""
 WIRE_PAUSE_NS = 5_000_000_000
 """How long an interface that could not be spoken on makes this node unfit; then it is tried again."""
 
@@ -53,11 +55,13 @@ class EffectRunner:
         services: LocalServices,
         placement: Placement,
         terms: Terms,
-        tell: Callable[[Event], None],
+        emit: Callable[[Event], None],
         refusal: Callable[[str, str], str],
+        before_release: Callable[[FloatingAddress], None],
     ) -> None:
-        """`refusal` tells why a node could not run the services of an address."""
-        self._refusal = refusal
+        """`refusal` tells why a node could not run the services of an address. `before_release` may take milliseconds."""
+        self._refusal, self._before_release = refusal, before_release
+        self._held_until_ns: dict[str, int] = {}
         self._clock = clock
         self._keeper = keeper
         self._member = member
@@ -65,7 +69,7 @@ class EffectRunner:
         self._services = services
         self._placement = placement
         self._terms = terms
-        self._tell = tell
+        self._emit = emit
         self._stuck: dict[str, FloatingAddress] = {}
         """Addresses that the kernel did not let go of; tried again until it does."""
         self._mute: dict[str, int] = {}
@@ -102,9 +106,9 @@ class EffectRunner:
             elif isinstance(effect, Answer):
                 now_ns = self._clock.now_ns()
                 self.run(self._member.receive(now_ns, effect.by.node, effect.by.incarnation, effect.claim))
-            elif isinstance(effect, Tell):
+            elif isinstance(effect, Emit):
                 if effect.event.address not in failed:
-                    self._tell(effect.event)
+                    self._emit(effect.event)
             elif isinstance(effect, RememberTerm):
                 self._member.term_remembered(self._terms.remember(effect.term_us, effect.address), effect.address)
             elif isinstance(effect, CopyData | StopServices | ResumeServices | EndRequests):
@@ -161,6 +165,7 @@ class EffectRunner:
         try:
             if self._keeper.hold(self._placement.floating(effect.address), effect.until_ns):
                 self._stuck.pop(effect.address, None)
+                self._held_until_ns[effect.address] = effect.until_ns
                 self._services.held(effect.address, effect.until_ns)
                 return True
             reason = ""
@@ -170,6 +175,8 @@ class EffectRunner:
         return False
 
     def _let_go(self, floating: FloatingAddress) -> bool:
+        if self._held_until_ns.pop(floating.name, 0) > self._clock.now_ns() + SPARE_NS:
+            self._before_release(floating)
         try:
             self._keeper.let_go(floating)
         except KernelError as error:
@@ -177,12 +184,12 @@ class EffectRunner:
             if floating.name not in self._stuck:
                 self._stuck[floating.name] = floating
                 text = f"{floating.name} could not be removed from this machine, trying again: {error}"
-                self._tell(Event(EventKind.LOST, Severity.BAD, text, floating.name, reason=str(error)))
+                self._emit(Event(EventKind.LOST, Severity.BAD, text, floating.name, reason=str(error)))
             return False
         self._services.let_go(floating.name)
         if self._stuck.pop(floating.name, None):
             text = f"{floating.name} is removed from this machine now"
-            self._tell(Event(EventKind.RELEASED, Severity.INFO, text, floating.name))
+            self._emit(Event(EventKind.RELEASED, Severity.INFO, text, floating.name))
         return True
 
     def _announce(self, effect: Announce) -> None:
@@ -193,7 +200,7 @@ class EffectRunner:
             self._keeper.announce(self._placement.floating(effect.address))
         except KernelError as error:
             text = f"{effect.address} could not be announced: {error}"
-            self._tell(Event(EventKind.NOT_COVERED, Severity.WARNING, text, effect.address))
+            self._emit(Event(EventKind.NOT_COVERED, Severity.WARNING, text, effect.address))
 
     def _ask_the_wire(self, effect: Probe | AskGateway) -> None:
         floating = self._placement.floating(effect.address)

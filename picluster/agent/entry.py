@@ -63,14 +63,14 @@ def run_agent(path: Path, *, urgent: bool = False) -> None:
         reload = reloader(agent, path)
         agent.start()
         for gap in refused:
-            agent.tell(Event(EventKind.NOT_COVERED, Severity.WARNING, gap))
+            agent.emit(Event(EventKind.NOT_COVERED, Severity.WARNING, gap))
         # Objects that exist by now stay until the end, so they are excluded from garbage collection. That reduced a full
         # collection from 12 ms to 0.004 ms on a virtual machine. Young generations need no tuning: in 200 s with two peers
         # they were collected seven times, for 0.9 ms at most.
         gc.collect()
         gc.freeze()
         supervisor.ready()
-        run(agent, Control(agent, callers, reload), signals, lambda: reload_or_tell(agent, reload), supervisor.alive)
+        run(agent, Control(agent, callers, reload), signals, lambda: reload_or_report(agent, reload), supervisor.alive)
         supervisor.stopping()
 
 
@@ -161,10 +161,10 @@ def reloader(agent: Agent, path: Path) -> Callable[[], None]:
     return reload
 
 
-def reload_or_tell(agent: Agent, reload: Callable[[], None]) -> None:
+def reload_or_report(agent: Agent, reload: Callable[[], None]) -> None:
     """Reload after SIGHUP. No caller waits for an answer, so an error is reported as an event."""
     try:
         reload()
     except PiclusterError as error:
         text = f"the new configuration was refused, and the old one stays in use: {error}"
-        agent.tell(Event(EventKind.RECONFIGURED, Severity.BAD, text))
+        agent.emit(Event(EventKind.RECONFIGURED, Severity.BAD, text))

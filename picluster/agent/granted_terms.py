@@ -15,9 +15,9 @@ __all__ = ["Terms"]
 class Terms:
     """Addresses with a lease of their own have a term of their own; all others share one, under the empty name."""
 
-    def __init__(self, boot: BootRecord, tell: Callable[[Event], None]) -> None:
+    def __init__(self, boot: BootRecord, emit: Callable[[Event], None]) -> None:
         self._boot = boot
-        self._tell = tell
+        self._emit = emit
         self._unwritten_us = 0
         """The longest term that could not be recorded."""
 
@@ -25,7 +25,11 @@ class Terms:
         """How long a voter that starts now has to wait before it grants a lease, and which terms it may grant."""
         earlier_us, uptime_ns = self._boot.terms_us(), self._boot.uptime_ns()
         own_us = {"": configuration.timing.lease_ns // 1_000}
-        own_us |= {one.name: one.timing.lease_ns // 1_000 for one in configuration.addresses if one.timing is not None}
+        own_us |= {
+            address.name: address.timing.lease_ns // 1_000
+            for address in configuration.addresses
+            if address.timing is not None
+        }
         found = {}
         for name in {**own_us, **earlier_us}:
             before_us = max(earlier_us.get(name, 0), earlier_us.get("", 0)) if earlier_us else None
@@ -35,7 +39,11 @@ class Terms:
 
     def expect(self, configuration: Configuration) -> Mapping[str, int]:
         """Record the terms of a newer configuration, so that the first claim for a longer lease is not refused."""
-        longer = {one.name: one.timing.lease_ns // 1_000 for one in configuration.addresses if one.timing is not None}
+        longer = {
+            address.name: address.timing.lease_ns // 1_000
+            for address in configuration.addresses
+            if address.timing is not None
+        }
         return {name: self.remember(term_us, name) for name, term_us in longer.items()}
 
     def remember(self, term_us: int, address: str = "") -> int:
@@ -49,6 +57,6 @@ class Terms:
                 text = (
                     f"this voter refuses leases of {term_us // 1_000} ms, since it cannot record them for a restart: {error}"
                 )
-                self._tell(Event(EventKind.NOT_COVERED, Severity.BAD, text, reason=str(error)))
+                self._emit(Event(EventKind.NOT_COVERED, Severity.BAD, text, reason=str(error)))
         terms_us = self._boot.terms_us()
         return max(terms_us.get(address, 0), terms_us.get("", 0))

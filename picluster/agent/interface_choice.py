@@ -12,13 +12,15 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from itertools import chain
 
+from picluster.core.conditions.reasons import Code, Reason, reason
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import AUTO, FORMER_INTERFACE, FloatingAddress, Inventory, IPAddress
 from picluster.core.model.local_network import NetworkInterface
 from picluster.core.ports import AddressKeeper
 from picluster.errors import KernelError
-from picluster.failover.effects import Effect, Tell
+from picluster.failover.effects import Effect, Emit
 from picluster.failover.member import Member
 
 __all__ = ["Place", "Placement", "choose"]
@@ -44,16 +46,16 @@ def choose(
     """`wanted` is the interface in the inventory, `current` the present one; `floats` are all floating addresses, which do
     not count as a machine's own."""
     address = floating.address
-    there = {one.name: one for one in interfaces}
+    there = {link.name: link for link in interfaces}
     own = {
-        one.name: [
-            own for own in one.addresses if own.version == address.version and own.ip not in floats and _leads_on(own.ip)
+        link.name: [
+            own for own in link.addresses if own.version == address.version and own.ip not in floats and _leads_on(own.ip)
         ]
-        for one in there.values()
+        for link in there.values()
     }
     if own.get(wanted) and there[wanted].up:
         return Place(wanted)
-    inside = [name for name, addresses in own.items() if any(address in one.network for one in addresses)]
+    inside = [name for name, addresses in own.items() if any(address in own_address.network for own_address in addresses)]
     if not inside and address.version == 6:
         inside = [name for name, addresses in own.items() if addresses]  # DHCPv6 gives addresses without a subnet
     if not inside and wanted == AUTO and own.get(FORMER_INTERFACE):
@@ -65,6 +67,29 @@ def choose(
         missing = f"no IPv{address.version} address of this machine's own" if not own[wanted] else "no link"
         return Place(wanted, f"{wanted} has {missing}")
     return Place(wanted, f"no interface of this machine has an address of its own in the subnet of {address}")
+
+
+def outside(floats: Collection[FloatingAddress], interfaces: Iterable[NetworkInterface]) -> Reason | None:
+    """The first IPv4 address that its interface carries for nobody, since the machine is in another subnet, as behind a new
+    router. One is enough for the short note of a heartbeat."""
+    floating_ips = {floating.address for floating in floats}
+    networks = {
+        interface.name: [
+            own.network
+            for own in interface.addresses
+            if own.version == 4 and own.ip not in floating_ips and _leads_on(own.ip)
+        ]
+        for interface in interfaces
+    }
+    for floating in floats:
+        here = networks.get(floating.interface)
+        if (
+            floating.address.version == 4
+            and here
+            and not any(floating.address in network for network in chain(*networks.values()))
+        ):
+            return reason(Code.ADDRESS_OUTSIDE, floating.name, here[0])
+    return None
 
 
 def _leads_on(address: IPAddress) -> bool:
@@ -86,6 +111,8 @@ class Placement:
         self._told: tuple[str, ...] = ()
         self.due_ns = 0
         """When the next check is due."""
+        self.note = ""
+        """For the heartbeat: an address that lies outside the node's network."""
         self.expect(inventory)
 
     @property
@@ -131,7 +158,7 @@ class Placement:
         if interfaces is None:
             return []
         held = {held.address for held in member.held(now_ns)}
-        linkless = {*down, *(one.name for one in interfaces if not one.up)}
+        linkless = {*down, *(link.name for link in interfaces if not link.up)}
         obstacles: dict[str, str] = {}
         effects: list[Effect] = []
         for floating in self.floats:
@@ -157,16 +184,18 @@ class Placement:
                 else:
                     self._watch(moved)
         self._changed = frozenset()
+        cause = outside(self.floats, interfaces)
+        self.note = str(cause) if cause and self._floats[cause.value()].priority_of(self._node) is not None else ""
         return [*member.set_obstacles(now_ns, obstacles), *effects, *self._news()]
 
     def link_changed(self, now_ns: int, member: Member, interface: str, *, up: bool) -> list[Effect]:
         return self.look(now_ns, member, () if up else (interface,))
 
-    def _news(self) -> Iterator[Tell]:
+    def _news(self) -> Iterator[Emit]:
         before, self._told = self._told, self.notices()
         for text in self._told:
             if text not in before:
-                yield Tell(Event(EventKind.FITNESS, Severity.WARNING, text))
+                yield Emit(Event(EventKind.FITNESS, Severity.WARNING, text))
 
     def _watch(self, floating: FloatingAddress) -> None:
         """Make the keeper watch that interface's link from now on."""

@@ -69,7 +69,7 @@ class Task:
 
 def task_of(node: str, cluster: str, configuration: Configuration) -> Task:
     """The measurement that this node can make. ValueError, with the reason, where it can make none."""
-    address = next((one.name for one in configuration.addresses if one.priority_of(node) is not None), None)
+    address = next((address.name for address in configuration.addresses if address.priority_of(node) is not None), None)
     if not configuration.addresses:
         raise ValueError("this cluster has no floating address, so no lease is renewed: add one to the inventory first")
     if address is None:

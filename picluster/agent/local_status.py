@@ -37,7 +37,7 @@ class Condition:
         lease: this value shows delays long before they cost a lease."""
         return round(max(self._worst_ns, self._worst_before_ns) / 1e6, 1)
 
-    def feel(self, now_ns: int, vitals: Vitals) -> None:
+    def receive_vitals(self, now_ns: int, vitals: Vitals) -> None:
         """Store new sensor readings."""
         self._vitals = replace(vitals, lateness_ms=self.lateness_ms)
         self._vitals_end_ns = now_ns + KEPT_NS

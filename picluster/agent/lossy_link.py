@@ -15,8 +15,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from itertools import combinations
 
+from picluster.core.conditions.reasons import Code, reason
 from picluster.core.model.events import Event, EventKind, Severity
-from picluster.core.model.messages import LOSSY_LINK, Hearing, Heartbeat, Held
+from picluster.core.model.messages import Hearing, Heartbeat, Held
 from picluster.core.units import NS_PER_S
 from picluster.failover.membership.peer_link import silent_after_ns
 from picluster.failover.membership.replay_window import LOSS_SPAN
@@ -80,7 +81,7 @@ class LossyLink:
         if now_ns - before.since_ns >= patience_ns and _is_measured_anew(before.sequences, sequences):
             self.clean_peers = self._suspicion.clean
             median = sorted(losses)[(len(losses) - 1) // 2]
-            self.note = self.note or f"{LOSSY_LINK} about {round(median, -1)} % of its packets"
+            self.note = self.note or str(reason(Code.LINK_LOSSY, round(median, -1)))
 
     def event(self) -> Event:
         """The present verdict, for the moment at which it changes."""

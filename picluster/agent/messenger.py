@@ -1,6 +1,7 @@
 """What a node says and hears: seals, opens, counts, and keeps a link to every peer. Agents and observers talk alike.
 
-Everything that is not to be believed is counted by kind, changes nothing and is never answered.
+Everything that is not to be believed is counted by kind, changes nothing and is never answered. Epochs of a recovery are the
+exception: a node that was given up has to learn that, also if it has left the inventory, or another board has its name.
 """
 
 from __future__ import annotations
@@ -11,18 +12,22 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 from random import Random
 
+from picluster import __version__
+from picluster.core.conditions.reasons import Code, reason
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.model.membership import PeerView
-from picluster.core.model.messages import DataReports, Envelope, Hearing, Heartbeat, Message, Services
-from picluster.core.model.sighting import Sighting
+from picluster.core.model.messages import DataReports, Dead, Envelope, Fragment, Hearing, Heartbeat, Message, Services
+from picluster.core.model.sighting import DiscoveredAgent
 from picluster.core.ports import EVERYTHING, Datagrams
 from picluster.core.texts.amounts import duration
 from picluster.discovery.sightings import SightingTable
 from picluster.errors import WireError
+from picluster.failover.configuration_step import supersedes
 from picluster.failover.membership.peer_link import Link, silent_after_ns
 from picluster.failover.wire import Codec, Keyring, WireFault
+from picluster.failover.wire.fragments import Reassembly, fragments_of
 from picluster.failover.wire.vitals import for_release
 
 OBSERVER_HINTS = 3
@@ -65,12 +70,15 @@ class Messenger:
         self.inventory = inventory
         self.news = False
         """Whether a heartbeat said something new; whoever reads it sets it back."""
+        self.recovered_epoch = 0
+        """That of a recovery which this node has missed; 0: it has heard of none."""
         self._datagrams = datagrams
         self._chance = chance
         self._roster = SightingTable(inventory.cluster, identity.node, inventory.node_names)
         self._present: set[str] = set()
         self._places: dict[str, Endpoint] = {}
         self._twins: dict[str, int] = {}
+        self._fragments: dict[str, Reassembly] = {}
         self._holdings: dict[tuple[str, str], int] = {}
         """By holder and address, how long it has had it by its latest heartbeat (µs)."""
         self._vacant: dict[str, float] = {}
@@ -126,16 +134,23 @@ class Messenger:
             vitals = for_release(heartbeat.vitals, version)
             self.send(now_ns, link.peer, replace(heartbeat, challenge=link.challenge, hearings=hearings, vitals=vitals))
 
-    def tell_services(self, now_ns: int, services: Services) -> None:
+    def send_services(self, now_ns: int, services: Services) -> None:
         """To all that know what that is."""
-        for name, link in self.links.items():
-            if link.heartbeat is not None and is_after_0_1(link.heartbeat.version):
-                self.send(now_ns, name, services)
+        peers = [name for name, link in self.links.items() if link.heartbeat and is_after_0_1(link.heartbeat.version)]
+        self._report(now_ns, services, peers)
 
-    def tell_data(self, now_ns: int, data: DataReports) -> None:
+    def send_data(self, now_ns: int, data: DataReports) -> None:
         """To all that know what that is."""
-        for name in self.peers_after_0_2(now_ns):
-            self.send(now_ns, name, data)
+        self._report(now_ns, data, self.peers_after_0_2(now_ns))
+
+    def _report(self, now_ns: int, report: Services | DataReports, peers: Collection[str]) -> None:
+        """Whole to peers from 0.4.0 on; the others get what fits into one datagram of their format."""
+        heard = self.heartbeats(now_ns)
+        new = {name for name in peers if name in heard and not heard[name].version.startswith(("0.2.", "0.3."))}
+        fragments = fragments_of(report) if new else []
+        for name in peers:
+            for message in fragments if name in new else (report,):
+                self.send(now_ns, name, message)
 
     def peers_after_0_2(self, now_ns: int) -> list[str]:
         """Those that know the messages of 0.3.0. A silent peer may come back with older software."""
@@ -171,12 +186,49 @@ class Messenger:
                 self.counters[error.kind] += 1
                 continue
             fault = self._accept(now_ns, source, envelope)
+            if isinstance(envelope.message, Heartbeat) and Role.OBSERVER not in (envelope.message.role, self.identity.role):
+                self._compare_epochs(now_ns, source, envelope, envelope.message, is_believed=not fault)
             if fault:
                 self.counters[fault] += 1
+            elif isinstance(envelope.message, Fragment):
+                yield from self._reassembled(now_ns, envelope, envelope.message)
             else:
                 yield envelope
 
-    def sighted(self, now_ns: int, sightings: Iterable[Sighting]) -> None:
+    def _reassembled(self, now_ns: int, envelope: Envelope, fragment: Fragment) -> Iterator[Envelope]:
+        link = self.links[envelope.sender]
+        try:
+            report = self._fragments.setdefault(link.peer, Reassembly()).add(envelope, fragment)
+        except WireError as error:
+            self.counters[error.kind] += 1
+            return
+        if isinstance(report, Services):
+            self.news = self.news or report.unable != link.services.unable
+            link.services = report
+        elif report is not None:
+            link.data, link.data_ns = report, now_ns
+        if report is not None:
+            yield replace(envelope, message=report)
+
+    def _compare_epochs(
+        self, now_ns: int, source: Endpoint, envelope: Envelope, heartbeat: Heartbeat, *, is_believed: bool
+    ) -> None:
+        """The seal is proof enough: a recovery is never undone, so a replay tells the truth as well."""
+        own, epoch = self.identity, self.inventory.configuration.epoch
+        if supersedes(heartbeat.epoch, epoch) and not self.recovered_epoch:
+            self.recovered_epoch, self.news = heartbeat.epoch, True
+        elif supersedes(epoch, heartbeat.epoch) and not is_believed:
+            bare = Heartbeat(own.role, epoch, False, False, False, 0, __version__, 0)
+            self._datagrams.send(
+                source, self._codec.encode(Envelope(own.node, own.incarnation, envelope.sender, 1, 0, bare))
+            )
+        elif supersedes(epoch, heartbeat.epoch) and heartbeat.holds:
+            # Agents of 0.3.0 know no recovery. They end the leases of a node that they are told is dead, also their own.
+            for name, said in self.heartbeats(now_ns).items():
+                if supersedes(epoch, said.epoch) and said.role is not Role.OBSERVER:
+                    self.send(now_ns, name, Dead(envelope.sender, envelope.incarnation))
+
+    def sighted(self, now_ns: int, sightings: Iterable[DiscoveredAgent]) -> None:
         """mDNS has something to say: hints for links, and observers that want to be told."""
         for sighting in sightings:
             self._roster.observe(sighting, now_ns)
@@ -254,7 +306,7 @@ class Messenger:
         if not self.heard(now_ns).issuperset(set(self.inventory.node_names) - {self.identity.node}):
             for fault, advice in ADVICE.items():
                 if self.counters[fault]:
-                    yield f"{self.counters[fault]} datagrams came that are {advice}"
+                    yield str(reason(Code.DATAGRAMS_DROPPED, self.counters[fault], advice))
         for name in self._roster.strangers(now_ns):
             yield f"{name} says it belongs to this cluster, and the inventory does not have it"
         for name in self._roster.other_clusters(now_ns):
@@ -323,8 +375,21 @@ class Messenger:
             since_ns = self._vacant[name] = before.get(name, now_ns)
             if now_ns - since_ns >= VACANT_NS:
                 self._vacant[name] = math.inf
-                text = f"nobody holds {name}, for {(now_ns - since_ns) / 1e9:.0f} s now"
+                text = f"nobody holds {name}, for {(now_ns - since_ns) / 1e9:.0f} s now: {self._why_vacant(now_ns, name)}"
                 yield Event(EventKind.VACANT, Severity.BAD, text, name, ago_ms=(now_ns - since_ns) / 1e6)
+
+    def _why_vacant(self, now_ns: int, address: str) -> str:
+        """Of the other candidates. This node has events of its own."""
+        floating, heard = self.inventory.configuration.floating(address), self.heartbeats(now_ns)
+        causes = []
+        for name in (name for name in (floating.candidate_names if floating else ()) if name in self.links):
+            if name not in heard or heard[name].leaving:
+                causes.append(f"{name} is away")
+            elif heard[name].standby:
+                causes.append(f"{name} is on standby")
+            elif not heard[name].fit or address in heard[name].unable:
+                causes.append(f"{name} is unfit ({heard[name].note})")
+        return ", ".join(causes) or "no candidate takes it. See why: picluster doctor"
 
     def _moved(self, present: frozenset[str]) -> Iterator[Event]:
         for name in sorted(present & self._present):
@@ -353,6 +418,7 @@ class Messenger:
                 del self.links[name]
                 self._present.discard(name)
                 self._places.pop(name, None)
+                self._fragments.pop(name, None)
 
     def _is_observer(self, link: Link) -> bool:
         return link.heartbeat is not None and link.heartbeat.role is Role.OBSERVER

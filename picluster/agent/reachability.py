@@ -17,6 +17,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from picluster.core.conditions.notes import reasons_in
+from picluster.core.conditions.reasons import Code, reason
 from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.messages import Heartbeat
 from picluster.core.ports import AddressKeeper
@@ -64,11 +66,13 @@ class Reachability:
     ) -> str:
         """Send the requests that are due. Returns why this node should hold no address; empty where it may. `held` are the
         addresses that it holds, `peers` the latest heartbeats of live peers."""
-        holders = {one.address: name for name, heartbeat in peers.items() for one in heartbeat.holds}
+        holders = {lease.address: name for name, heartbeat in peers.items() for lease in heartbeat.holds}
         for floating in addresses:
             self._check(now_ns, floating, "" if floating.name in held else holders.get(floating.name, ""), peers)
         if now_ns >= self._unfit_until_ns:
-            missed = next((one.name for one in addresses if one.name in held and self._is_missed(one, peers)), "")
+            missed = next(
+                (floating.name for floating in addresses if floating.name in held and self._is_missed(floating, peers)), ""
+            )
             self._problem = f"broadcasts do not reach this node, so new clients do not find {missed}" if missed else ""
             if missed:
                 self._retreat(now_ns)
@@ -84,7 +88,7 @@ class Reachability:
         """The failed requests, for the note of this node's heartbeats."""
         for address, check in self._checks.items():
             if check.unanswered >= MOST_UNANSWERED:
-                yield _report(address, check.holder)
+                yield str(reason(Code.NO_BROADCASTS, address, check.holder))
 
     def _check(self, now_ns: int, floating: FloatingAddress, holder: str, peers: Mapping[str, Heartbeat]) -> None:
         others = sorted(name for name in (*peers, self._node) if name != holder and floating.priority_of(name) is not None)
@@ -110,15 +114,18 @@ class Reachability:
     def _is_missed(self, floating: FloatingAddress, peers: Mapping[str, Heartbeat]) -> bool:
         """Whether enough peers do not find the address here, and one of them could take it over."""
         others = {name: heartbeat for name, heartbeat in peers.items() if floating.priority_of(name) is not None}
-        report = _report(floating.name, self._node)
-        missing = [heartbeat for heartbeat in others.values() if report in heartbeat.note.split("; ")]
+        report = reason(Code.NO_BROADCASTS, floating.name, self._node)
+        missing = [heartbeat for heartbeat in others.values() if report in reasons_in(heartbeat.note)]
         able = any(_is_able(heartbeat, floating.name) for heartbeat in missing)
         return able and len(missing) >= min(2, len(others))
 
     def _is_dispensable(self, addresses: Sequence[FloatingAddress], peers: Mapping[str, Heartbeat]) -> bool:
         """Whether another node could hold each address that this node may hold."""
         return all(
-            any(floating.priority_of(name) is not None and _is_able(one, floating.name) for name, one in peers.items())
+            any(
+                floating.priority_of(name) is not None and _is_able(heartbeat, floating.name)
+                for name, heartbeat in peers.items()
+            )
             for floating in addresses
             if floating.priority_of(self._node) is not None
         )
@@ -131,8 +138,3 @@ class Reachability:
 
 def _is_able(heartbeat: Heartbeat, address: str) -> bool:
     return heartbeat.fit and not heartbeat.standby and not heartbeat.leaving and address not in heartbeat.unable
-
-
-def _report(address: str, holder: str) -> str:
-    """The text for a note. It has to be short, since notes are cut at 100 bytes."""
-    return f"{address} at {holder} does not answer broadcasts"

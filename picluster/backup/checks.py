@@ -91,7 +91,7 @@ def _judged(name: str, record: Record, now_s: float, on: str) -> Iterator[Findin
 def _is_beside(inventory: Inventory, service: Service) -> bool:
     """Whether its data is nowhere but on the node that keeps the backups."""
     node = inventory.backup.node if inventory.backup else ""
-    return bool(node) and [one.name for one in inventory.nodes if service in backed_up(inventory, one.name)] == [node]
+    return bool(node) and [node.name for node in inventory.nodes if service in backed_up(inventory, node.name)] == [node]
 
 
 def _records(patient: ExaminedNode) -> tuple[dict[str, Record], dict[str, PlaceRecord]]:

@@ -31,13 +31,16 @@ from picluster.provision.restarts import Retired, Service
 from picluster.provision.settings import User
 from picluster.provision.steps import SMALL_BYTES
 
-__all__ = ["PART"]
+__all__ = ["PAPER_FILES", "PART"]
 
 SYSUSERS = "/etc/sysusers.d/picluster-backup.conf"
 ACCOUNT_LINE = f'u {ACCOUNT} {REPOSITORY} "picluster backups" {HOME}\n'
 """If there is a repository from before, the account gets the user ID that its files belong to (man 5 sysusers.d)."""
 ROOT = "root:root"
 ONLY_FILES = 'restrict,command="internal-sftp"'
+ONLY_READING = 'restrict,command="internal-sftp -R"'
+PAPER_FILES = f"{HOME}/cluster.enc"
+"""The same as `CLUSTER_FILES`, where the account can read them: for an owner who has nothing but the line on paper."""
 TIMER_TEXT = """\
 [Unit]
 Description=picluster: backs up the data of services every day
@@ -65,6 +68,7 @@ def resources(context: NodeContext) -> Iterator[Resource]:
         yield from _repository(context)
     else:
         yield Absent(AGENT, AUTHORIZED_KEYS)
+        yield from _in_parts(PAPER_FILES, b"")
     if backup and backed_up(context.inventory, context.node.name):
         yield from _timer(context, backup)
     else:
@@ -74,11 +78,19 @@ def resources(context: NodeContext) -> Iterator[Resource]:
 
 def _repository(context: NodeContext) -> Iterator[Resource]:
     described = ours(AGENT, SYSUSERS, ACCOUNT_LINE)
-    line = f"{ONLY_FILES} {context.material.backup.public_key}\n"
+    made = context.material.backup
+    line = f"{ONLY_FILES} {made.public_key}\n" + (f"{ONLY_READING} {made.paper_key}\n" if made.paper_key else "")
     yield from (described, User(AGENT, ACCOUNT, SYSUSERS))
     yield from (Directory(AGENT, path, 0o755, ROOT) for path in (HOME, f"{HOME}/.ssh"))
     yield TextFile(AGENT, AUTHORIZED_KEYS, line.encode(), meaning="other nodes may store backups here, and nothing else")
     yield Directory(AGENT, REPOSITORY, 0o700, f"{ACCOUNT}:{ACCOUNT}")
+    yield from _in_parts(PAPER_FILES, made.cluster, f"{ACCOUNT}:{ACCOUNT}")
+
+
+def _in_parts(first: str, content: bytes, owner: str = ROOT) -> Iterator[Resource]:
+    for number in range(MOST_PARTS):
+        path, part = f"{first}.{number}" if number else first, content[number * SMALL_BYTES : (number + 1) * SMALL_BYTES]
+        yield TextFile(AGENT, path, part, 0o600, owner, secret=True) if part else Absent(AGENT, path, secret=True)
 
 
 def _timer(context: NodeContext, backup: Backup) -> Iterator[Resource]:
@@ -87,13 +99,7 @@ def _timer(context: NodeContext, backup: Backup) -> Iterator[Resource]:
     secrets = {PASSWORD: made.password, KEY: made.key, ENVIRONMENT: made.environment}
     yield from (TextFile(AGENT, path, content, 0o600, secret=True) for path, content in secrets.items())
     yield TextFile(AGENT, KNOWN_HOSTS, known.encode())
-    pieces = [made.cluster[start : start + SMALL_BYTES] for start in range(0, len(made.cluster), SMALL_BYTES)]
-    for number in range(MOST_PARTS):
-        path = f"{CLUSTER_FILES}.{number}" if number else CLUSTER_FILES
-        if number < len(pieces):
-            yield TextFile(AGENT, path, pieces[number], 0o600, secret=True)
-        else:
-            yield Absent(AGENT, path, secret=True)
+    yield from _in_parts(CLUSTER_FILES, made.cluster)
     yield Directory(AGENT, CACHE, 0o700, ROOT)
     unit = TextFile(AGENT, f"{UNITS}/{SERVICE}", context.material.units[SERVICE].encode())
     timer = ours(AGENT, f"{UNITS}/{TIMER}", TIMER_TEXT.format(at=backup.at))

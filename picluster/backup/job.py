@@ -1,6 +1,7 @@
 """Backs up and lists the data of services on one node.
 
-A version has one snapshot of restic with all volumes of the service, at their usual paths. Its host is the cluster for a
+A version has one snapshot of restic with all volumes of the service and of its group, at their usual paths, and the names
+of these services as tags. Its host is the cluster for a
 service that runs once, so that it goes on with the same versions wherever it moves; and the node for one that runs
 everywhere, since each node has data of its own.
 """
@@ -8,7 +9,7 @@ everywhere, since each node has data of its own.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
@@ -98,7 +99,7 @@ class JobDependencies:
     data: Data
     now_s: Callable[[], float]
     """Since 1970."""
-    tell: Callable[[str, float], None]
+    emit: Callable[[str, float], None]
     """Receives the service's name, and how much of its data is done, from 0 to 1."""
     read_record: Callable[[str], Record]
     write_record: Callable[[str, Record], None]
@@ -108,6 +109,8 @@ class JobDependencies:
     write_place: Callable[[str, PlaceRecord], None] = lambda _place, _record: None
     has_backups: Callable[[], bool] = lambda: False
     """Whether any node is known to have made one. It counts while this node has noted no place."""
+    parts: Callable[[Service], Sequence[Service]] = lambda service: (service,)
+    """The services that have one backup with it (`picluster.backup.places.parts_of`)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +132,8 @@ class Result:
 class Job:
     def __init__(self, node: JobDependencies, backup: Backup) -> None:
         self._node, self._backup = node, backup
+        self._made: dict[str, Result] = {}
+        """By service, a version that was just made for another service of its group."""
 
     # ── backups ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -139,18 +144,23 @@ class Job:
     def back_up(self, service: Service, *, everything: bool = False) -> Result:
         """Make a version, and note it. A failure is a result too: the other services go on. With `everything`, unchanged
         files are read too."""
+        if made := self._made.pop(service.name, None):
+            return replace(made, service=service.name, stored_bytes=0)
         node, began_s = self._node, self._node.now_s()
         try:
             with node.data.locked(service):
                 node.data.check_present(service, node.read_record(service.name).mounts)
                 result = self._store(service, *(["--force"] if everything else []))
         except BackupError as error:
-            node.write_record(
-                service.name, replace(node.read_record(service.name), failed_s=node.now_s(), failure=str(error))
-            )
-            return Result(service.name, node.now_s() - began_s, failure=str(error))
-        record = replace(node.read_record(service.name), backed_up_s=began_s, failed_s=0.0, failure="")
-        node.write_record(service.name, replace(record, doubts=result.doubts, mounts=node.data.mounts(service)))
+            result = Result(service.name, node.now_s() - began_s, failure=str(error))
+        for part in node.parts(service):
+            record = replace(node.read_record(part.name), failed_s=node.now_s(), failure=result.failure)
+            if not result.failure:
+                record = replace(
+                    record, backed_up_s=began_s, failed_s=0.0, doubts=result.doubts, mounts=node.data.mounts(service)
+                )
+            node.write_record(part.name, record)
+            self._made |= {} if part.name == service.name else {part.name: result}
         return result
 
     def begin_repository(self) -> None:
@@ -166,22 +176,27 @@ class Job:
             return False
         return True
 
-    def _store(self, service: Service, *words: str) -> Result:
+    def _store(self, service: Service, *words: str, dumps: bool = True) -> Result:
         """`words` are for restic. Raises BackupError."""
         node, began_s = self._node, self._node.now_s()
         before = self.versions([service])
         if self.place not in node.read_places() and not before:
             self.begin_repository()
-        number = max([len(before), *(version.number for version in before)]) + 1
-        node.data.dump(service)
+        parts = node.parts(service)
+        lines = [self.versions([part]) for part in parts] if len(parts) > 1 else [before]
+        number = max([*map(len, lines), *(version.number for line in lines for version in line)]) + 1
+        for part in parts if dumps else ():
+            node.data.dump(part)
         paths = [volume.path for volume in service.volumes]
         earlier = self._with_contents(before)
         contents = tuple(compared(node.data.content(volume), earlier, began_s) for volume in service.volumes)
         words = (*words, *(f"--exclude={content_pattern(content)}" for content in contents))
         summary: Message = {}
         vanished = False
-        with node.data.snapshots(service.volumes) as shown:
-            read_s = node.now_s()
+        with ExitStack() as stack:
+            with self._paused(service if sum(volume.copy_s > 0 for volume in service.volumes) > 1 else None):
+                read_s = node.now_s()
+                shown = stack.enter_context(node.data.snapshots(service.volumes))
             try:
                 summary = self._copy(service, paths, words, number, shown=shown)
             except FilesVanishedError as error:
@@ -233,7 +248,7 @@ class Job:
         moving = (
             "some files changed while they were read. If that is a database, give the service a dump (docs/guides/backup.md)"
         )
-        with self._node.data.paused(service, PAUSE_S) as is_paused:
+        with self._paused(service) as is_paused:
             if not is_paused():
                 return moving
             try:
@@ -241,6 +256,14 @@ class Job:
             except BackupError:
                 return moving
             return "" if is_paused() else moving
+
+    @contextmanager
+    def _paused(self, service: Service | None) -> Iterator[Callable[[], bool]]:
+        """All services of its backup, each before its database. Gives a function that says whether they still are."""
+        with ExitStack() as stack:
+            parts = reversed(self._node.parts(service) if service else ())
+            paused = [stack.enter_context(self._node.data.paused(part, PAUSE_S)) for part in parts]
+            yield lambda: all(is_paused() for is_paused in paused)
 
     def _copy(
         self,
@@ -253,14 +276,14 @@ class Job:
         most_s: float | None = None,
     ) -> Message:
         def heard(message: Message) -> None:
-            self._node.tell(service.name, float(message.get("percent_done", 0)))
+            self._node.emit(service.name, float(message.get("percent_done", 0)))
 
         unwanted = (f"--exclude={path}/{FETCHED}" for path in paths)
         words = (
             "backup",
             f"--host={self.host(service)}",
             f"--tag={TAG}",
-            f"--tag={service.name}",
+            *(f"--tag={part.name}" for part in self._node.parts(service)),
             *more,
             *unwanted,
             f"--exclude={NUMBER}{number}",
@@ -273,20 +296,22 @@ class Job:
             if error.version:
                 self._node.restic.run("tag", f"--add={INCOMPLETE}", error.version)
             raise
-        return next((one for one in found if isinstance(one, dict) and one.get("message_type") == "summary"), {})
+        return next(
+            (message for message in found if isinstance(message, dict) and message.get("message_type") == "summary"), {}
+        )
 
     def forget(self) -> None:
         """Delete old versions: restic chooses them by their dates, and wrong dates are made up for. Raises BackupError."""
         restic, lines = self._node.restic, self._lines().values()
         more = max(map(late_count, lines), default=0)
         unwanted = {
-            one["id"]
+            version["id"]
             for groups in restic.run(*forgetting(self._backup, more))
             for group in groups
-            for one in group["remove"] or ()
+            for version in group["remove"] or ()
         }
         unwanted &= {version.id for line in lines for version in line}
-        unwanted -= {one for line in lines for one in protected(line, self._backup.days)}
+        unwanted -= {version_id for line in lines for version_id in protected(line, self._backup.days)}
         if unwanted:
             restic.run("forget", "--prune", *sorted(unwanted))
 
@@ -301,7 +326,7 @@ class Job:
         return tuple(version for service in services for version in lines.get((self.host(service), service.name), ()))
 
     def all_versions(self) -> list[Version]:
-        return [version for line in self._lines().values() for version in line]
+        return list({version.id: version for line in self._lines().values() for version in line}.values())
 
     def by_name(self, services: Collection[Service], nodes: Collection[str]) -> dict[str, tuple[Version, ...]]:
         """The versions of these services, and those under names that none of them has any more. If the host of these is
@@ -331,14 +356,16 @@ class Job:
         found: dict[tuple[str, str], list[Message]] = {}
         for snapshots in answers:
             for snapshot in filter(name_of, snapshots):
-                found.setdefault((snapshot["hostname"], name_of(snapshot)), []).append(snapshot)
+                for name in (tag for tag in snapshot["tags"] if name_of({"tags": [tag]})):
+                    tags = [name, *snapshot["tags"]]  # the first one names the version
+                    found.setdefault((snapshot["hostname"], name), []).append({**snapshot, "tags": tags})
         return {key: read_versions(own, node.now_s()) for key, own in found.items()}
 
     def keep(self, service: Service) -> str:
         """Make a version of the data that will be replaced, while the service is stopped. Returns what could not be read.
         Raises BackupError."""
         try:
-            self._store(replace(service, dump=""), f"--tag={BEFORE_RESTORE}")
+            self._store(service, f"--tag={BEFORE_RESTORE}", dumps=False)
         except IncompleteVersionError as error:
             return str(error)
         return ""

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
+from picluster.inventory.groups import group_of
 
 __all__ = [
     "ACCOUNT",
@@ -22,6 +25,8 @@ __all__ = [
     "SPARE",
     "TIMER",
     "backed_up",
+    "parts_of",
+    "with_all_data",
 ]
 
 FILES = "/etc/picluster/backup"
@@ -48,7 +53,24 @@ def backed_up(inventory: Inventory, node: str) -> tuple[Service, ...]:
     """The services whose data this node may have to back up."""
     without = inventory.backup.without if inventory.backup else ()
     return tuple(
-        service
+        with_all_data(inventory, service)
         for service in inventory.services
         if inventory.backup and service.volumes and service.name not in without and not service.data_elsewhere(node)
     )
+
+
+def parts_of(inventory: Inventory, service: Service) -> list[Service]:
+    """The services that have one backup with this one, in the order of their start."""
+    without = inventory.backup.without if inventory.backup else ()
+    group = group_of(inventory.services, service.name).services
+    return [
+        part
+        for part in group
+        if part.name == service.name or (part.volumes and part.run is service.run and part.name not in without)
+    ]
+
+
+def with_all_data(inventory: Inventory, service: Service) -> Service:
+    """With the volumes of these services too: a database and its app's files only fit together if they are of one moment."""
+    volumes = dict.fromkeys(volume for part in parts_of(inventory, service) for volume in part.volumes)
+    return replace(service, volumes=tuple(volumes))

@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from picluster.backup.places import ACCOUNT, KEY, KNOWN_HOSTS, REPOSITORY
+from picluster.backup.places import ACCOUNT, CACHE, KEY, KNOWN_HOSTS, REPOSITORY
 from picluster.core.model.backup import Backup
 from picluster.core.model.inventory import Inventory
 from picluster.errors import BackupError, DamagedRepositoryError, NoRepositoryError, RepositoryBusyError
@@ -25,10 +25,9 @@ SFTP = re.compile(r"sftp:(?://)?(?:(?P<user>[^@/]+)@)?(?P<host>\[[^]]+\]|[^:/]+)
 ANSWER_S = 15
 UNDO_DAYS = 2
 """Every version is kept for so long, also the one that a restore makes of the data that it replaces."""
-SSH = (
-    f"ssh -i {KEY} -o IdentitiesOnly=yes -o BatchMode=yes -o ConnectTimeout={ANSWER_S} -o ServerAliveInterval={ANSWER_S}"
-    f" -o UserKnownHostsFile={KNOWN_HOSTS}"
-)
+SSH = f"ssh -i {KEY} -o IdentitiesOnly=yes -o BatchMode=yes -o ConnectTimeout={ANSWER_S} -o ServerAliveInterval={ANSWER_S}"
+SERVER_KEYS = f"{CACHE}/known_hosts"
+"""Those that a node has accepted by itself. `up` would take them out of its own file."""
 
 ERRORS = (
     (
@@ -106,7 +105,9 @@ def repository_of(
             f"-o HostKeyAlias={node.name} -o StrictHostKeyChecking=yes -p {node.access.port} {ACCOUNT}@{address(node.name)}"
         )
         found = {"RESTIC_REPOSITORY": f"sftp:{ACCOUNT}@{node.name}:{REPOSITORY}"}
-        return Repository(node.name, found, ("-o", f"sftp.command={SSH} {login} -s sftp"))
+        return Repository(
+            node.name, found, ("-o", f"sftp.command={SSH} -o UserKnownHostsFile={KNOWN_HOSTS} {login} -s sftp")
+        )
     named, given = {"RESTIC_REPOSITORY": f"{backup.path}/{FOLDER}" if backup.path else backup.to}, variables(environment)
     found = named | given if own_url else given | named
     options: tuple[str, ...] = ()
@@ -114,7 +115,7 @@ def repository_of(
         # What goes there is encrypted, so the first host key that is seen may be trusted.
         host = f"{there['user']}@{there['host'].strip('[]')}" if there["user"] else there["host"].strip("[]")
         login = f"-o StrictHostKeyChecking=accept-new -p {there['port'] or 22} {host}"
-        options = ("-o", f"sftp.command={SSH} {login} -s sftp")
+        options = ("-o", f"sftp.command={SSH} -o UserKnownHostsFile={SERVER_KEYS} {login} -s sftp")
     return Repository(backup.to, found, options)
 
 
@@ -141,7 +142,7 @@ def _lines(said: str) -> list[str]:
             text = f"{message.get('item', '')} {error.get('message') or json.dumps(error)}"
         except (ValueError, AttributeError):
             text = line
-        lines += [one.strip() for one in text.splitlines() if one.strip()]
+        lines += [line.strip() for line in text.splitlines() if line.strip()]
     return lines
 
 

@@ -178,9 +178,9 @@ class Restoring:
         if sparse := plan.sparse.get(path):
             # First, so that restic gives the directories their times afterwards. It takes no --include beside --exclude.
             self._restic.write_sparse(plan.version.id, path, sparse, target)
-            apart = (one for one in plan.version.paths if not f"{path}/".startswith(f"{one}/"))
-            others = [one for one in apart if not one.startswith(f"{path}/")]
-            words = [f"--exclude={_pattern(one)}" for one in (*sparse, *others)]
+            apart = (folder for folder in plan.version.paths if not f"{path}/".startswith(f"{folder}/"))
+            others = [folder for folder in apart if not folder.startswith(f"{path}/")]
+            words = [f"--exclude={_pattern(folder)}" for folder in (*sparse, *others)]
         self._restic.restore(plan.version.id, target, *words)
 
 

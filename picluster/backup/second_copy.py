@@ -1,5 +1,5 @@
 """The unit that runs a second copy of a service beside the first one, with restored data and out of reach of everything: no
-network but a loopback of its own, no devices, and no files of the node that it could change."""
+network but that of the copies, no devices, and no files of the node that it could change."""
 
 from __future__ import annotations
 
@@ -26,21 +26,22 @@ DBUS = ("/run/dbus", "/var/run/dbus")
 """A socket also works in a read-only mount. By this one, a copy of Home Assistant could switch Bluetooth devices."""
 
 
-def limits(memory_bytes: int) -> str:
-    """The settings that every copy has; the last value of a setting counts."""
+def limits(memory_bytes: int, network: str = "") -> str:
+    """The settings that every copy has; the last value of a setting counts. `network` is the path of a namespace."""
     lines = (
-        "PrivateNetwork=yes",
+        f"NetworkNamespacePath={network}" if network else "PrivateNetwork=yes",
         f"MemoryMax={memory_bytes}",
         "OOMScoreAdjust=1000",
         "Nice=10",
         "Restart=no",
-        "RuntimeMaxSec=1h",
+        "TimeoutStartSec=1h",
+        "RuntimeMaxSec=2h",
     )
     return "[Service]\n" + "".join(f"{line}\n" for line in lines)
 
 
-def container_copy(service: Service, container: Container, place: str) -> tuple[Service, Container]:
-    """The container with its volumes from below `place`. It uses the network of its unit, which has only a loopback; other
+def container_copy(service: Service, container: Container, place: str, name: str = NAME) -> tuple[Service, Container]:
+    """The container with its volumes from below `place`. It uses the network of its unit; other
     files of the node are read-only."""
     volumes = {volume.path for volume in service.volumes}
     mounts = tuple(
@@ -52,8 +53,8 @@ def container_copy(service: Service, container: Container, place: str) -> tuple[
     )
     options = tuple(option for option in container.options if not REACHING.match(option))
     moved = tuple(replace(volume, path=f"{place}{volume.path}") for volume in service.volumes)  # no link in them is followed
-    copy = replace(service, name=NAME, unit=UNIT, run=Run.ONCE, volumes=moved, devices=(), ports=())
-    return copy, replace(container, host_network=True, mounts=mounts, options=options)
+    copy = replace(service, name=name, unit=f"{name}.service", run=Run.ONCE, volumes=moved, devices=(), ports=(), app="")
+    return copy, replace(container, host_network=True, network_of="", mounts=mounts, options=options)
 
 
 def unit_copy(texts: Iterable[str], service: Service, shown: Mapping[str, str], root: str, place: str) -> str:
@@ -62,7 +63,7 @@ def unit_copy(texts: Iterable[str], service: Service, shown: Mapping[str, str], 
     name = service.unit.removesuffix(".service")
     body = "\n".join(_service_section(text) for text in texts)
     body = re.sub(r"(?<!%)%n", service.unit, re.sub(r"(?<!%)%[Np]", name, body))
-    run = [f"/run/{one}" for one in shown.get("RuntimeDirectory", "").split()]
+    run = [f"/run/{folder}" for folder in shown.get("RuntimeDirectory", "").split()]
     owner = f"{shown.get('User') or 'root'}:{shown.get('Group') or ''}"
     made = [f"ExecStartPre=!/bin/sh -c 'mkdir -p {path} && chown {owner} {path}'" for path in run]
     own = [
@@ -77,7 +78,7 @@ def unit_copy(texts: Iterable[str], service: Service, shown: Mapping[str, str], 
     return "\n".join(["[Service]", *made, body, "[Service]", *own, ""])
 
 
-def inner_check(check: Check, ports: Sequence[Port]) -> Check:
+def inner_check(check: Check, ports: Sequence[Port], name: str = NAME) -> Check:
     """The check as it has to be made inside: without the ports that Podman publishes, and of the copy, not of the first
     container."""
     inside = {port.number: port.inside for port in ports}
@@ -89,9 +90,8 @@ def inner_check(check: Check, ports: Sequence[Port]) -> Check:
         port = url.port or (443 if url.scheme == "https" else 80)
         return replace(check, target=(url._replace(netloc=f"127.0.0.1:{inside.get(port, port)}").geturl(),))
     # The copy's unit notes the result of a check inside the container under its own name.
-    return replace(
-        check, target=tuple(health_file(NAME) if word.startswith(health_file("")) else word for word in check.target)
-    )
+    words = (health_file(name) if word.startswith(health_file("")) else word for word in check.target)
+    return replace(check, target=tuple("" if word.startswith("/etc/systemd/system/container-") else word for word in words))
 
 
 def _service_section(text: str) -> str:

@@ -31,7 +31,7 @@ from picluster.provision.trust.known_hosts import KnownHosts
 __all__ = ["Makers", "backup_material"]
 
 PRIVATE, PRIVATE_DIRECTORY = 0o600, 0o700
-NOT_COPIED = frozenset({"backed-up", ".gitignore", "known_hosts", "lock", "history.jsonl"})
+NOT_COPIED = frozenset({"backed-up", ".gitignore", "known_hosts", "known_hosts.old", "lock", "history.jsonl"})
 """Files that change all the time, and that nobody misses (docs/guides/nodes.md)."""
 
 
@@ -49,6 +49,8 @@ def backup_material(inventory: Inventory, path: Path, secrets: Secrets, makers: 
     """`path` is the inventory's. Empty where nothing is backed up. Raises PiclusterError."""
     if inventory.backup is None:
         return BackupMaterial()
+    from picluster.backup.paper_key import paper_key  # noqa: PLC0415  its library is slow to load
+
     place = secrets.directory / "backup"
     try:
         _make_missing(place, inventory.cluster, makers)
@@ -69,6 +71,7 @@ def backup_material(inventory: Inventory, path: Path, secrets: Secrets, makers: 
             environment=environment.encode(),
             cluster=cluster,
             host_keys=lambda node: _host_keys(secrets, node),
+            paper_key=paper_key(" ".join(words))[1],
         )
     except OSError as error:
         raise PiclusterError(f"{error.filename or place} cannot be read or written: {error.strerror}") from error
@@ -135,7 +138,10 @@ def _entries(inventory: Inventory, path: Path, secrets: Secrets) -> dict[str, Pa
 def _files(inventory: Inventory, path: Path, secrets: Secrets) -> Iterator[Path]:
     named = {path.parent / source for service in inventory.services for _, source in service.files}
     own = {path, path.with_suffix(".images.json")}
-    private = {
-        file for file in secrets.directory.rglob("*") if file.relative_to(secrets.directory).parts[0] not in NOT_COPIED
-    }
+    private = {file for entry in secrets.directory.iterdir() if entry.name not in NOT_COPIED for file in _below(entry)}
     yield from sorted(file for file in own | named | private if file.is_file())
+
+
+def _below(path: Path) -> Iterator[Path]:
+    """Also through links to folders, which `rglob` skips. Raises OSError for a folder that cannot be read."""
+    yield from (file for entry in path.iterdir() for file in _below(entry)) if path.is_dir() else (path,)

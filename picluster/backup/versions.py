@@ -193,28 +193,28 @@ def compared(content: Content, before: Sequence[Version], now_s: float) -> Conte
 
 def ordered(versions: Iterable[Version], now_s: float) -> tuple[Version, ...]:
     """The versions of one service in the order in which they were made, with their wrong dates marked."""
-    by_number = sorted(versions, key=lambda one: (one.number, one.time_s))
-    numbered = [one for one in by_number if one.number]
+    by_number = sorted(versions, key=lambda version: (version.number, version.time_s))
+    numbered = [version for version in by_number if version.number]
     # The longest run of rising dates is believed. Of two such runs the one that is not in the future, then the earlier one.
     runs: list[tuple[int, int, tuple[Version, ...]]] = [(0, 0, ())]
-    for one in numbered:
-        fitting = (run for run in runs if not run[2] or run[2][-1].time_s <= one.time_s)
+    for version in numbered:
+        fitting = (run for run in runs if not run[2] or run[2][-1].time_s <= version.time_s)
         count, past, run = max(fitting, key=lambda run: run[:2])
-        runs.append((count + 1, past + (one.time_s <= now_s + AHEAD_S), (*run, one)))
-    believed = {one.id for one in max(runs, key=lambda run: run[:2])[2]}
-    plain_s = [one.time_s for one in by_number if not one.number and one.time_s <= now_s + AHEAD_S]
+        runs.append((count + 1, past + (version.time_s <= now_s + AHEAD_S), (*run, version)))
+    believed = {version.id for version in max(runs, key=lambda run: run[:2])[2]}
+    plain_s = [version.time_s for version in by_number if not version.number and version.time_s <= now_s + AHEAD_S]
     placed, last_s = [], 0.0
-    for one in by_number:
-        wrong = one.time_s > now_s + AHEAD_S or (one.number > 0 and one.id not in believed)
-        if not one.number:
-            placed.append((0.0 if wrong else one.time_s, replace(one, wrong_date=wrong)))
+    for version in by_number:
+        wrong = version.time_s > now_s + AHEAD_S or (version.number > 0 and version.id not in believed)
+        if not version.number:
+            placed.append((0.0 if wrong else version.time_s, replace(version, wrong_date=wrong)))
             continue
         # Numbers that begin above 1 have counted versions of 0.2.0: they are not older than all of these.
-        early = numbered[0].number > 1 and bool(plain_s) and one.time_s < plain_s[0]
+        early = numbered[0].number > 1 and bool(plain_s) and version.time_s < plain_s[0]
         wrong = wrong or early
-        last_s = max(last_s, *plain_s[-1:], 0.0) if wrong else one.time_s
-        placed.append((last_s, replace(one, wrong_date=wrong)))
-    return tuple(one for _, one in sorted(placed, key=lambda pair: pair[0]))
+        last_s = max(last_s, *plain_s[-1:], 0.0) if wrong else version.time_s
+        placed.append((last_s, replace(version, wrong_date=wrong)))
+    return tuple(version for _, version in sorted(placed, key=lambda pair: pair[0]))
 
 
 def late_count(versions: Sequence[Version]) -> int:
@@ -227,12 +227,12 @@ def late_count(versions: Sequence[Version]) -> int:
 
 def protected(versions: Sequence[Version], days: int) -> set[str]:
     """Of these ordered versions, the IDs of those that stay whatever their dates say."""
-    recent = [one for one in versions[-max(days, UNDO_DAYS) :] if one.wrong_date]
+    recent = [version for version in versions[-max(days, UNDO_DAYS) :] if version.wrong_date]
     believed = [version for version in versions if not version.wrong_date]
     if len(believed) > 1 and believed[-1].time_s - believed[-2].time_s > UNDO_S:
-        recent += [one for one in believed if one.time_s >= believed[-2].time_s - UNDO_S]
+        recent += [version for version in believed if version.time_s >= believed[-2].time_s - UNDO_S]
     sound = [version for version in versions if not version.marks]
-    return {one.id for one in (*recent, *versions[-1:], *sound[-1:])}
+    return {version.id for version in (*recent, *versions[-1:], *sound[-1:])}
 
 
 def chosen(versions: Iterable[Version], service: str, until_s: float | None = None) -> Version:
@@ -240,9 +240,9 @@ def chosen(versions: Iterable[Version], service: str, until_s: float | None = No
     own = [version for version in versions if version.service == service]
     fitting = own
     if until_s is not None:
-        named = [one for one in own if 0 <= until_s - one.time_s < 2e-3]  # as the controller names one
-        earlier = [one for one in own if one.time_s <= until_s]
-        fitting = named or [one for one in earlier if not one.wrong_date] or earlier
+        named = [version for version in own if 0 <= until_s - version.time_s < 2e-3]  # as the controller names one
+        earlier = [version for version in own if version.time_s <= until_s]
+        fitting = named or [version for version in earlier if not version.wrong_date] or earlier
     if fitting:
         return fitting[-1]
     if not own:
@@ -269,10 +269,12 @@ def newest_record(records: Mapping[str, Record], now_s: float, holders: Collecti
         return time_s if time_s <= now_s + AHEAD_S else 0.0
 
     all_records = [*records.values()] or [Record()]
-    backed_up_s = max(past(one.backed_up_s) for one in all_records)
-    failed = [one for node, one in records.items() if one.failure and (node in holders or one.failed_s >= backed_up_s)]
-    latest = max(failed, key=lambda one: past(one.failed_s), default=Record())
-    rehearsed = max(all_records, key=lambda one: (past(one.rehearsed_s), one.rehearsed_s))
-    backed_up_s = backed_up_s or max(one.backed_up_s for one in all_records)
+    backed_up_s = max(past(record.backed_up_s) for record in all_records)
+    failed = [
+        record for node, record in records.items() if record.failure and (node in holders or record.failed_s >= backed_up_s)
+    ]
+    latest = max(failed, key=lambda record: past(record.failed_s), default=Record())
+    rehearsed = max(all_records, key=lambda record: (past(record.rehearsed_s), record.rehearsed_s))
+    backed_up_s = backed_up_s or max(record.backed_up_s for record in all_records)
     doubts = max(all_records, key=lambda record: past(record.backed_up_s)).doubts
     return replace(rehearsed, backed_up_s=backed_up_s, failed_s=latest.failed_s, failure=latest.failure, doubts=doubts)

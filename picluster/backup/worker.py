@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -11,6 +11,7 @@ from pathlib import Path
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.companion.workers import Part, Worker
 from picluster.agent.configuration import Place
+from picluster.agent.requests import BackupMade
 from picluster.backup.places import backed_up
 from picluster.core.model.backup import SHARED_RECORDS
 from picluster.errors import ControlError
@@ -31,14 +32,14 @@ def report_backups(
         watch.rest(PERIOD_S)
 
 
-def _requests(services: Sequence[str], path: Path, now_s: float, places: Sequence[str] = ()) -> Iterator[Mapping[str, str]]:
+def _requests(services: Sequence[str], path: Path, now_s: float, places: Sequence[str] = ()) -> Iterator[BackupMade]:
     """A record that is dated in the future is left out: the clock is wrong now, or was wrong then. A damaged or vanished
     repository counts as a failure that no later backup makes up for."""
     from picluster.backup.system.node_files import Records  # noqa: PLC0415  only nodes that make backups need it
     from picluster.backup.versions import AHEAD_S, ALSO, Record  # noqa: PLC0415
 
-    def age(time_s: float) -> str:
-        return str(max(0, round(now_s - time_s)))
+    def age(time_s: float) -> int:
+        return max(0, round(now_s - time_s))
 
     records = Records(path).all()
     is_damaged = any(noted.damage for place, noted in Records(path).places().items() if place in places)
@@ -47,9 +48,9 @@ def _requests(services: Sequence[str], path: Path, now_s: float, places: Sequenc
         second = records.get(service + ALSO, Record()) if len(places) > 1 else Record()
         failed_s = [now_s] if is_damaged else [noted.failed_s for noted in (record, second) if noted.failure]
         if failed_s or record.backed_up_s <= now_s + AHEAD_S:
-            made = age(record.backed_up_s) if 0 < record.backed_up_s <= now_s + AHEAD_S else ""
-            failed = age(max(failed_s)) if failed_s else ""
-            yield {"do": "backup-made", "service": service, "age_s": made, "failure_age_s": failed}
+            made = age(record.backed_up_s) if 0 < record.backed_up_s <= now_s + AHEAD_S else None
+            failed = age(max(failed_s)) if failed_s else None
+            yield BackupMade(service, made, failed)
 
 
 def threads(place: Place, watch: AgentClient) -> Iterator[Part]:

@@ -82,8 +82,8 @@ class Catalogue:
         found = [
             _release(entry, self.source) for entry in self.images if recipe.lists(_text_or_none(entry.get("url")) or "")
         ]
-        young = [one for one in found if recipe.since is None or one.date >= recipe.since]
-        return sorted(young, key=lambda one: (one.date, one.url), reverse=True)
+        young = [release for release in found if recipe.since is None or release.date >= recipe.since]
+        return sorted(young, key=lambda release: (release.date, release.url), reverse=True)
 
 
 def read_list(data: bytes, source: str) -> Catalogue:
@@ -157,7 +157,7 @@ def _elsewhere(recipe: Recipe, first: Catalogue, get: Get) -> list[Release]:
     asked, waiting = {first.source}, [first]
     while waiting:
         listed = waiting.pop(0)
-        for address in sorted(listed.others, key=lambda one: _host(one) != home):
+        for address in sorted(listed.others, key=lambda other: _host(other) != home):
             if address in asked or len(asked) > MOST_LISTS:
                 continue
             try:

@@ -8,20 +8,25 @@ Exit codes: 0 done (or healthy), 1 failed (or degraded), 2 down, or used wrongly
 from __future__ import annotations
 
 import argparse
+import atexit
+import gc
 import importlib
 import importlib.util
 import os
 import re
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from functools import partial
+from itertools import takewhile
 from typing import Protocol
 
 from picluster import __version__
 from picluster.cli.systems import NODE_LIBRARIES, refusal
-from picluster.cli.verbs import ANOTHER_WORD, GROUPS, VERBS, module_of
+from picluster.cli.verbs import ANOTHER_WORD, EVERYDAY, GROUPS, VERBS, module_of, only_looks
+from picluster.core.console.parts import Part, described, part_help
 from picluster.core.portable.console import prepare_output
 from picluster.core.portable.host import WINDOWS, drop_closed_folders
-from picluster.errors import PiclusterError
+from picluster.errors import InventoryError, PiclusterError
 
 PAGE = re.compile(r"docs/(?:[a-z]+/)?([a-z-]+)\.md|(hardware)\.md")
 
@@ -45,8 +50,16 @@ class Verb(Protocol):
 
 
 def load(verb: str) -> Verb:
-    module: Verb = importlib.import_module(module_of(verb))
+    gc.disable()  # modules bring many objects, and almost no garbage
+    try:
+        module: Verb = importlib.import_module(module_of(verb))
+    finally:
+        gc.enable()
     return module
+
+
+def parts_of(verb: str) -> Mapping[str, Part]:
+    return {} if refusal(verb) else getattr(load(verb), "VERB_PARTS", {})
 
 
 def parser_of(verb: str) -> argparse.ArgumentParser:
@@ -55,7 +68,7 @@ def parser_of(verb: str) -> argparse.ArgumentParser:
     module = load(verb)
     parser = argparse.ArgumentParser(
         prog=f"picluster {verb}",
-        description=readable(sys.modules[module_of(verb)].__doc__ or ""),
+        description=readable(described(verb, module.__doc__ or "", parts_of(verb))),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     module.add_arguments(parser)
@@ -65,10 +78,12 @@ def parser_of(verb: str) -> argparse.ArgumentParser:
 def main(arguments: Sequence[str] | None = None) -> int:
     words = list(sys.argv[1:] if arguments is None else arguments)
     program = " ".join(["picluster", *[word for word in words[:1] if word in VERBS]])
+    if arguments is None:
+        atexit.register(gc.freeze)  # or Python would search all objects for garbage, several times, before it ends
     prepare_output()
     drop_closed_folders()
     try:
-        code = obey(words)
+        code = dispatch(words)
         if sys.stdout is not None:
             sys.stdout.flush()
     except PiclusterError as error:
@@ -104,12 +119,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return code
 
 
-def obey(words: Sequence[str]) -> int:
+def dispatch(words: Sequence[str]) -> int:
     """Run the command line; returns the exit code."""
     if words[:1] == ["help"] and len(words) > 1:
-        words = [words[1], "--help"]
+        words = [*words[1:], "--help"]
+    if set(words) in ({"all", "--help"}, {"--all", "--help"}):
+        print(all_verbs())
+        return 0
     if not words or words[0] in ("-h", "--help", "help"):
-        print(overview())
+        print(overview() if sys.stdout is not None and sys.stdout.isatty() else all_verbs())
         return 0 if words else 2
     if words[0] in ("--version", "version"):
         print(f"picluster {__version__}")
@@ -120,11 +138,32 @@ def obey(words: Sequence[str]) -> int:
         return 2
     if (why_not := refusal(verb)) and not {"-h", "--help"} & set(words):
         raise PiclusterError(why_not)
+    parser, parts = parser_of(verb), parts_of(verb)
+    own = list(takewhile("--".__ne__, words[1:]))
+    if parts and {"-h", "--help"} & set(own):
+        name = next((word for word in own if word in parts), "")
+        print(readable(part_help(parser, name, parts[name])), end="")
+        return 0
     try:
-        parsed = parser_of(verb).parse_args(words[1:])
+        # An option may stand between a part and its name. Python before 3.12 cannot combine that with `--`.
+        parsed = parser.parse_intermixed_args(own) if parts and "--" not in words else parser.parse_args(words[1:])
     except SystemExit as stop:  # argparse has printed its help or its error
         return stop.code if isinstance(stop.code, int) else 2
-    return load(verb).run(parsed)
+    if not only_looks(verb, vars(parsed)):
+        return load(verb).run(parsed)
+    from picluster.inventory.files import tolerating_mistakes  # noqa: PLC0415  the agent has to start quickly
+
+    with tolerating_mistakes(partial(warn_once, set())):
+        return load(verb).run(parsed)
+
+
+def warn_once(warned: set[str], error: InventoryError) -> None:
+    if str(error) not in warned:
+        warned.add(str(error))
+        print(
+            f"{readable(str(error))}\n! continuing without the wrong lines, so something may be missing below",
+            file=sys.stderr,
+        )
 
 
 def forget_output() -> None:
@@ -133,6 +172,22 @@ def forget_output() -> None:
 
 
 def overview() -> str:
+    """Fits a terminal of 80 columns and 24 lines. A pipe gets all verbs instead, since scripts read them from there."""
+    width = max(map(len, EVERYDAY))
+    return "\n".join(
+        [
+            "usage: picluster VERB …   (picluster VERB --help)",
+            "",
+            "Keeps containers and Docker Compose apps running when a Raspberry Pi dies.",
+            "",
+            *(f"  {verb:<{width}}  {text}" for verb, text in EVERYDAY.items()),
+            "",
+            f"All {len(VERBS)} verbs: picluster help all      The manual: picluster docs",
+        ]
+    )
+
+
+def all_verbs() -> str:
     width = max(map(len, VERBS))
     lines = ["usage: picluster VERB …   (picluster VERB --help)"]
     for verb, text in VERBS.items():
@@ -149,8 +204,8 @@ def meant(word: str) -> str:
     near = [ANOTHER_WORD[word]] if word in ANOTHER_WORD else difflib.get_close_matches(word, VERBS, 3)
     near = near or [verb for verb in VERBS if len(word) > 1 and verb.startswith(word)]
     if near:
-        return f"Did you mean {' or '.join(f'picluster {verb}' for verb in near)}? All verbs: picluster --help"
-    return f"The verbs are:\n\n{overview()}"
+        return f"Did you mean {' or '.join(f'picluster {verb}' for verb in near)}? All verbs: picluster help all"
+    return f"The verbs are:\n\n{all_verbs()}"
 
 
 def readable(text: str) -> str:

@@ -15,7 +15,6 @@ LIMITED = {
     "replicator": (LINUX, ON_NODES),
     "notifier": (LINUX, "`picluster notify add` installs it on the Pis"),
     "reload": (UNIX, "it is for a node, so run: picluster run --root -- picluster reload"),
-    "volumes": (LINUX, "it is for a node, so run: picluster run --root -- picluster volumes"),
     "demo": (UNIX, "run it in WSL (`wsl --install`), where it needs no Pi and no network"),
     "lab": (LINUX, "run it in a virtual machine with Debian"),
     "spread": (UNIX, "run it in WSL, or on a Pi as the controller"),

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-__all__ = ["ANOTHER_WORD", "GROUPS", "VERBS", "module_of"]
+from collections.abc import Mapping
+
+__all__ = ["ANOTHER_WORD", "EVERYDAY", "GROUPS", "VERBS", "module_of", "only_looks"]
 
 VERBS = {
     "demo": "run virtual Pis on this machine: pull a plug, and watch the address move",
@@ -13,20 +15,21 @@ VERBS = {
     "image": "download system images and write SD cards",
     "up": "set up all nodes as the inventory says; shows the plan first",
     "notify": "get a message on your phone when something fails",
-    "status": "show a running cluster's state; exit code 0 healthy, 1 degraded, 2 down",
-    "services": "add apps from Docker Compose files, and services; where they run; stop, start, logs, exec, remove",
+    "services": "add, list, update and remove containers, Compose apps and other services",
     "edit": "edit a file in a service's volume, on whichever node has the data",
-    "volumes": "show the volumes on this node and the age of their copies",
+    "volumes": "show the volumes and the age of their copies",
     "certificates": "list the certificates of your sites; write the root certificate for phones",
     "vpn": "list, add or remove the devices that may connect from outside",
     "backup": "back up the data of services, and list the versions",
     "restore": "restore a service's data from a backup",
+    "recover": "bring the cluster back after Pis, cards or this computer were lost",
     "rehearse": "test a restore without touching the running service",
+    "status": "show a running cluster's state; exit code 0 healthy, 1 degraded, 2 down",
     "watch": "show the live dashboard of a running cluster",
     "events": "show the events of all agents, sorted by time",
     "availability": "show the availability of the floating addresses: outages, moves, holders",
     "doctor": "find problems on nodes and in the network, with their fixes",
-    "logs": "show the agents' logs, of all nodes or some",
+    "logs": "show the log of an app or service, or those of the agents",
     "lights": "explain the status LEDs, or show how each board is lit",
     "identify": "make a board's LEDs blink so that you can find it",
     "move": "move a floating address to another node",
@@ -59,13 +62,31 @@ VERBS = {
     "simulate": "test the failover rules under seeded faults",
 }
 """The verbs with their help lines."""
+EVERYDAY = {
+    "demo": "try it on virtual Pis: pull a plug, and watch",
+    "new": "create a cluster",
+    "image": "write an SD card",
+    "services": "add, update and remove containers and Compose apps",
+    "up": "set up the Pis, or apply your changes; shows the plan first",
+    "notify": "get a message on your phone when something fails",
+    "drill": "crash a Pi on purpose, and measure the outage",
+    "status": "show whether all is well; `watch` is the live dashboard",
+    "logs": "show the log of an app or a Pi",
+    "doctor": "find problems and their fixes; --report for a bug report",
+    "backup": "back up the data of your apps",
+    "restore": "restore an app's data from a backup",
+    "recover": "get everything back after Pis or this computer were lost",
+    "system-update": "install Debian's updates, one Pi at a time",
+    "node": "add, remove or replace a Pi",
+}
+"""The verbs of `picluster --help`, which has to fit one screen."""
 PACKAGES = {
     "agent": ("agent", "companion", "reload"),
     "backup": ("backup", "restore", "rehearse"),
     "cards": ("image",),
     "controller": (
         *("new", "up", "upgrade", "node", "key", "reset", "inventory", "tune", "move", "standby", "active"),
-        "vpn",
+        *("vpn", "recover"),
     ),
     "dashboard": ("status", "watch"),
     "discovery": ("discover",),
@@ -73,11 +94,11 @@ PACKAGES = {
     "jobs": ("spread",),
     "lab": ("demo", "lab", "simulate"),
     "lights": ("lights", "identify"),
-    "monitoring": ("doctor", "events", "availability", "logs"),
+    "monitoring": ("doctor", "events", "availability"),
     "notifications": ("notify", "notifier"),
     "power": ("power", "reboot", "shutdown", "drill", "system-update"),
     "provision": ("run", "ssh", "forget-host"),
-    "services": ("services", "edit", "maintenance", "executor"),
+    "services": ("services", "logs", "edit", "maintenance", "executor"),
     "sites": ("certificates",),
     "volumes": ("volumes", "replicator"),
 }
@@ -85,6 +106,7 @@ PACKAGES = {
 GROUPS = {
     "demo": "Try it without a Pi",
     "new": "Set up",
+    "services": "Apps and their data",
     "status": "Inspect",
     "move": "Operate",
     "upgrade": "Change the cluster",
@@ -124,6 +146,16 @@ ANOTHER_WORD = {
     "notifications": "notify",
 }
 """Names that other programs use for these verbs."""
+
+
+def only_looks(verb: str, arguments: Mapping[str, object]) -> bool:
+    """Whether the command only shows a running cluster, so that a mistake in the inventory must not stop it."""
+    if verb in ("services", "notify", "vpn", "volumes"):
+        return arguments.get("do") in (None, "logs", "show")
+    looking = ("status", "watch", "logs", "events", "availability", "discover", "ssh")
+    if verb == "doctor":
+        return not arguments["report"]  # which has to know the secrets of all apps, to leave them out
+    return verb in looking or (verb, True) in (("backup", arguments.get("list")), ("drill", arguments.get("history")))
 
 
 def module_of(verb: str) -> str:

@@ -17,7 +17,7 @@ from picluster.core.model.inventory import FloatingAddress, IPAddress
 from picluster.core.model.local_network import NetworkInterface
 from picluster.core.model.messages import TcpClient
 from picluster.core.model.services import MaintenanceOrder, ServiceOrder
-from picluster.core.model.sighting import Sighting
+from picluster.core.model.sighting import DiscoveredAgent
 from picluster.core.signal_orders import Order
 
 EVERYTHING: Collection[int] = range(1 << 20)
@@ -58,7 +58,7 @@ class Beacon(Protocol):
         """Readable when `sightings` has something."""
         ...
 
-    def sightings(self) -> list[Sighting]: ...
+    def sightings(self) -> list[DiscoveredAgent]: ...
 
     def close(self) -> None:
         """Withdraw the mDNS announcement; takes at most half a second."""

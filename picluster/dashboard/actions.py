@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView
+from picluster.core.texts.amounts import listed
 from picluster.core.texts.services import told_refusal
-from picluster.core.texts.survival import listed
 from picluster.core.texts.workloads import Workload, workloads
 from picluster.dashboard.navigation import row_key
 from picluster.dashboard.panels.footer import Key
@@ -144,7 +144,7 @@ class ClusterActions:
             self._answer(key, self._question)
             return
         if self.command is not None and self._its_question:
-            self._tell(key, self.command)
+            self._emit(key, self.command)
             return
         if self.busy:
             self._say(f"picluster {' '.join(self._words)} is still running")
@@ -181,7 +181,7 @@ class ClusterActions:
         else:
             self._say("nothing was done")
 
-    def _tell(self, key: str, command: ChildCommand) -> None:
+    def _emit(self, key: str, command: ChildCommand) -> None:
         """A key of the answer to the command's question; Esc sends an empty answer."""
         if key not in {"enter", "escape"}:
             self._typed = _with_key(self._typed, key)
@@ -255,7 +255,11 @@ def _move(node: NodeView, snapshot: ClusterSnapshot) -> Confirmation | str:
     def words(floating: FloatingView) -> Words:
         return "move", floating.name, "--to", node.name
 
-    could = [one for one in snapshot.addresses if node.name in one.candidates and one.holder not in (None, node.name)]
+    could = [
+        floating
+        for floating in snapshot.addresses
+        if node.name in floating.candidates and floating.holder not in (None, node.name)
+    ]
     if not could and node.holds:
         return f"{node.name} holds {' and '.join(node.holds)} already"
     if not could:
@@ -263,9 +267,11 @@ def _move(node: NodeView, snapshot: ClusterSnapshot) -> Confirmation | str:
     if len(could) == 1:
         [one] = could
         return Confirmation(f"move {one.name} from {one.holder} to {node.name}?  y/n", {"y": words(one)})
-    choices = {str(number): one for number, one in enumerate(could[:9], 1)}
-    menu = "  ".join(f"{key} {one.name}" for key, one in choices.items())
-    return Confirmation(f"move what to {node.name}?  {menu}  Esc", {key: words(one) for key, one in choices.items()})
+    choices = {str(number): floating for number, floating in enumerate(could[:9], 1)}
+    menu = "  ".join(f"{key} {floating.name}" for key, floating in choices.items())
+    return Confirmation(
+        f"move what to {node.name}?  {menu}  Esc", {key: words(floating) for key, floating in choices.items()}
+    )
 
 
 def _identify(node: NodeView, _snapshot: ClusterSnapshot) -> Confirmation | str:
@@ -274,7 +280,7 @@ def _identify(node: NodeView, _snapshot: ClusterSnapshot) -> Confirmation | str:
 
 def _drill(node: NodeView, snapshot: ClusterSnapshot) -> Confirmation | str:
     if not node.holds:
-        holders = " or ".join(one.name for one in snapshot.nodes if one.holds) or "none, since no node holds an address"
+        holders = " or ".join(node.name for node in snapshot.nodes if node.holds) or "none, since no node holds an address"
         return f"a drill cuts a holder, and {node.name} holds no address: choose {holders}"
     text = f"a drill cuts {node.name} as if its plug was pulled. Type its name to start:"
     return Confirmation(text, {"enter": ("drill", "--address", node.holds[0], "--yes")}, node.name)

@@ -72,7 +72,9 @@ def _line_markup(line: Line, row: int) -> Iterator[str]:
             colour, background = background, colour
         if background != THEME.background_color:
             yield f'<rect x="{left}" y="{top}" width="{width}" height="{CELL_HEIGHT}" fill="{background.hex}"/>'
-        look = f'fill="{colour.hex}"' + ' font-weight="bold"' * bool(style.bold) + ' opacity=".6"' * bool(style.dim)
+        look = (
+            f'fill="{colour.hex}"' + (' font-weight="bold"' if style.bold else "") + (' opacity=".6"' if style.dim else "")
+        )
         for phrase in PHRASE.finditer(segment.text):
             x, length = left + cell_len(segment.text[: phrase.start()]) * CELL_WIDTH, cell_len(phrase[0]) * CELL_WIDTH
             yield f'<text x="{x}" y="{top + BASELINE}" textLength="{length}" {look}>{escape(phrase[0])}</text>'

@@ -36,7 +36,6 @@ from picluster.dashboard.panels import (
 from picluster.dashboard.panels.footer import Key, help_page, key_line
 from picluster.dashboard.panels.node_detail import inspection
 from picluster.dashboard.panels.service_detail import service_page
-from picluster.features import parts
 from picluster.provision.nodes import command_output
 
 TWO_COLUMNS = 140
@@ -145,7 +144,7 @@ def _last_line(view: View, frame: Frame) -> Line:
 def natural_height(snapshot: ClusterSnapshot, width: int) -> int:
     """The height that shows everything in one column, without the line of keys."""
     frame = Frame(width)
-    wanted = [panel.heights(snapshot, frame)[-1] for panel in _with_features(PRINTED)]
+    wanted = [panel.heights(snapshot, frame)[-1] for panel in PRINTED]
     return 1 + trouble.PANEL.heights(snapshot, frame)[-1] + sum(wanted) + sum(height > 0 for height in wanted)
 
 
@@ -153,7 +152,7 @@ def _beside(ours: list[Line], left: Frame, theirs: list[Line], right: Frame) -> 
     height = max(len(ours), len(theirs))
     ours = ours + [left.blank()] * (height - len(ours))
     theirs = theirs + [right.blank()] * (height - len(theirs))
-    return [[*one, *other] for one, other in zip(ours, theirs, strict=True)]
+    return [[*left, *other] for left, other in zip(ours, theirs, strict=True)]
 
 
 def _draw_bottom(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
@@ -166,16 +165,10 @@ def _draw_bottom(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[L
 BOTTOM = Panel(_draw_bottom, lambda _snapshot, _frame: (2, 4, 6, 8, 12, 12, 12, 200))
 
 
-def _with_features(panels: Sequence[Panel]) -> Sequence[Panel]:
-    """The panels with those of features, below the services and the nodes."""
-    return (*panels[:2], *parts("panel", Panel), *panels[2:]) if panels[0] is services.PANEL else panels
-
-
 def _stack(
     snapshot: ClusterSnapshot, frame: Frame, height: int, panels: Sequence[Panel], *, airy: bool = True
 ) -> list[Line]:
     """The panels below each other, in at most so many lines. `airy`: with blank lines between them, if there is room."""
-    panels = _with_features(panels)
     shares, gaps = _shares([panel.heights(snapshot, frame) for panel in panels], height, airy=airy)
     drawn: list[Line] = []
     for panel, share in zip(panels, shares, strict=True):

@@ -24,7 +24,7 @@ from dataclasses import dataclass
 
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import IPAddress, Role
-from picluster.core.model.sighting import Sighting
+from picluster.core.model.sighting import DiscoveredAgent
 
 SERVICE_TYPE = "_picluster._udp.local."
 MOST_ADDRESSES = 8
@@ -108,7 +108,7 @@ def decode_text(data: bytes) -> dict[str, str] | None:
     return pairs
 
 
-def read(text: bytes, port: int, hosts: Iterable[str], *, loopback: bool = False) -> Sighting | None:
+def read(text: bytes, port: int, hosts: Iterable[str], *, loopback: bool = False) -> DiscoveredAgent | None:
     """The sighting that a service's records describe, or None where they are not an agent's.
 
     `text` is the TXT record's data, `port` comes from SRV, `hosts` are the addresses of A and AAAA, link-local ones with
@@ -123,7 +123,7 @@ def read(text: bytes, port: int, hosts: Iterable[str], *, loopback: bool = False
     names = _NAME.fullmatch(node) and _NAME.fullmatch(cluster)
     if not names or role is None or not _VERSION.fullmatch(version) or not _RUN.fullmatch(run):
         return None
-    return Sighting(node, cluster, role, version, endpoints, incarnation=int(run, 16))
+    return DiscoveredAgent(node, cluster, role, version, endpoints, incarnation=int(run, 16))
 
 
 def is_instance(name: str) -> bool:

@@ -17,7 +17,7 @@ from typing import TypeVar
 
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
-from picluster.core.model.sighting import Sighting
+from picluster.core.model.sighting import DiscoveredAgent
 
 FORGET_NS = 600 * 1_000_000_000
 """Nanoseconds. Running agents are sighted about every two minutes, so five sightings in a row may be missed."""
@@ -37,7 +37,7 @@ Value = TypeVar("Value")
 class _Run:
     """One run of an agent: its latest sighting, and the numbers of its first and its latest one in the order of all."""
 
-    sighting: Sighting
+    sighting: DiscoveredAgent
     first: int
     latest: int
     at_ns: int
@@ -65,7 +65,7 @@ class SightingTable:
         self._nodes = frozenset(nodes)
         self._runs = {node: runs for node, runs in self._runs.items() if node in self._nodes}
 
-    def observe(self, sighting: Sighting, now_ns: int) -> None:
+    def observe(self, sighting: DiscoveredAgent, now_ns: int) -> None:
         """Add a sighting or a goodbye."""
         self._count += 1
         if sighting.cluster != self._cluster:
@@ -82,7 +82,7 @@ class SightingTable:
         endpoints = chain.from_iterable(run.sighting.endpoints for run in self._fresh(self._runs.get(node, {}), now_ns))
         return tuple(islice(dict.fromkeys(endpoints), MOST_HINTS))
 
-    def observers(self, now_ns: int) -> tuple[Sighting, ...]:
+    def observers(self, now_ns: int) -> tuple[DiscoveredAgent, ...]:
         """Observers, such as dashboards, at most eight, the one sighted last first."""
         return tuple(run.sighting for run in self._fresh(self._observers, now_ns))
 
@@ -113,7 +113,7 @@ class SightingTable:
             latest = max(latest, run.latest)
         return False
 
-    def _remember(self, runs: dict[int, _Run], sighting: Sighting, now_ns: int, most: int) -> None:
+    def _remember(self, runs: dict[int, _Run], sighting: DiscoveredAgent, now_ns: int, most: int) -> None:
         known = runs.pop(sighting.incarnation, None)
         if not sighting.endpoints:
             return
@@ -122,7 +122,7 @@ class SightingTable:
         _drop_oldest(runs, most)
 
     @staticmethod
-    def _note(names: dict[str, int], name: str, sighting: Sighting, now_ns: int, most: int) -> None:
+    def _note(names: dict[str, int], name: str, sighting: DiscoveredAgent, now_ns: int, most: int) -> None:
         names.pop(name, None)
         if sighting.endpoints:
             names[name] = now_ns

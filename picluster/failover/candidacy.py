@@ -12,7 +12,7 @@ from picluster.failover import event_text
 from picluster.failover.ballot import GATEWAY, NEVER_NS, Ballot, SentClaim
 from picluster.failover.candidacy_context import CandidacyContext
 from picluster.failover.claims import Claims
-from picluster.failover.effects import Prepare, Probe, Tell
+from picluster.failover.effects import Emit, Prepare, Probe
 from picluster.failover.lease import Lease
 from picluster.failover.leaving import Leaving
 from picluster.failover.phase import Phase, check_transition
@@ -313,7 +313,7 @@ class Candidacy:
     def foreign_claim(self, now_ns: int, mac: str) -> None:
         """A machine outside the cluster says that the address is its own."""
         if self.phase is Phase.PROBING:
-            self._member.do(Tell(event_text.in_use(self.floating, mac)))
+            self._member.do(Emit(event_text.in_use(self.floating, mac)))
             self._in_use_until_ns = now_ns + FOREIGN_PAUSE_NS
             self._watch(self._in_use_until_ns)
         elif self.phase is Phase.HOLDING:

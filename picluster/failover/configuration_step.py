@@ -1,4 +1,8 @@
-"""Which configuration may follow another while agents hold leases: safety rule 3 of this package."""
+"""Which configuration may follow another while agents hold leases: safety rule 3 of this package.
+
+`picluster recover` gives silent nodes up without their votes. It marks that by a leap of the epoch, which no node can miss
+in single steps. The leap goes to the time of day, so of two recoveries the later one counts, whichever controller made it.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,21 @@ from picluster.core.model.inventory import Configuration
 from picluster.errors import TransitionError
 from picluster.failover.ballot import GATEWAY
 
-__all__ = ["check_step"]
+__all__ = ["RECOVERY_LEAP", "check_step", "recovered_epoch", "supersedes"]
+
+RECOVERY_LEAP = 100
+LATEST_RECOVERY_S = 4_000_000_000
+"""An epoch has 32 bits, whatever a wrong clock says."""
+
+
+def recovered_epoch(epoch: int, now_s: float) -> int:
+    """The epoch of a recovery, at `now_s` seconds since 1970."""
+    return max(epoch + 2 * RECOVERY_LEAP, min(int(now_s), LATEST_RECOVERY_S))
+
+
+def supersedes(newer: int, older: int) -> bool:
+    """Whether a recovery lies between these epochs."""
+    return newer >= older + RECOVERY_LEAP
 
 
 def check_step(old: Configuration, new: Configuration) -> None:

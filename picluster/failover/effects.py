@@ -120,7 +120,7 @@ class RememberTerm:
 
 
 @dataclass(frozen=True, slots=True)
-class Tell:
+class Emit:
     """Report an event to users."""
 
     event: Event
@@ -140,5 +140,5 @@ Effect = (
     | Probe
     | AskGateway
     | RememberTerm
-    | Tell
+    | Emit
 )

@@ -18,7 +18,7 @@ from typing import Protocol
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import Configuration, FloatingAddress
 from picluster.core.model.messages import Dead, FencingMessage, Refusal, RefusalReason, Unheard
-from picluster.failover.effects import Effect, Send, Tell
+from picluster.failover.effects import Effect, Emit, Send
 from picluster.failover.voter import Holder
 
 __all__ = ["FencedNode", "Fencing"]
@@ -99,9 +99,9 @@ class Fencing:
             return
         if not silent:
             text = f"{node} still sends heartbeats, though its outlet is off: is it connected to another outlet?"
-            self._tell(EventKind.FENCED, Severity.BAD, node, text, "still heard")
+            self._emit(EventKind.FENCED, Severity.BAD, node, text, "still heard")
             return
-        self._tell(EventKind.FENCED, Severity.WARNING, node, f"{node} has no power: its leases are void", "off")
+        self._emit(EventKind.FENCED, Severity.WARNING, node, f"{node} has no power: its leases are void", "off")
         names = {*self._ward.configuration.voters, *self._rivals(now_ns, holder)} - {self._ward.me.node, node}
         for name in sorted(names):
             self._ward.do(Send(name, Dead(holder.node, holder.incarnation)))
@@ -124,7 +124,7 @@ class Fencing:
         if me in rivals and self._is_due(now_ns, node, rivals[me]):
             self._ordered[node] = (holder, now_ns)
             text = f"{node} holds an address and is silent: switching off its power"
-            self._tell(EventKind.FENCING, Severity.WARNING, node, text, "silent")
+            self._emit(EventKind.FENCING, Severity.WARNING, node, text, "silent")
 
     def _rivals(self, now_ns: int, holder: Holder) -> dict[str, int]:
         """The nodes that could take over that holder's addresses, and how many candidates are before each."""
@@ -159,5 +159,5 @@ class Fencing:
         self._dead[holder.node] = (holder, now_ns)
         self._ward.forget_dead_holder(now_ns, holder)
 
-    def _tell(self, kind: EventKind, severity: Severity, node: str, text: str, reason: str) -> None:
-        self._ward.do(Tell(Event(kind, severity, text, node=node, reason=reason)))
+    def _emit(self, kind: EventKind, severity: Severity, node: str, text: str, reason: str) -> None:
+        self._ward.do(Emit(Event(kind, severity, text, node=node, reason=reason)))

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from picluster.core.model.messages import unable_note
+from picluster.core.conditions.notes import unable_note
 
 __all__ = ["Fitness"]
 

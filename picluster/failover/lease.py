@@ -13,7 +13,7 @@ from picluster.failover.announcement_schedule import Announcements
 from picluster.failover.ballot import NEVER_NS
 from picluster.failover.candidacy_context import CandidacyContext
 from picluster.failover.claims import Claims
-from picluster.failover.effects import Announce, Hold, Tell
+from picluster.failover.effects import Announce, Emit, Hold
 from picluster.failover.previous_holder import PreviousHolder
 from picluster.failover.renewal_schedule import OTHERS_EVERY, committee
 from picluster.failover.retry_limits import CONFLICT_PAUSE_NS
@@ -30,6 +30,7 @@ class Lease:
         """0 while this node does not hold the address."""
         self.taken_ns = 0
         """When this node began to hold it."""
+        self.is_renewed = False
         self.announcements = Announcements()
         self._member = member
         self._last = last
@@ -57,7 +58,7 @@ class Lease:
     def begin(self, now_ns: int, end_ns: int) -> None:
         """A majority has granted it: take the address."""
         member, last, self.end_ns = self._member, self._last, end_ns
-        self.taken_ns = now_ns
+        self.taken_ns, self.is_renewed = now_ns, False
         self._previous, last.name = last.name, member.me.node
         last.holder = None
         self._outage_ns = now_ns - last.heard_ns if self._previous else 0
@@ -66,12 +67,12 @@ class Lease:
         self.announcements.begin(now_ns)
         member.do(Hold(self.floating.name, end_ns))
         self._announce(now_ns)
-        member.do(Tell(event_text.taken(self.floating, self._previous, last.outage_cause, self._outage_ns)))
+        member.do(Emit(event_text.taken(self.floating, self._previous, last.outage_cause, self._outage_ns)))
         self._end_retries()
 
     def extend(self, now_ns: int, end_ns: int) -> None:
         """A majority has granted it for longer."""
-        left_ns, self.end_ns = self.end_ns - now_ns, end_ns
+        left_ns, self.end_ns, self.is_renewed = self.end_ns - now_ns, end_ns, True
         self._member.do(Hold(self.floating.name, end_ns))
         self._adapt_term(now_ns, left_ns)
         self._end_retries()
@@ -89,14 +90,14 @@ class Lease:
         """A machine outside the cluster says that the address is its own."""
         if now_ns >= self._conflict_ns:
             self._conflict_ns = now_ns + CONFLICT_PAUSE_NS
-            self._member.do(Tell(event_text.conflict(self.floating, mac)))
+            self._member.do(Emit(event_text.conflict(self.floating, mac)))
             self._member.do(Announce(self.floating.name, self.end_ns))
 
     def restore(self) -> None:
         """Something else took the address off its interface, though the lease holds: put it back."""
         self._member.do(Hold(self.floating.name, self.end_ns))
         self._member.do(Announce(self.floating.name, self.end_ns))
-        self._member.do(Tell(event_text.restored(self.floating)))
+        self._member.do(Emit(event_text.restored(self.floating)))
 
     # ── inside ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -129,7 +130,7 @@ class Lease:
         """A renewal has come, with so much left of the lease."""
         claims, configuration, lease_ns = self._claims, self._member.configuration, self._claims.timing.lease_ns
         if claims.term.renewed(now_ns, lease_ns, left_ns, claims.timing.renewal_ns) and not configuration.tie_breaker:
-            self._member.do(Tell(event_text.other_term(self.floating, claims.term_ns, lease_ns)))
+            self._member.do(Emit(event_text.other_term(self.floating, claims.term_ns, lease_ns)))
             # Voters write a longer term down before they grant it: a question has them do so in time.
             claims.send(now_ns, list(configuration.voters), ask=True)
 

@@ -13,7 +13,7 @@ from picluster.core.model.inventory import Configuration
 from picluster.core.model.timing import LONGEST_LEASE_MS, STOPPING_MS
 from picluster.core.units import NS_PER_MS
 
-__all__ = ["Term", "longest_lease_ms"]
+__all__ = ["LONGEST_NS", "Term", "longest_lease_ms"]
 
 LONGEST_NS = 2_000_000_000
 """No lease of an address without such a service is lengthened beyond this."""
@@ -27,7 +27,7 @@ CALM_NS = 60_000_000_000
 
 def longest_lease_ms(configuration: Configuration) -> int:
     """The longest that any address may have, even for a while."""
-    leases = [((one.timing or configuration.timing).lease_ns, one.once) for one in configuration.addresses]
+    leases = [((address.timing or configuration.timing).lease_ns, address.once) for address in configuration.addresses]
     lengths_ns = (_length_ns(lease_ns, MOST, once=once) for lease_ns, once in leases)
     return max(lengths_ns, default=configuration.timing.lease_ns) // NS_PER_MS
 

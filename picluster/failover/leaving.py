@@ -23,7 +23,7 @@ from picluster.failover import event_text
 from picluster.failover.ballot import GATEWAY, NEVER_NS
 from picluster.failover.candidacy_context import CandidacyContext
 from picluster.failover.claims import Claims
-from picluster.failover.effects import Answer, CopyData, EndRequests, LetGo, ResumeServices, Send, StopServices, Tell
+from picluster.failover.effects import Answer, CopyData, Emit, EndRequests, LetGo, ResumeServices, Send, StopServices
 from picluster.failover.handover import PATIENCE_NS, Handover, decide_alone
 from picluster.failover.lease import Lease
 from picluster.failover.previous_holder import PreviousHolder
@@ -101,7 +101,12 @@ class Leaving:
         """When `tick` has something to do next, while the address is held."""
         if self.ending is None and self.offer is None and self.copying is None:
             return self._unfit_ns
-        return min([self._unfit_ns, *(one.until_ns for one in (self.copying, self.ending, self.offer) if one is not None)])
+        return min(
+            [
+                self._unfit_ns,
+                *(handover.until_ns for handover in (self.copying, self.ending, self.offer) if handover is not None),
+            ]
+        )
 
     def begin(self) -> None:
         """This node takes the address."""
@@ -146,7 +151,7 @@ class Leaving:
             self.ending = Handover(heir, cause, until_ns)
             return
         self.ending = None
-        if not decide_alone(self._member.configuration, self._member.me.node, heir):
+        if not heir or not decide_alone(self._member.configuration, self._member.me.node, heir):
             self.stand_down(now_ns, cause, heir)
             return
         self.offer = Handover(heir, cause, now_ns + PATIENCE_NS)
@@ -188,7 +193,7 @@ class Leaving:
     def _stop_services(self, handover: Handover) -> None:
         self.copying, self.stopping = None, replace(handover, until_ns=NEVER_NS)
         self._member.do(StopServices(self.floating.name))
-        self._member.do(Tell(event_text.leaving(self.floating, handover.cause, handover.heir)))
+        self._member.do(Emit(event_text.leaving(self.floating, handover.cause, handover.heir)))
 
     def services_stopped(self, now_ns: int) -> None:
         """Nothing runs here any more that may not run twice."""
@@ -229,7 +234,7 @@ class Leaving:
         self._cancellations += 1
         self._member.standby = False
         self._member.do(ResumeServices(self.floating.name))
-        self._member.do(Tell(event_text.stayed(self.floating, handover.cause, handover.heir, problem)))
+        self._member.do(Emit(event_text.stayed(self.floating, handover.cause, handover.heir, problem)))
 
     def requests_ended(self, now_ns: int) -> None:
         """No request is under way any more, or they took too long."""
@@ -263,7 +268,7 @@ class Leaving:
     def stand_down(self, now_ns: int, cause: Cause, heir: str, answer: Answer | None = None) -> None:
         """Let go at once, for the sake of `heir`; empty where nobody is fit."""
         self._part(now_ns, cause, heir, answer)
-        self._member.do(Tell(event_text.released(self.floating, cause, heir)))
+        self._member.do(Emit(event_text.released(self.floating, cause, heir)))
 
     def lose(self, now_ns: int) -> None:
         """The lease has ended, or the voters have forgotten what they granted."""
@@ -271,7 +276,7 @@ class Leaving:
         if term.counts(now_ns - self._lease.end_ns, lease_ns):
             term.lengthen(now_ns, lease_ns)  # this node itself was kept from running
         self._part(now_ns, Cause.EXPIRED, "")
-        self._member.do(Tell(event_text.majority_lost(self.floating)))
+        self._member.do(Emit(event_text.majority_lost(self.floating)))
 
     def could_not_hold(self, now_ns: int, heir: str, reason: str) -> None:
         """The kernel did not take the address, or not in time (empty reason)."""
@@ -279,9 +284,12 @@ class Leaving:
             return
         if reason:
             self.barred_until_ns = now_ns + BARRED_NS
+        elif self._lease.is_renewed:  # this node was kept from running, just after the votes instead of before
+            self.lose(now_ns)
+            return
         self._part(now_ns, Cause.UNFIT if reason else Cause.EXPIRED, heir)
         why = reason or "the lease ran out before the kernel had it"
-        self._member.do(Tell(event_text.given_up(self.floating, why, heir)))
+        self._member.do(Emit(event_text.given_up(self.floating, why, heir)))
 
     def could_not_let_go(self) -> None:
         """The kernel may go on answering until the lease ends there. Until then a release would be a lie, and so would be

@@ -1,7 +1,7 @@
 """One node's whole part in failover: its voter, and a candidacy for each floating address that it may hold.
 
-Messages and a monotonic time go in; effects come out, to be obeyed in their order. Nothing here touches a socket, a clock, a
-thread or a random generator of its own.
+Messages and a monotonic time go in; effects come out, to be carried out in their order. Nothing here touches a socket, a
+clock, a thread or a random generator of its own.
 
     member = Member("pi1", incarnation, configuration, now_ns=now_ns, votes_from_ns=…, remembered_term_us=…, chance=Random())
     effects = member.tick(now_ns)                              # at member.deadline_ns, at the latest
@@ -33,8 +33,8 @@ from picluster.core.units import NS_PER_MS
 from picluster.failover import ranking
 from picluster.failover.ballot import NEVER_NS
 from picluster.failover.candidacy import Candidacy
-from picluster.failover.configuration_step import check_step
-from picluster.failover.effects import Effect, RememberTerm, Send, Tell
+from picluster.failover.configuration_step import check_step, supersedes
+from picluster.failover.effects import Effect, Emit, RememberTerm, Send
 from picluster.failover.fencing import Fencing
 from picluster.failover.fitness import Fitness
 from picluster.failover.renewal_schedule import RenewalSchedule
@@ -42,6 +42,7 @@ from picluster.failover.voter import LONGEST_TERM_US, Holder, Remembered, Voter
 
 CALM_NS = 10_000 * NS_PER_MS
 """So long an address stays at least before it goes where its services are better."""
+GIVEN_UP = "the cluster was recovered without it. To take it back: picluster node add {node} --voter"
 _INCARNATION_BITS = (1 << 31) - 1
 _DEADLINE: Callable[[Candidacy], int] = attrgetter("deadline_ns")
 
@@ -80,6 +81,8 @@ class Member:
         """Whether this node is in maintenance: then nothing that it holds goes back to a preferred one."""
         self.lossy = False
         """Whether its own link loses packets: then other candidates are preferred."""
+        self.superseded = False
+        """Whether the cluster was recovered without it: then it neither holds nor votes any more."""
         self._voter = self.voter_kind(configuration.epoch, votes_from_ns, remembered_term_us, remembered)
         self._fencing = self.fencing_kind(self)
         self._peers: Mapping[str, PeerView] = {}
@@ -104,7 +107,7 @@ class Member:
     def finished(self) -> bool:
         """After `stop`: whether everything is let go of, and said often enough."""
         return self.stopping and not any(
-            one.holding or one.leaving.releases.due_ns < NEVER_NS for one in self._candidacies.values()
+            candidacy.holding or candidacy.leaving.releases.due_ns < NEVER_NS for candidacy in self._candidacies.values()
         )
 
     @property
@@ -189,12 +192,22 @@ class Member:
         self._seek_abler(now_ns)
         return self._flush()
 
+    def hear_epoch(self, now_ns: int, epoch: int) -> list[Effect]:
+        """Another node runs with this epoch. If that of a recovery, it holds addresses without this node's majority."""
+        if self.superseded or not supersedes(epoch, self.configuration.epoch):
+            return []
+        self.superseded = True
+        self._expire(now_ns)
+        for candidacy in self._holding():
+            candidacy.leaving.stand_down(now_ns, Cause.UNFIT, "")
+        return self.set_problem(now_ns, "superseded", GIVEN_UP.format(node=self.me.node))
+
     def term_remembered(self, term_us: int, address: str = "") -> None:
-        """`RememberTerm` has been obeyed. Without an address: for all that have nothing of their own."""
+        """`RememberTerm` has been carried out. Without an address: for all that have nothing of their own."""
         self._voter.remember(address, term_us)
 
     def services_stopped(self, now_ns: int, address: str) -> list[Effect]:
-        """`StopServices` has been obeyed: nothing that lives with the address runs here any more."""
+        """`StopServices` has been carried out: nothing that lives with the address runs here any more."""
         self._expire(now_ns)
         candidacy = self._candidacies.get(address)
         if candidacy:
@@ -202,7 +215,7 @@ class Member:
         return self._flush()
 
     def data_copied(self, now_ns: int, address: str, problem: str) -> list[Effect]:
-        """The last `CopyData` for this address has been obeyed, or has failed with this problem."""
+        """The last `CopyData` for this address has been carried out, or has failed with this problem."""
         self._expire(now_ns)
         candidacy = self._candidacies.get(address)
         if candidacy:
@@ -210,7 +223,7 @@ class Member:
         return self._flush()
 
     def requests_ended(self, now_ns: int, address: str) -> list[Effect]:
-        """`EndRequests` has been obeyed: no request to the address is under way any more."""
+        """`EndRequests` has been carried out: no request to the address is under way any more."""
         self._expire(now_ns)
         candidacy = self._candidacies.get(address)
         if candidacy:
@@ -224,7 +237,7 @@ class Member:
         return self._flush()
 
     def could_not_let_go(self) -> None:
-        """`LetGo` failed, and nothing after it was obeyed: that may concern other addresses of the same list, too."""
+        """`LetGo` failed, and nothing after it was carried out: that may concern other addresses of the same list, too."""
         for candidacy in self._candidacies.values():
             candidacy.leaving.could_not_let_go()
         self.deadline_ns = self._next_deadline_ns()
@@ -295,9 +308,9 @@ class Member:
         self.fitness.set_problem(kind, problem)
         if was_fit and not self.fit:
             self._stand_down(now_ns, Cause.UNFIT, self._candidacies.values())
-            self._tell(EventKind.FITNESS, Severity.BAD, f"unfit to hold addresses: {problem}", problem)
+            self._emit(EventKind.FITNESS, Severity.BAD, f"unfit to hold addresses: {problem}", problem)
         elif not was_fit and self.fit:
-            self._tell(EventKind.FITNESS, Severity.INFO, "fit to hold addresses again", "")
+            self._emit(EventKind.FITNESS, Severity.INFO, "fit to hold addresses again", "")
         return self._flush()
 
     def set_unable(self, now_ns: int, unable: Mapping[str, str]) -> list[Effect]:
@@ -316,14 +329,16 @@ class Member:
         if obstacles == before:
             return []
         self._expire(now_ns)
-        self._stand_down(now_ns, Cause.UNFIT, [one for name, one in self._candidacies.items() if name in obstacles])
+        self._stand_down(
+            now_ns, Cause.UNFIT, [candidacy for name, candidacy in self._candidacies.items() if name in obstacles]
+        )
         note = self.fitness.note
         if was_fit and not self.fit:
-            self._tell(EventKind.FITNESS, Severity.BAD, f"unfit to hold addresses: {note}", note)
+            self._emit(EventKind.FITNESS, Severity.BAD, f"unfit to hold addresses: {note}", note)
         elif obstacles and self.fit:
-            self._tell(EventKind.FITNESS, Severity.WARNING, note, note)
+            self._emit(EventKind.FITNESS, Severity.WARNING, note, note)
         elif self.fit:
-            self._tell(EventKind.FITNESS, Severity.INFO, "fit to hold addresses again", "")
+            self._emit(EventKind.FITNESS, Severity.INFO, "fit to hold addresses again", "")
         return self._flush()
 
     def move(self, now_ns: int, address: str, to: str) -> list[Effect]:
@@ -367,7 +382,7 @@ class Member:
         self.configuration = configuration
         self._voter.epoch = configuration.epoch
         self._settle_candidacies(now_ns)
-        self._tell(EventKind.RECONFIGURED, Severity.INFO, f"configuration of epoch {configuration.epoch} in force", "")
+        self._emit(EventKind.RECONFIGURED, Severity.INFO, f"configuration of epoch {configuration.epoch} in force", "")
         return self._flush()
 
     # ── what a candidacy asks of its member ─────────────────────────────────────────────────────────────────────────
@@ -390,9 +405,9 @@ class Member:
 
     def rank(self, now_ns: int, floating: FloatingAddress) -> int:
         """How many candidates go before this node."""
-        vacant = [one for one in self._candidacies.values() if one.looks_vacant(now_ns)]
-        silent = {one.floating.name: one.silent_holder(now_ns) for one in vacant}
-        ranks = ranking.order([one.floating for one in vacant], self._everybody(), self._load(now_ns), silent)
+        vacant = [candidacy for candidacy in self._candidacies.values() if candidacy.looks_vacant(now_ns)]
+        silent = {candidacy.floating.name: candidacy.silent_holder(now_ns) for candidacy in vacant}
+        ranks = ranking.order([candidacy.floating for candidacy in vacant], self._everybody(), self._load(now_ns), silent)
         names = ranks[floating.name]
         return names.index(self.me.node) if self.me.node in names else len(names)
 
@@ -429,7 +444,7 @@ class Member:
     def _receive_claim(self, now_ns: int, by: Holder, claim: Claim, candidacy: Candidacy | None) -> None:
         if candidacy and candidacy.leaving.accepts_offer(now_ns, by, claim):
             return
-        if self.me.node in self.configuration.voters:
+        if self.me.node in self.configuration.voters and not self.superseded:
             self._remember_term(claim)
             answer = self._voter.consider(now_ns, by, claim)
             if answer is not None:
@@ -468,7 +483,7 @@ class Member:
     def _heirs(self, now_ns: int, leaving: list[Candidacy]) -> dict[str, str]:
         """Who takes over which of these addresses, spread as after a failure; empty where nobody can."""
         load = self._load(now_ns)
-        ranks = ranking.order([one.floating for one in leaving], self._peers, load, {})
+        ranks = ranking.order([candidacy.floating for candidacy in leaving], self._peers, load, {})
         return {address: names[0] if names else "" for address, names in ranks.items()}
 
     def _seek_abler(self, now_ns: int) -> None:
@@ -524,5 +539,5 @@ class Member:
         self._candidacies = kept
         self.fitness.set_addresses(kept.keys())
 
-    def _tell(self, kind: EventKind, severity: Severity, text: str, reason: str) -> None:
-        self.do(Tell(Event(kind, severity, text, reason=reason)))
+    def _emit(self, kind: EventKind, severity: Severity, text: str, reason: str) -> None:
+        self.do(Emit(Event(kind, severity, text, reason=reason)))

@@ -48,7 +48,7 @@ def order(
     """
     counts = dict(load)
     ranks: dict[str, list[str]] = {}
-    for floating in sorted(vacant, key=lambda one: one.name):
+    for floating in sorted(vacant, key=lambda address: address.name):
         names = eligible(floating, peers, {without.get(floating.name, "")})
         names.sort(
             key=lambda name: (

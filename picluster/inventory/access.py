@@ -16,7 +16,8 @@ USER = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,31}")
 
 def read_access(section: Table) -> Access:
     """The section's values, which are the defaults for each node."""
-    return _read(section, "port", Access())
+    sudo_password = section.flag("sudo_password", default=True) if "sudo_password" in section else None
+    return _read(section, "port", Access(sudo_password=sudo_password))
 
 
 def read_own_access(section: Table, common: Access) -> Access:
@@ -25,7 +26,7 @@ def read_own_access(section: Table, common: Access) -> Access:
 
 
 def _read(section: Table, port: str, default: Access) -> Access:
-    return Access(_read_user(section, default.user), section.whole(port, 1, 65_535, default.port))
+    return Access(_read_user(section, default.user), section.whole(port, 1, 65_535, default.port), default.sudo_password)
 
 
 def _read_user(section: Table, default: str) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 import zlib
 from collections.abc import Mapping
@@ -9,7 +10,8 @@ from dataclasses import dataclass, field
 
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
-from picluster.errors import Mistake, PiclusterError
+from picluster.errors import Mistake
+from picluster.inventory.groups import group_of
 
 __all__ = ["LONGEST_NAME", "App", "DataFolder", "apps_of", "data_service", "part_name", "services_named"]
 
@@ -47,15 +49,25 @@ class App:
     executables: tuple[str, ...]
     secrets: Mapping[str, str] = field(hash=False, repr=False)
     """The texts of the `secrets` of its services."""
+    volume: str = ""
+    """The name of the volume that its keys `size` and `keep` are for; empty if it has none."""
+    main: str = ""
+    """The container that has the app's own name."""
+    obstacle: str = ""
+    """Why it cannot work on any node, and what to do."""
+
+    def place_of(self, data: DataFolder) -> str:
+        """Where Docker has this data."""
+        return data.origin if data.origin.startswith("~") else posixpath.normpath(posixpath.join(self.folder, data.origin))
 
 
 def apps_of(inventory: Inventory) -> dict[str, App]:
     return {app.name: app for app in inventory.settings if isinstance(app, App)}
 
 
-def part_name(app: str, part: str) -> str:
+def part_name(app: str, part: str, main: str = "") -> str:
     """The name of the service for a container of the Compose file. It depends on no other container."""
-    word = re.sub(r"[^a-z0-9]+", "-", part.lower()).strip("-")
+    word = app if part == main else re.sub(r"[^a-z0-9]+", "-", part.lower()).strip("-")
     whole = word if f"{word}-".startswith(f"{app}-") else f"{app}-{word}".strip("-")
     return whole if len(whole) <= LONGEST_NAME else f"{whole[: LONGEST_NAME - 5]}-{zlib.crc32(whole.encode()) & 0xFFFF:04x}"
 
@@ -66,7 +78,8 @@ def services_named(inventory: Inventory, name: str) -> tuple[Service, ...]:
     app, slash, part = name.partition("/")
     parts = [service for service in inventory.services if service.app and service.app == app]
     if slash:
-        return tuple(service for service in parts if service.name == part_name(app, part))
+        known = apps_of(inventory).get(app)
+        return tuple(service for service in parts if service.name == part_name(app, part, known.main if known else ""))
     waiting, ordered = parts or [service for service in inventory.services if service.name == name], []
     while waiting:
         names = {service.name for service in waiting}
@@ -76,15 +89,9 @@ def services_named(inventory: Inventory, name: str) -> tuple[Service, ...]:
 
 
 def data_service(inventory: Inventory, name: str) -> str:
-    """For an app, the service whose backups have all of its data; any other name stays. Raises PiclusterError if its
-    containers have different volumes."""
-    parts = sorted(
-        (one for one in services_named(inventory, name) if one.volumes), key=lambda one: (one.name != name, one.name)
-    )
-    volumes = {volume for service in parts for volume in service.volumes}
-    whole = next((service.name for service in parts if service.name == name or volumes == set(service.volumes)), None)
-    if parts and whole is None:
-        raise PiclusterError(
-            f"the containers of {name} have different volumes. Name one: {', '.join(one.name for one in parts)}"
-        )
-    return whole or name
+    """For an app, or a service without volumes, a service whose backups have its data; any other name stays. The backup of
+    one service has the volumes of its whole group."""
+    named = services_named(inventory, name)
+    group = group_of(inventory.services, named[0].name).services if named else ()
+    with_data = [part.name for part in named if part.volumes] or [other.name for other in group if other.volumes]
+    return name if name in with_data else min(with_data, default=name)

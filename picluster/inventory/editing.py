@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from picluster.core.model.inventory import Inventory
+from picluster.core.model.inventory import Inventory, Role
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.loader import load
 from picluster.inventory.toml.editor import Setting, TomlEditor, spelled
@@ -20,7 +20,7 @@ from picluster.inventory.toml.positions import KeyLines, KeyPath
 from picluster.inventory.toml.syntax import parse, plain
 from picluster.inventory.value_reader import spelled_out, suggestion
 
-__all__ = ["with_board", "with_node", "with_timers", "with_voters", "without_node"]
+__all__ = ["with_board", "with_copy", "with_node", "with_recovery", "with_timers", "with_voters", "without_node"]
 
 FAILOVER = "failover"
 VOTERS: KeyPath = ("quorum", "voters")
@@ -77,6 +77,27 @@ def with_voters(text: str, source: str, voters: Sequence[str]) -> str:
     InventoryError for more than one change, and where the result is not a valid inventory."""
     change = _Change(text, source)
     change.set_voters(tuple(voters))
+    return change.text()
+
+
+def with_recovery(text: str, source: str, voters: Sequence[str], epoch: int) -> str:
+    """The text with only these voters, in that epoch. Other witnesses are removed, since a witness has to vote. Raises
+    InventoryError."""
+    change = _Change(text, source)
+    for node in change.inventory.nodes:
+        if node.role is Role.WITNESS and node.name not in voters:
+            change.remove_node(node.name)
+    change.leap(voters, epoch)
+    return change.text()
+
+
+def with_copy(text: str, source: str, volume: str, address: str, node: str) -> str:
+    """The text in which the node has a copy of the volume too, and may hold the address of its services. Raises
+    InventoryError."""
+    change = _Change(text, source)
+    for path in (("volumes", volume, "nodes"), ("apps", volume, "nodes"), ("addresses", address, "candidates")):
+        change.add_name(path, node)
+    change.add_name(("apps", address, "nodes"), node)
     return change.text()
 
 
@@ -157,6 +178,23 @@ class _Change:
         self._draft.set(EPOCH, str(epoch))
         self._wanted["cluster"]["epoch"] = epoch
         self._by_hand |= {"voters": f"voters = {_spelled_list(named)}", "epoch": f"epoch = {epoch}"}
+
+    def leap(self, voters: Sequence[str], epoch: int) -> None:
+        quorum = self._wanted.setdefault("quorum", {})
+        self._draft.set(VOTERS, _spelled_list(voters), below=("cluster",))
+        self._draft.remove_named(("quorum", "two_node"))
+        self._draft.set(EPOCH, str(epoch))
+        quorum.pop("two_node", None)
+        quorum["voters"], self._wanted["cluster"]["epoch"] = list(voters), epoch
+        self._by_hand |= {"voters": f"voters = {_spelled_list(voters)}", "epoch": f"epoch = {epoch}"}
+
+    def add_name(self, path: tuple[str, str, str], name: str) -> None:
+        """To the list at that key, if there is one."""
+        names = self._wanted.get(path[0], {}).get(path[1], {}).get(path[2])
+        if names is not None and name not in names:
+            self._draft.add_item(path, spelled(name))
+            names.append(name)
+            self._by_hand[spelled_out(path)] = f"{name} in {spelled_out(path)}"
 
     def name_voters(self, voters: Sequence[str]) -> None:
         """Without `voters` every node votes. So they must be listed before a node is added that does not vote."""

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from pathlib import Path
+from typing import TypeVar
 
 from picluster.core.model.encoding import Document, decode
 from picluster.core.model.inventory import Inventory
@@ -10,17 +14,44 @@ from picluster.errors import InventoryError, Mistake
 from picluster.inventory import load
 from picluster.inventory.loader import load_for_nodes
 
-__all__ = ["read_document", "read_file", "read_for_nodes", "read_inventory", "unreadable"]
+__all__ = ["read_document", "read_file", "read_for_nodes", "read_inventory", "tolerating_mistakes", "unreadable"]
+
+Loaded = TypeVar("Loaded")
+_WARN: ContextVar[Callable[[InventoryError], None] | None] = ContextVar("warn", default=None)
+
+
+@contextmanager
+def tolerating_mistakes(warn: Callable[[InventoryError], None]) -> Iterator[None]:
+    """Within the block, inventories are read without their wrong lines. Only for verbs that change nothing."""
+    token = _WARN.set(warn)
+    try:
+        yield
+    finally:
+        _WARN.reset(token)
+
+
+def _loaded(path: Path, loader: Callable[[str, str], Loaded]) -> Loaded:
+    text = read_document(path).text
+    try:
+        return loader(text, str(path))
+    except InventoryError as error:
+        if (warn := _WARN.get()) is None:
+            raise
+        from picluster.inventory.salvage import salvaged  # noqa: PLC0415  daemons do not need it
+
+        rest = salvaged(text, str(path))
+        warn(error)
+        return loader(rest, str(path))
 
 
 def read_inventory(path: Path) -> Inventory:
     """Reads an inventory from its file. Raises InventoryError, also where the file cannot be read."""
-    return load(read_document(path).text, str(path))
+    return _loaded(path, load)
 
 
 def read_for_nodes(path: Path) -> tuple[Inventory, bytes]:
     """The inventory, and its text as nodes get it. Raises InventoryError."""
-    return load_for_nodes(read_document(path).text, str(path))
+    return _loaded(path, load_for_nodes)
 
 
 def read_document(path: Path) -> Document:

@@ -27,7 +27,7 @@ OWN_KEYS: Schema = {
         *("kind", "host", "port", "outlet", "user", "agent", "options", "off", "on", "status"),
         "secret",
     ),
-    "access": ("user", "port"),
+    "access": ("user", "port", "sudo_password"),
     "system": ("time_zone", "locale", "wifi_country", "packages", "wifi"),
     "system.wifi": ("ssid", "secret", "hidden"),
 }

@@ -93,4 +93,4 @@ def _read_cluster(section: Table) -> tuple[str, int]:
 def settings_of(root: Table) -> tuple[object, ...]:
     """The values of features, read from the whole file."""
     found = (part.read(root) for part in parts("inventory", Section) if part.read is not None)
-    return tuple(one for one in found if one is not None)
+    return tuple(item for item in found if item is not None)

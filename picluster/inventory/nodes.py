@@ -52,7 +52,7 @@ def _read_node(name: str, section: Table, network: Network, access: Access) -> N
 def settings_of(section: Table) -> tuple[object, ...]:
     """The values of features, read from a node's section."""
     found = (part.read_node(section) for part in parts("inventory", Section) if part.read_node is not None)
-    return tuple(one for one in found if one is not None)
+    return tuple(node for node in found if node is not None)
 
 
 def _read_address(section: Table, network: Network) -> IPAddress | None:

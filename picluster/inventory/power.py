@@ -61,7 +61,7 @@ def _refuse_foreign_keys(power: Table, kind: str) -> None:
     """Notes keys that are known, but belong to another kind."""
     for key in dict.fromkeys(key for keys in KINDS.values() for key in keys):
         if key in power and key not in KINDS[kind]:
-            whose = " and ".join(quoted(one) for one, keys in KINDS.items() if key in keys)
+            whose = " and ".join(quoted(other_kind) for other_kind, keys in KINDS.items() if key in keys)
             power.add(key, f"belongs to {whose}, not to {quoted(kind)}", "Delete it")
 
 

@@ -7,8 +7,9 @@ from collections.abc import Sequence
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Run, Service
+from picluster.inventory.apps import apps_of
 
-__all__ = ["homes_of", "keeps_no_data", "survival_lines", "told_survival"]
+__all__ = ["homes_of", "keeps_no_data", "program_of", "survival_lines", "survives", "told_survival"]
 
 DATABASES = ("postgres", "postgis", "pgvector", "timescaledb", "mariadb", "mysql", "mongo", "influxdb", "couchdb")
 """Names of images."""
@@ -23,17 +24,29 @@ def homes_of(inventory: Inventory, service: Service) -> list[str]:
 
 def keeps_no_data(image: str, options: Sequence[str]) -> bool:
     """For a container without a volume: whether it is a database that is meant to have one."""
-    name = image.partition("@")[0].rpartition("/")[2].partition(":")[0]
-    return name in DATABASES and not any(option.startswith(("--tmpfs", "--volume", "--mount")) for option in options)
+    has_mount = any(option.startswith(("--tmpfs", "--volume", "--mount")) for option in options)
+    return program_of(image) in DATABASES and not has_mount
+
+
+def program_of(image: str) -> str:
+    """Its name without registry, owner and version."""
+    return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
+
+
+def survives(inventory: Inventory, name: str, services: Sequence[Service]) -> bool:
+    return not _app_obstacle(inventory, name) and not _obstacle(inventory, services)
 
 
 def told_survival(inventory: Inventory, name: str, services: Sequence[Service]) -> str:
     """One line for these services, which have that name together."""
+    if obstacle := _app_obstacle(inventory, name):
+        return f"! {name} does not work on these Pis: {obstacle}."
     if obstacle := _obstacle(inventory, services):
         return f"! {name} does not survive a dead Pi: {obstacle}."
     lost_s = max((volume.copy_s for service in services for volume in service.volumes), default=0)
     loss = f", and loses about the last {lost_s} s of its changes" if lost_s else ""
-    needs = [path for one in services for path in (*one.devices, *(one.container.shares if one.container else ()))]
+    needs = [path for service in services for path in service.devices]
+    needs += [path for service in services if service.container for path in service.container.shares]
     condition = f", if each of its Pis has {' and '.join(dict.fromkeys(needs))}" if needs else ""
     return f"✓ {name} survives a dead Pi{loss}{condition}."
 
@@ -43,8 +56,13 @@ def survival_lines(inventory: Inventory) -> list[str]:
     groups: dict[str, list[Service]] = {}
     for service in inventory.services:
         groups.setdefault(service.app or service.name, []).append(service)
-    names = sorted(groups, key=lambda name: bool(_obstacle(inventory, groups[name])))
+    names = sorted(groups, key=lambda name: not survives(inventory, name, groups[name]))
     return [told_survival(inventory, name, groups[name]) for name in names]
+
+
+def _app_obstacle(inventory: Inventory, name: str) -> str:
+    app = apps_of(inventory).get(name)
+    return app.obstacle if app else ""
 
 
 def _obstacle(inventory: Inventory, services: Sequence[Service]) -> str:

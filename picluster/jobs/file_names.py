@@ -42,7 +42,7 @@ def may_be_written(name: str, inputs: Iterable[str]) -> bool:
         return False
     if clean.split("/")[0] != OUTSIDE:
         return True
-    return any(clean.startswith(f"{posixpath.dirname(one)}/") for one in inputs if one.startswith(f"{OUTSIDE}/"))
+    return any(clean.startswith(f"{posixpath.dirname(source)}/") for source in inputs if source.startswith(f"{OUTSIDE}/"))
 
 
 def named_files(command: str) -> Iterator[str]:

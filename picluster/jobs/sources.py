@@ -50,7 +50,7 @@ def split_words(words: Sequence[str], read: Callable[[str], Sequence[str]]) -> t
 def total(sources: Sequence[Source], *, in_step: bool = False, at_once: int = 1) -> int:
     """How many pieces they make; `in_step`: for `--link`, `at_once`: for `--max-args`."""
     if in_step:
-        return -(-max((len(one.values) for one in sources), default=0) // at_once)
+        return -(-max((len(source.values) for source in sources), default=0) // at_once)
     groups: list[int] = []
     for source in sources:
         if source.in_step and groups:

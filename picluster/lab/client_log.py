@@ -15,8 +15,20 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 
-__all__ = ["ANSWERED", "ARP_ANSWERED", "AUDIT_ANSWERED", "RATE", "RECORD", "SENT", "ClientLog", "Outage", "record"]
+__all__ = [
+    "ANSWERED",
+    "ARP_ANSWERED",
+    "AUDIT_ANSWERED",
+    "PERIOD_NS",
+    "RATE",
+    "RECORD",
+    "SENT",
+    "ClientLog",
+    "Outage",
+    "record",
+]
 
 RATE = 1_000
 """Requests a second."""
@@ -78,9 +90,6 @@ class ClientLog:
         had delayed them until ARP resolved the address."""
         self.sent = 0
         self.answered = 0
-        self.longest_pause_ms = 0.0
-        """The longest time between two requests. The client sends one each millisecond with real-time priority: if it pauses
-        for long, the whole machine did not run."""
 
     def read(self, data: bytes) -> None:
         """Add records, oldest first."""
@@ -135,6 +144,12 @@ class ClientLog:
         answered = [r for r in self._recent(since_ns) if r.node != NOBODY and self._name(r.node) == name]
         return (answered[0].answered_ns, answered[-1].sent_ns) if answered else None
 
+    def longest_pause_ms(self, since_ns: int) -> float:
+        """The longest time between two requests, of which the latter was sent since then. The client sends one each
+        millisecond with real-time priority: if it pauses for long, the whole machine did not run."""
+        times_ns = [request.sent_ns for request in self._requests[-len(self._recent(since_ns)) - 1 :]]
+        return max((later - earlier for earlier, later in pairwise(times_ns)), default=0) / 1e6
+
     def _judge(self, since_ns: int, window: Sequence[Request]) -> Outage:
         before = self._last_answered_before(since_ns)
         answered = [request for request in window if request.node != NOBODY]
@@ -149,9 +164,7 @@ class ClientLog:
         )
 
     def _note_sent(self, number: int, at_ns: int) -> None:
-        if self._requests:
-            self.longest_pause_ms = max(self.longest_pause_ms, (at_ns - self._requests[-1].sent_ns) / 1e6)
-        else:
+        if not self._requests:
             self._first = number
         self._requests.append(Request(at_ns))
         self.sent += 1

@@ -5,16 +5,15 @@ gets a high temperature.
 
 from __future__ import annotations
 
-import json
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 
+from picluster.agent.requests import SensorReadings
 from picluster.agent.system.control import ask
 from picluster.agent.system.sensors import Sensors
-from picluster.core.model.serialization import plain
 from picluster.errors import ControlError
 from picluster.lab.world import World
 
@@ -32,7 +31,7 @@ ANSWER_S = 0.5
 def feeling(world: World) -> Iterator[None]:
     """Sends the readings to all running agents while the context lasts."""
     ended = threading.Event()
-    thread = threading.Thread(target=_tell, args=(world, ended), name="sensors", daemon=True)
+    thread = threading.Thread(target=_emit, args=(world, ended), name="sensors", daemon=True)
     thread.start()
     try:
         yield
@@ -41,7 +40,7 @@ def feeling(world: World) -> Iterator[None]:
         thread.join()
 
 
-def _tell(world: World, ended: threading.Event) -> None:
+def _emit(world: World, ended: threading.Event) -> None:
     sensors = Sensors()
     told, again_s = world.hot, 0.0
     while not ended.wait(LOOK_S):
@@ -52,4 +51,4 @@ def _tell(world: World, ended: threading.Event) -> None:
         for name in world.stack.names:
             vitals = replace(felt, temperature_c=HOT_C, throttled=SLOWED_DOWN) if name in told else felt
             with suppress(ControlError):
-                ask(world.run_dir(name), {"do": "feel", "vitals": json.dumps(plain(vitals))}, ANSWER_S)
+                ask(world.run_dir(name), SensorReadings(vitals), ANSWER_S)

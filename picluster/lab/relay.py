@@ -47,7 +47,7 @@ class Rules:
             return False
         return chance.random() * 100 >= self.loss_percent
 
-    def obey(self, order: str) -> None:
+    def apply_order(self, order: str) -> None:
         word, *numbers = order.split()
         if word == "part":
             self.apart = frozenset(map(int, numbers))
@@ -98,7 +98,7 @@ def main(arguments: Sequence[str]) -> None:
                     line = orders.readline()
                     if not line:
                         return
-                    rules.obey(line.decode("ascii"))
+                    rules.apply_order(line.decode("ascii"))
                     print("done", flush=True)
 
 

@@ -138,13 +138,13 @@ class Switch:
     def part(self, ones: Collection[str], others: Collection[str]) -> None:
         """Drop all frames between the ports of the two sides. Ports on neither side reach both. Replaces an earlier
         partition; with an empty side there is none."""
-        pairs = [(one, other) for one in ones for other in others]
-        self.block(pairs + [(other, one) for one, other in pairs])
+        pairs = [(first, other) for first in ones for other in others]
+        self.block(pairs + [(other, first) for first, other in pairs])
 
     def block(self, ways: Iterable[tuple[str, str]]) -> None:
         """Drop all frames from the first port of each pair to the second, but not in the other direction. Replaces what was
         blocked before."""
-        rules = [_came_from(self._index(one)) + _goes_to(self._index(other)) + DROP for one, other in ways]
+        rules = [_came_from(self._index(first)) + _goes_to(self._index(other)) + DROP for first, other in ways]
         self._replace("partition", rules)
 
     def lose(self, percent: int, spared: Collection[str] = ()) -> None:

@@ -20,6 +20,7 @@ from typing import Self
 from picluster.agent.configuration import read_keyring
 from picluster.agent.observation.entry import open_observer
 from picluster.agent.observation.observer import Feed
+from picluster.agent.requests import GetStatus
 from picluster.agent.system.control import ask
 from picluster.core.model.status import read_status
 from picluster.errors import LabError
@@ -104,7 +105,7 @@ class World(ABC):
 
     def status(self, name: str) -> dict[str, str]:
         """The state of every node as this one reports it. Raises ControlError where its agent does not answer."""
-        answer = ask(self.run_dir(name), {"do": "status"}, timeout_s=ANSWER_S)
+        answer = ask(self.run_dir(name), GetStatus(), timeout_s=ANSWER_S)
         return {node.name: node.state.value for node in read_status(answer.get("status")).cluster.nodes}
 
     def plug(self, name: str) -> None:

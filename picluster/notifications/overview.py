@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from picluster.core.model.serialization import Plain, plain
+from picluster.core.texts.amounts import listed
 from picluster.notifications.rules.reports import PORT_STEP
-from picluster.notifications.rules.wording import listed
 from picluster.notifications.settings import Kind, Receiver, Settings
 from picluster.notifications.status import Status
 
@@ -39,7 +39,7 @@ class Overview:
         rows = [*self.receivers, *(row for row in self.nodes if not row.ok)]
         width = max(len(row.name) for row in rows)
         lines = [f"{'✓' if row.ok else '✗'} {row.name:<{width}}  {row.text}" for row in rows]
-        return lines + [f"! told, and not over yet: {', '.join(self.problems)}"] * bool(self.problems)
+        return lines + ([f"! told, and not over yet: {', '.join(self.problems)}"] if self.problems else [])
 
 
 def overview(settings: Settings, answers: Mapping[str, Status | str], tester: str, *, test: bool) -> Overview:

@@ -12,7 +12,7 @@ from urllib.parse import unquote, urlsplit
 from picluster import __version__
 from picluster.core.model.events import Severity
 from picluster.notifications.rules.ledger import Message
-from picluster.notifications.rules.outbox import combined
+from picluster.notifications.rules.sender_choice import combined
 from picluster.notifications.settings import Kind, Receiver
 
 __all__ = ["Request", "as_sent", "request_for"]
@@ -64,4 +64,4 @@ def request_for(receiver: Receiver, cluster: str, message: Message | None) -> Re
         body, headers["Content-Type"] = json.dumps(content, ensure_ascii=False).encode(), "application/json"
     secure = url.scheme == "https"
     port = url.port or (443 if secure else 80)
-    return Request(secure, url.hostname or "", port, path + f"?{url.query}" * bool(url.query), headers, body)
+    return Request(secure, url.hostname or "", port, path + (f"?{url.query}" if url.query else ""), headers, body)

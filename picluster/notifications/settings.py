@@ -59,6 +59,8 @@ class Settings:
     receivers: tuple[Receiver, ...] = ()
     certificates: tuple[Expiry, ...] = ()
     format: int = FORMAT
+    new_versions: bool = True
+    """Whether a weekly message names the images that have newer tags."""
 
 
 def settings_text(settings: Settings) -> str:

@@ -41,7 +41,7 @@ def _obstacles(floating: FloatingAddress, nodes: Mapping[str, Node]) -> Iterator
         if not isinstance(node.power, Plug):
             wrong = f"{name} has no outlet that other nodes could switch"
             yield wrong, f'Add power = {{ kind = "shelly", host = "…" }} to [nodes.{name}]; "tasmota" works, too'
-        elif others := [one.name for one in nodes.values() if one.name != name and _share(one, node)]:
+        elif others := [other.name for other in nodes.values() if other.name != name and _share(other, node)]:
             yield f"{name} shares its outlet with {' and '.join(others)}", "Give each its own outlet"
         interface = node.interface or floating.interface
         if interface != AUTO and interface.startswith(WIRELESS):

@@ -16,6 +16,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Protocol, Self, TypeVar
 
+from picluster.agent.clients.waiting import Wait
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.portable.permissions import how_to_write, require_private
 from picluster.core.secret_files import password_in
@@ -26,7 +27,6 @@ __all__ = ["Darkness", "Outlet", "Pace", "cycle", "on_each", "read_secret", "swi
 
 Value = TypeVar("Value")
 
-LOOK_S = 0.25
 AGAIN_S = 2.0
 
 
@@ -64,37 +64,32 @@ def switch(outlet: Outlet, on: bool, pace: Pace) -> bool:
     if outlet.is_on() is on:
         return False
     outlet.turn(on)
-    deadline_s = time.monotonic() + pace.confirm_s
-    while outlet.is_on() is not on:
-        if time.monotonic() > deadline_s:
-            told, still = ("on", "off") if on else ("off", "on")
-            raise PowerError(
-                f"{outlet} accepted the command to switch {told}, but still reports {still} after {pace.confirm_s:g} s"
-            )
-        pace.pause(LOOK_S)
-    return True
+    if any(outlet.is_on() is on for _ in Wait(pace.confirm_s, pace.pause)):
+        return True
+    told, still = ("on", "off") if on else ("off", "on")
+    raise PowerError(f"{outlet} accepted the command to switch {told}, but still reports {still} after {pace.confirm_s:g} s")
 
 
-def cycle(outlet: Outlet, node: str, tell: Callable[[str], None], pace: Pace) -> None:
+def cycle(outlet: Outlet, node: str, emit: Callable[[str], None], pace: Pace) -> None:
     """Switch it off and on again; only on if it is off. Raises PowerError, whose text warns if the node may have no power
     now."""
     if not outlet.is_on():
         switch(outlet, True, pace)
         return
-    with Darkness(outlet, node, tell, pace) as darkness:
+    with Darkness(outlet, node, emit, pace) as darkness:
         darkness.fall()
     if darkness.trouble:
         raise PowerError(darkness.trouble)
 
 
 class Darkness:
-    """Cuts a node's power from `fall` until the block ends. `tell` gets messages about the node's power if the block is
+    """Cuts a node's power from `fall` until the block ends. `emit` gets messages about the node's power if the block is
     interrupted."""
 
-    def __init__(self, outlet: Outlet, node: str, tell: Callable[[str], None], pace: Pace) -> None:
+    def __init__(self, outlet: Outlet, node: str, emit: Callable[[str], None], pace: Pace) -> None:
         self.trouble = ""
         """Why the node has no power, after a block that ended without an exception."""
-        self._outlet, self._node, self._tell, self._pace = outlet, node, tell, pace
+        self._outlet, self._node, self._emit, self._pace = outlet, node, emit, pace
         self._told_s: float | None = None
 
     def fall(self) -> None:
@@ -114,17 +109,17 @@ class Darkness:
         try:
             if error is not None:
                 # Always switch on: an unconfirmed command may still have cut the power.
-                self._tell(f"switching the power of {self._node} on again …")
+                self._emit(f"switching the power of {self._node} on again …")
             self._pace.pause(max(0.0, self._told_s + self._pace.dark_s - time.monotonic()))
             trouble = self._give_back()
         except KeyboardInterrupt as another:
             interrupt = another
-            self._tell(f"before this ends, {self._node} gets its power back …")
+            self._emit(f"before this ends, {self._node} gets its power back …")
             trouble = self._give_back_after_all()
         if error is None and interrupt is None:
             self.trouble = trouble
             return
-        self._tell(trouble or f"{self._node} has power")
+        self._emit(trouble or f"{self._node} has power")
         if interrupt is not None:
             raise interrupt
 
@@ -152,7 +147,7 @@ class Darkness:
         try:
             return self._give_back()
         except KeyboardInterrupt:
-            self._tell(f"{self._node} may have no power, since giving it back was interrupted. {self._how}")
+            self._emit(f"{self._node} may have no power, since giving it back was interrupted. {self._how}")
             raise
 
 
@@ -168,7 +163,7 @@ def together(inventory: Inventory, nodes: Iterable[Node]) -> list[Node]:
 
 
 def on_each(
-    outlets: Mapping[str, Outlet], task: Callable[[str, Outlet], Value], tell: Callable[[str], None]
+    outlets: Mapping[str, Outlet], task: Callable[[str, Outlet], Value], emit: Callable[[str], None]
 ) -> dict[str, Outcome[Value]]:
     """Run the task on the outlets of all these nodes in parallel, but one after the other on one device, since small
     devices serve one client at a time. Also after Ctrl-C it waits until all have ended, with a message."""
@@ -183,7 +178,7 @@ def on_each(
         try:
             by_name = {outcome.node: outcome for some in threads.map(work, devices.values()) for outcome in some}
         except KeyboardInterrupt:
-            tell("waiting until the commands that have begun are complete …")
+            emit("waiting until the commands that have begun are complete …")
             raise
     return {name: by_name[name] for name in outlets}
 

@@ -21,7 +21,7 @@ class Package:
     """Its installed version; empty for a package that an update brings along."""
     new: str
     security: bool = False
-    """Whether it comes from a security archive."""
+    """Whether it comes from a security archive, or is Raspberry Pi's kernel or its build of a fix by Debian."""
     boot: bool = False
     """Whether it takes effect only at a boot: a kernel, or firmware."""
 
@@ -56,7 +56,7 @@ class Updates:
 
 
 def ask_updates(
-    shell: Shell, action: Literal["list", "download", "install"], who: str, report: Callable[[str], None]
+    shell: Shell, action: Literal["list", "download", "install", "clean"], who: str, report: Callable[[str], None]
 ) -> Updates:
     """The updates that wait after the action. Raises ProvisionError if apt fails, or another controller is at work there."""
     found = None

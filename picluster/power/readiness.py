@@ -2,45 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
+from picluster.core.conditions.cluster import unsettled
+from picluster.core.conditions.condition import Condition, Kind
+from picluster.core.conditions.reasons import Code
 from picluster.core.model.inventory import Inventory
-from picluster.core.model.services import Run, Service, ServiceState
-from picluster.core.model.snapshot import ClusterSnapshot, NodeState, ServiceView
-from picluster.core.texts.services import told_place, told_refusal, told_state
+from picluster.core.model.services import Service, ServiceState
+from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
+from picluster.core.texts.services import told_refusal
 
 __all__ = ["bound_to", "problems", "unchecked", "why_needed"]
 
-PRESENT = (NodeState.HOLDER, NodeState.READY, NodeState.WITNESS, NodeState.STANDBY)
-ONE_COPY = "one copy of its data"
-
 
 def problems(cluster: ClusterSnapshot) -> dict[str, str]:
-    """Everything that is not well, as sentences. A key names the thing, and stays the same while its sentence changes."""
-    found = {
-        f"node {node.name}": f"{node.name} is {node.state.value}" for node in cluster.nodes if node.state not in PRESENT
-    }
-    found |= {f"address {one.name}": f"nobody holds {one.name}" for one in cluster.addresses if one.holder is None}
-    for service in cluster.services:
-        if not service.stopped:
-            found |= dict(_service_problems(cluster, service))
-    return found
+    """What an update waits for. A key names the thing, and stays the same while its condition changes."""
+    return {key: found.text for found in unsettled(cluster) for key in _keys(found)}
 
 
-def _service_problems(cluster: ClusterSnapshot, service: ServiceView) -> Iterator[tuple[str, str]]:
-    name, reports = service.name, {report.node: report for report in service.nodes}
-    running = [report for report in service.nodes if report.state is ServiceState.RUNNING]
-    if not running:
-        yield f"service {name}", f"{name} {told_place(service)}"
-    for report in running:
-        if ONE_COPY in report.note:
-            yield f"copies of {name}", f"{name}: {report.note}"
-    for node in cluster.nodes:
-        there = reports.get(node.name)
-        if there is None:
-            yield f"service {name} on {node.name}", f"{node.name} does not report {name}"
-        elif not there.state.able or (service.run is Run.EVERYWHERE and there not in running):
-            yield f"service {name} on {node.name}", f"{name}: {told_state(there)}"
+def _keys(found: Condition) -> list[str]:
+    if found.kind is Kind.NODE_NOT_READY:
+        return [f"service {name} on {found.nodes[0]}" for name in found.services]
+    if found.services:
+        return [f"{'copies of' if found.kind is Kind.ONE_COPY else 'service'} {name}" for name in found.services]
+    return [f"{'address' if found.kind is Kind.ADDRESS_VACANT else 'node'} {found.subject}"]
 
 
 def unchecked(inventory: Inventory, cluster: ClusterSnapshot, node: str, since_s: float) -> dict[str, str]:
@@ -59,7 +42,10 @@ def unchecked(inventory: Inventory, cluster: ClusterSnapshot, node: str, since_s
 def bound_to(inventory: Inventory, cluster: ClusterSnapshot, node: str) -> tuple[Service, ...]:
     """The services that no other node could ever serve, for want of their data or devices. They pause during its update."""
     lacking = {
-        (service.name, report.node) for service in cluster.services for report in service.nodes if "no /dev/" in report.note
+        (service.name, report.node)
+        for service in cluster.services
+        for report in service.nodes
+        if report.because(Code.NO_DEVICE)
     }
     bound: list[Service] = []
     for floating in inventory.configuration.addresses:

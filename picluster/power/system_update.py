@@ -10,28 +10,27 @@ can run it keeps the old one. What was not well at the beginning need not be wel
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
-from picluster.agent.clients.agent_client import ask_agent, ask_status
-from picluster.agent.clients.handover import held_by, until_released
-from picluster.core.model.inventory import Inventory, Node
+from picluster.agent.clients.agents import held_by
+from picluster.agent.clients.cluster import AGENTS_S, Cluster
+from picluster.agent.requests import Activate, Standby
+from picluster.core.model.inventory import Node
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 from picluster.core.model.status import AgentStatus
 from picluster.errors import ControlError, PiclusterError, ProvisionError
 from picluster.power.package_updates import Updates, ask_updates
 from picluster.power.readiness import bound_to, problems, unchecked, why_needed
-from picluster.power.rolling import AGENTS_S, Rolling, reboot, reporter
-from picluster.provision.nodes.pool import NodePool, Outcome
+from picluster.power.reboots import reboot
+from picluster.provision.nodes.pool import Outcome
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.remote.marks import STANDBY_MARK
 
 __all__ = ["Survey", "SystemUpdate", "Turn"]
 
-LOOK_S = 0.5
 RECOVERY_S = 600.0
 """How long services may take to answer again. The time begins anew whenever a copy makes progress."""
 FAILED_S = 20
@@ -57,17 +56,17 @@ class Turn:
 
 
 class SystemUpdate:
-    def __init__(self, pool: NodePool, inventory: Inventory, who: str, pause: Callable[[float], None] = time.sleep) -> None:
-        self._pool, self._inventory, self._who, self._pause = pool, inventory, who, pause
+    def __init__(self, cluster: Cluster, who: str) -> None:
+        self._cluster, self._pool, self._inventory, self._who = cluster, cluster.pool, cluster.inventory, who
         self._tolerated: set[str] | None = None
         """The problems that the cluster has had all the time."""
-        self.turns = {name: Turn() for name in inventory.node_names}
+        self.turns = {name: Turn() for name in cluster.inventory.node_names}
 
     def survey(self, nodes: Sequence[Node]) -> dict[str, Outcome[Survey]]:
         """Refresh the package lists, and find what waits."""
 
         def look(node: Node, shell: Shell) -> Survey:
-            updates, status = ask_updates(shell, "list", self._who, lambda _line: None), _status(shell)
+            updates, status = ask_updates(shell, "list", self._who, lambda _line: None), self._status(node)
             if updates.new_release:
                 wrong = "its package sources name a new release of the system, which this command does not install"
                 raise ProvisionError(f"{wrong}. Name the present release in /etc/apt/sources.list, or write a new card")
@@ -81,7 +80,7 @@ class SystemUpdate:
         """Before any node is on standby, so that a full card or a dead line interrupts nothing."""
 
         def fetch(node: Node, shell: Shell) -> Updates:
-            return ask_updates(shell, "download", self._who, reporter(self._pool, node))
+            return ask_updates(shell, "download", self._who, self._cluster.reporter(node.name))
 
         return self._pool.each(nodes, fetch, math.inf, "downloading")
 
@@ -93,11 +92,11 @@ class SystemUpdate:
         def turn(node: Node, shell: Shell) -> None:
             self._turn(node, shell, waiting[node.name], may_reboot=may_reboot)
 
-        return Rolling(self._pool, self._inventory, self._pause).one_by_one(nodes, turn, math.inf, "", vacates=False)
+        return self._cluster.one_by_one(nodes, turn, math.inf, "", drains=False)
 
     def _turn(self, node: Node, shell: Shell, updates: Updates, *, may_reboot: bool) -> None:
         """In the node's thread."""
-        report, turn, status = reporter(self._pool, node), self.turns[node.name], _status(shell)
+        report, turn, status = self._cluster.reporter(node.name), self.turns[node.name], self._status(node)
         if status is not None:
             found = set(problems(status.cluster))
             self._tolerated = found if self._tolerated is None else self._tolerated & found
@@ -106,14 +105,17 @@ class SystemUpdate:
             report("installing")
             turn.after = ask_updates(shell, "install", self._who, report)
             if turn.after.reboot and may_reboot:
-                reboot(self._pool, node, shell, self._pause)
+                reboot(self._pool, node, shell, self._cluster.pause)
                 turn.rebooted = True
                 if status is not None:
                     self._wait(node, lambda _status: {}, AGENTS_S, "it has rebooted")
                 if on_standby:
-                    ask_agent(self._pool.shell(node), do="standby")
+                    self._cluster.ask(node.name, Standby())
         if status is not None:
             self._recover(node, status.cluster, on_standby=on_standby)
+        if turn.rebooted and any(package.boot for package in updates.packages):
+            report("removing old kernels")
+            ask_updates(self._pool.shell(node), "clean", self._who, report)
 
     @contextmanager
     def _standby(self, node: Node, *, needed: bool) -> Iterator[None]:
@@ -122,7 +124,7 @@ class SystemUpdate:
         if not needed:
             yield
             return
-        shell, inventory, report = self._pool.shell(node), self._inventory, reporter(self._pool, node)
+        shell, inventory, report = self._pool.shell(node), self._inventory, self._cluster.reporter(node.name)
 
         def hindrances(status: AgentStatus) -> dict[str, str]:
             return {"": why} if (why := why_needed(inventory, status.cluster, node.name)) else {}
@@ -138,8 +140,8 @@ class SystemUpdate:
         shell.run(f"touch {STANDBY_MARK}", lambda _line: None, root=True, timeout_s=AGENTS_S)
         try:
             report("going on standby")
-            ask_agent(shell, do="standby")
-            until_released(lambda: ask_status(shell), held, report, self._pause)
+            self._cluster.before_restart(node.name, [service.name for service in services])
+            self._cluster.stand_by(node.name, report)
             self._wait(node, not_answering, RECOVERY_S, "left as it was")
             yield
         except PiclusterError:
@@ -149,17 +151,16 @@ class SystemUpdate:
         self._end_standby(node)
 
     def _end_standby(self, node: Node) -> None:
-        shell = self._pool.shell(node)
-        ask_agent(shell, do="active")
-        shell.run(f"rm -f {STANDBY_MARK}", lambda _line: None, root=True, timeout_s=AGENTS_S)
+        self._cluster.ask(node.name, Activate())
+        self._pool.shell(node).run(f"rm -f {STANDBY_MARK}", lambda _line: None, root=True, timeout_s=AGENTS_S)
 
     def _recover(self, node: Node, before: ClusterSnapshot, *, on_standby: bool) -> None:
         """Wait until all services answer, and all copies are current."""
-        began_s = time.monotonic()
-        paused = {f"service {one.name}" for one in bound_to(self._inventory, before, node.name) if on_standby}
+        began_s = self._cluster.now_s()
+        paused = {f"service {service.name}" for service in bound_to(self._inventory, before, node.name) if on_standby}
 
         def remaining(status: AgentStatus) -> dict[str, str]:
-            late = unchecked(self._inventory, status.cluster, node.name, time.monotonic() - began_s)
+            late = unchecked(self._inventory, status.cluster, node.name, self._cluster.now_s() - began_s)
             return {key: text for key, text in self._new(late | problems(status.cluster)).items() if key not in paused}
 
         self._wait(node, remaining, RECOVERY_S, "it is updated")
@@ -171,20 +172,25 @@ class SystemUpdate:
         self, node: Node, remaining: Callable[[AgentStatus], Mapping[str, str]], patience_s: float, state: str
     ) -> AgentStatus:
         """Wait until the node's agent reports that nothing remains. Raises ProvisionError, which begins with `state`."""
-        report, copies, deadline_s = reporter(self._pool, node), [""], math.inf
-        while True:
-            status = _status(self._pool.shell(node))
+        report, wait, copies = self._cluster.reporter(node.name), self._cluster.waiting(patience_s), list[str]()
+        for _ in wait:
+            status = self._status(node)
             found = remaining(status) if status else {"agent": "its agent does not answer"}
             if status and not found:
                 return status
             if (progress := [text for key, text in found.items() if key.startswith("copies")]) != copies:
-                copies, deadline_s = progress, time.monotonic() + patience_s
-            failed = next(self._failed(status.cluster), "") if status else ""
-            if failed or time.monotonic() > deadline_s:
-                see = f"See picluster services logs {failed}" if failed else "See picluster doctor"
-                raise ProvisionError(f"{state}, but {'; '.join(dict.fromkeys(found.values()))}. {see}")
+                copies = progress
+                wait.extend()
+            if failed := next(self._failed(status.cluster), "") if status else "":
+                break
             report(f"waiting: {next(iter(found.values()))}")
-            self._pause(LOOK_S)
+        see = f"See picluster services logs {failed}" if failed else "See picluster doctor"
+        raise ProvisionError(f"{state}, but {'; '.join(dict.fromkeys(found.values()))}. {see}")
+
+    def _status(self, node: Node) -> AgentStatus | None:
+        with suppress(ControlError):
+            return self._cluster.status(node.name)
+        return None
 
     def _failed(self, cluster: ClusterSnapshot) -> Iterator[str]:
         """The services that have failed on some node during the update, and do not recover."""
@@ -193,12 +199,6 @@ class SystemUpdate:
                 is_new = f"service {service.name} on {report.node}" not in (self._tolerated or ())
                 if is_new and report.state is ServiceState.FAILED and report.for_s >= FAILED_S:
                     yield service.name
-
-
-def _status(shell: Shell) -> AgentStatus | None:
-    with suppress(ControlError):
-        return ask_status(shell)
-    return None
 
 
 def _state(status: AgentStatus) -> NodeState | None:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import json
-import queue
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
@@ -12,8 +12,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
 from picluster.agent.companion.agent_client import AgentClient
-from picluster.agent.companion.workers import Part, Worker
+from picluster.agent.companion.workers import QUIET_S, Part, Worker
 from picluster.agent.configuration import Place
+from picluster.agent.requests import PowerIsOff
 from picluster.core.model.events import EventKind
 from picluster.core.model.inventory import Node
 from picluster.core.model.power import Plug
@@ -50,19 +51,21 @@ class Fencing:
     def __init__(self, outlet_of: Callable[[str], Outlet], empty_s: float = EMPTY_S) -> None:
         self._outlet_of = outlet_of
         self._empty_s = empty_s
-        self._silent: queue.Queue[str] = queue.Queue()
+        self._silent: deque[str] = deque()
 
     def hear(self, said: Mapping[str, Any]) -> None:
         """Takes a message from the agent. Past events have another form (`past`), so they switch nothing off."""
         event = said.get("event")
         if isinstance(event, dict) and event.get("kind") == EventKind.FENCING.value:
-            self._silent.put(str(event.get("node")))
+            self._silent.append(str(event.get("node")))
 
     def work(self, watch: AgentClient) -> None:
         """Switch off nodes as requested, until the companion stops."""
         while not watch.ended:
-            with suppress(queue.Empty):
-                self._fence(self._silent.get(timeout=1.0), watch)
+            if self._silent:
+                self._fence(self._silent.popleft(), watch)
+            else:
+                watch.wait(QUIET_S)
 
     def _fence(self, node: str, watch: AgentClient) -> None:
         problem = ""
@@ -76,7 +79,7 @@ class Fencing:
         else:
             watch.rest(self._empty_s)
         with suppress(ControlError):
-            watch.ask({"do": "power-is-off", "node": node, "problem": problem})
+            watch.ask(PowerIsOff(node, problem))
 
     def _confirm(self, outlet: Outlet, watch: AgentClient) -> None:
         deadline_s = time.monotonic() + CONFIRM_S

@@ -200,7 +200,7 @@ def missing(facts: Facts, digests: Sequence[str]) -> tuple[str, ...]:
 def merged(questions: Iterable[Question]) -> Question:
     """One question that covers all of them, each item once, in the order of first mention. A file that is requested with its
     content is not requested without it."""
-    asked: dict[str, dict[str, None]] = {one.name: {} for one in fields(Question)}
+    asked: dict[str, dict[str, None]] = {member.name: {} for member in fields(Question)}
     for question in questions:
         for name, known in asked.items():
             known.update(dict.fromkeys(getattr(question, name)))
@@ -212,7 +212,7 @@ def merged(questions: Iterable[Question]) -> Question:
 def covers(asked: Question, wanted: Question) -> bool:
     """Whether the first question includes the second. A file with its content includes its digest."""
     seen = {*asked.files, *asked.secrets}
-    others = [one.name for one in fields(Question) if one.name not in {"files", "secrets"}]
+    others = [member.name for member in fields(Question) if member.name not in {"files", "secrets"}]
     return (
         set(wanted.files) <= set(asked.files)
         and set(wanted.secrets) <= seen
@@ -251,22 +251,22 @@ def read_facts(answer: Mapping[str, object]) -> Facts:
         package_lock=read.text("package_lock"),
         packages_broken=read.yes("packages_broken"),
         reboot_required=read.yes("reboot_required"),
-        interfaces=tuple(_interface(one) for one in read.objects("interfaces")),
+        interfaces=tuple(_interface(entry) for entry in read.objects("interfaces")),
         agent=None if agent is None else _agent(read.object_of("agent", agent)),
         software=read.text("software"),
-        files={path: _file(one) for path, one in read.objects_by_name("files").items()},
+        files={path: _file(entry) for path, entry in read.objects_by_name("files").items()},
         devices=frozenset(read.texts("devices")),
         sizes=read.wholes_by_name("sizes"),
         space=read.wholes_by_name("space"),
         packages=read.texts_by_name("packages"),
-        units={name: _unit(one) for name, one in read.objects_by_name("units").items()},
+        units={name: _unit(entry) for name, entry in read.objects_by_name("units").items()},
         sysctls=read.texts_by_name("sysctls"),
         stamps=read.texts_by_name("stamps"),
         blobs=frozenset(read.texts("blobs")),
         links=read.texts_by_name("links"),
         groups={name: read.texts_of(f"groups.{name}", names) for name, names in read.table("groups").items()},
         missing_modules=read.texts("missing_modules"),
-        disks=tuple(_disk(one) for one in read.objects("disks")),
+        disks=tuple(_disk(entry) for entry in read.objects("disks")),
     )
 
 
@@ -317,7 +317,7 @@ class _Reader:
         return self.texts_of(name, self._values.get(name))
 
     def texts_of(self, name: str, found: object) -> tuple[str, ...]:
-        return tuple(self._text_of(name, one) for one in self._list_of(name, found))
+        return tuple(self._text_of(name, entry) for entry in self._list_of(name, found))
 
     def table(self, name: str) -> Mapping[str, object]:
         found = self._values.get(name)

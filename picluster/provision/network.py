@@ -69,7 +69,9 @@ def _country(context: NodeContext) -> Iterator[Resource]:
 def _power_save(context: NodeContext) -> Iterator[Resource]:
     """With power saving on, a Pi on Wi-Fi loses multicast, and so mDNS."""
     off = [
-        Run("iw", "dev", one.name, "set", "power_save", "off") for one in context.facts.interfaces if one.wireless and one.up
+        Run("iw", "dev", interface.name, "set", "power_save", "off")
+        for interface in context.facts.interfaces
+        if interface.wireless and interface.up
     ]
     kept: TextFile
     if context.network_manager:

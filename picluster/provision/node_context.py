@@ -75,6 +75,8 @@ class BackupMaterial:
     host_keys: Callable[[str], str] = field(default=lambda _node: "", repr=False, hash=False, compare=False)
     """The known host keys of a node, as lines of known_hosts. It is called when the node is planned, since the first login
     may have been a moment ago."""
+    paper_key: str = ""
+    """The public key by which a new controller reads `cluster` from the node with the repository."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,8 +230,12 @@ class NodeImage:
     """The paths that it declares as VOLUME."""
     health: tuple[str, ...] = ()
     """The command of its HEALTHCHECK."""
+    release: str = ""
+    """The digest that its tag had: the same for all kinds of boards."""
 
 
 def services_of(inventory: Inventory, node: Node) -> tuple[Service, ...]:
     """The services that the inventory plans for a node, regardless of its devices and memory."""
-    return tuple(one for one in inventory.services if node.name in {able.name for able in inventory.candidates(one)})
+    return tuple(
+        service for service in inventory.services if node.name in {able.name for able in inventory.candidates(service)}
+    )

@@ -6,6 +6,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import asdict, dataclass, replace
 
 from picluster.provision.steps import Step
+from picluster.provision.versions import VersionChange
 
 __all__ = ["Change", "NodePlan", "Plan", "Refusal"]
 
@@ -34,6 +35,8 @@ class Change:
     """A unit that runs on several nodes and is unavailable during the change: nodes are changed one after the other."""
     unmet: str = ""
     """Why the last attempt failed, if nothing else depends on it: `htpo: no such package`."""
+    version: VersionChange | None = None
+    """If it records another version of services."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,9 +85,17 @@ class Plan:
         """Whether no node has changes or problems."""
         return not any(node.changes or node.problem for node in self.nodes)
 
+    @property
+    def going_back(self) -> list[str]:
+        """The services that would get an image, a file or settings which they had before."""
+        versions = (change.version for node in self.nodes for change in node.changes if change.version)
+        return sorted({name for version in versions for name in version.goes_back})
+
     def only(self, parts: Collection[str]) -> Plan:
         """The plan with the changes of these parts only."""
-        kept = (replace(node, changes=tuple(one for one in node.changes if one.part in parts)) for node in self.nodes)
+        kept = (
+            replace(node, changes=tuple(change for change in node.changes if change.part in parts)) for node in self.nodes
+        )
         return Plan(tuple(kept))
 
     def without_downgrades(self) -> Plan:

@@ -1,20 +1,18 @@
-"""A plan as plain text: for `--dry-run`, and with the diffs of files for `--diff`. Callers add colours.
+"""A plan as plain text. Callers add colours.
+
+    pi1, pi2, pi3: the same 14 changes
+      system    host name, time zone, 4 files
+      services  image of immich-server  missing
+      services  3 files
+    pi4: nothing to do
+    pi5: cannot be changed: its root file system is read-only. …
+    42 changes on 3 of 5 nodes; 1 node cannot be changed; --diff shows each
 
     You will notice:
       pi1, pi2, pi3: password login ends; log in with `picluster ssh pi1`
 
-    pi1, pi2, pi3: the same 14 changes
-      system    host name                is raspberrypi
-      packages  package iw               missing
-      …
-    pi1: 1 more change
-      services  /etc/zigbee.yaml         missing
-    pi4: nothing to do
-    pi5: cannot be changed: its root file system is read-only. …
-    43 changes on 3 of 5 nodes; 1 node cannot be changed
-
-Each change is named once, under the nodes that get it for the same reason. Their files may still differ, such as in the
-node's name: each diff is shown once, with the names of its nodes.
+What the owner will notice comes last, so that it is on the screen with the question. Each change is named once, under the
+nodes that get it for the same reason. `--diff` gives each a line, and shows each diff once, with the names of its nodes.
 """
 
 from __future__ import annotations
@@ -28,27 +26,34 @@ __all__ = ["told"]
 
 WIDEST = 48
 """Columns for the setting; a longer one moves its reason to the right."""
-SCREEN_LINES = 22
+APPS = "services"
+"""The part whose changes keep their lines, except for files."""
+NAMED_COLUMNS = 50
+"""For the names in the line of a part; further ones are counted."""
 Shared = Mapping[str, Change]
 """One change, by the nodes that get it."""
 
 
 def told(plan: Plan, *, diff: bool = False) -> list[str]:
     """The lines, without line ends."""
-    effects = [*(f"  {notice}" for notice in plan.notices), *_effects(plan)]
-    lines = ["You will notice:", *effects, ""] if effects else []
-    lines += [line for refusal in plan.refusals for line in (f"✗ {refusal.reason}", f"    {refusal.way}")]
+    lines: list[str] = []
     named: set[str] = set()
     for nodes, changes in _sections(plan).items():
-        same, more = "the same " * (len(nodes) > 1), "more " * named.issuperset(nodes)
-        lines += [f"{_names(nodes)}: {same}{_count(len(changes), f'{more}change')}", *_table(changes, diff=diff)]
+        same, more = "the same " if len(nodes) > 1 else "", "more " if named.issuperset(nodes) else ""
+        lines += [
+            f"{_names(nodes)}: {same}{_count(len(changes), f'{more}change')}",
+            *(_table(changes) if diff else _summary(changes)),
+        ]
         named.update(nodes)
     unchanged = (node for node in plan.nodes if node.problem or not node.changes)
     results = ((node.node, f"cannot be changed: {node.problem}" if node.problem else "nothing to do") for node in unchanged)
     lines += _with_nodes(results)
     lines += _with_nodes((node.node, f"note: {note}") for node in plan.nodes for note in node.notes)
-    hint = "; what you will notice is at the top" if effects and len(lines) > SCREEN_LINES else ""
-    return lines if plan.empty else [*lines, _sum(plan) + hint]
+    if not plan.empty:
+        lines.append(_sum(plan) + ("" if diff or not named else "; --diff shows each change"))
+    if effects := [*(f"  {notice}" for notice in plan.notices), *_effects(plan)]:
+        lines += ["", "You will notice:", *effects]
+    return lines + [line for refusal in plan.refusals for line in (f"✗ {refusal.reason}", f"    {refusal.way}")]
 
 
 def _effects(plan: Plan) -> Iterator[str]:
@@ -80,15 +85,42 @@ def _sections(plan: Plan) -> dict[tuple[str, ...], list[Shared]]:
     return sections
 
 
-def _table(changes: Sequence[Shared], *, diff: bool) -> Iterator[str]:
-    samples = [next(iter(by_node.values())) for by_node in changes]
-    part_width = max(len(change.part) for change in samples)
-    what_width = min(max(len(change.what) for change in samples), WIDEST)
-    for change, by_node in zip(samples, changes, strict=True):
+def _table(changes: Sequence[Shared]) -> Iterator[str]:
+    for row, by_node in zip(_rows([_sample(by_node) for by_node in changes]), changes, strict=True):
+        yield row
+        yield from _diffs(by_node)
+
+
+def _sample(by_node: Shared) -> Change:
+    return next(iter(by_node.values()))
+
+
+def _rows(changes: Sequence[Change], part_width: int = 0) -> Iterator[str]:
+    part_width = max((part_width, *(len(change.part) for change in changes)))
+    what_width = min(max((len(change.what) for change in changes), default=0), WIDEST)
+    for change in changes:
         reboot = " (needs a reboot)" if change.reboot else ""
         yield f"  {change.part:<{part_width}}  {change.what:<{what_width}}  {change.reason}{reboot}"
-        if diff:
-            yield from _diffs(by_node)
+
+
+def _summary(changes: Sequence[Shared]) -> Iterator[str]:
+    """A line for each part, in which files are counted; then a line for each change of a service."""
+    samples = [_sample(by_node) for by_node in changes]
+    width = max(len(change.part) for change in samples)
+    of_apps = [change for change in samples if change.part == APPS and not change.what.startswith("/")]
+    for part in dict.fromkeys(change.part for change in samples):
+        subjects = dict.fromkeys(change.what for change in samples if change.part == part and change not in of_apps)
+        names = [subject for subject in subjects if not subject.startswith("/")]
+        words = [
+            name for count, name in enumerate(names) if not count or len(", ".join(names[: count + 1])) <= NAMED_COLUMNS
+        ]
+        if len(names) > len(words):
+            words.append(f"{len(names) - len(words)} more")
+        if files := len(subjects) - len(names):
+            words.append(_count(files, "file"))
+        if words:
+            yield f"  {part:<{width}}  {', '.join(words)}"
+    yield from dict.fromkeys(_rows(of_apps, width))
 
 
 def _diffs(by_node: Shared) -> Iterator[str]:

@@ -134,7 +134,7 @@ def is_due(facts: Facts, stamp: str, digest: str) -> bool:
 
 def digest_of(needed: tuple[Dependency, ...]) -> str:
     """The value of a stamp after its effect took place."""
-    return hashlib.sha256("\n".join(one.mark for one in needed).encode()).hexdigest()
+    return hashlib.sha256("\n".join(resource.mark for resource in needed).encode()).hexdigest()
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,10 +12,14 @@ __all__ = ["APT_DROP_IN", "apt_settings"]
 APT_DROP_IN = "/etc/apt/apt.conf.d/15picluster"
 """Before 20auto-upgrades, so that the owner's choice there wins."""
 COUNT = (
-    "LC_ALL=C apt-get --simulate --with-new-pkgs upgrade 2>/dev/null"
-    " | awk '/^Inst .*[(].*-[Ss]ecurity/ {n++} / upgraded, / {ok=1} END {if (ok) print n+0}'"
+    "LC_ALL=C apt-get --simulate --with-new-pkgs upgrade 2>/dev/null | awk '"
+    "/^Inst .*[(].*-[Ss]ecurity/ {n++; next} "
+    "/^Inst / && $4 ~ /^[(]/ {old = substr($3, 2, length($3) - 2); new = substr($4, 2);"
+    " rebuilt = gsub(/[+]rpt[0-9]+/, none, new); gsub(/[+]rpt[0-9]+/, none, old);"
+    " n += $2 ~ /^raspberrypi-kernel$/ || (rebuilt && ($2 ~ /^linux-image-/ || (new ~ /deb[0-9]+u/ && new != old)))} "
+    "/ upgraded, / {ok=1} END {if (ok) print n+0}'"
 )
-"""Prints nothing if apt fails."""
+"""As `picluster.provision.remote.updates` decides it. Prints nothing if apt fails. apt's settings allow no double quotes."""
 
 
 def apt_settings(file: str = SECURITY_UPDATES) -> str:

@@ -272,7 +272,7 @@ class Stamp(Step):
 
 def encoded(step: Step) -> dict[str, object]:
     """The step as JSON for the node."""
-    values = {one.name: getattr(step, one.name) for one in fields(cast("Any", step)) if one.name != "secret"}
+    values = {member.name: getattr(step, member.name) for member in fields(cast("Any", step)) if member.name != "secret"}
     return {"do": step.do, **{name: _encoded(value) for name, value in values.items()}}
 
 
@@ -281,4 +281,4 @@ def _encoded(value: object) -> object:
         return base64.b64encode(value).decode()
     if isinstance(value, Blob):
         return {"digest": value.digest, "name": value.name}
-    return [_encoded(one) for one in value] if isinstance(value, tuple | list) else value
+    return [_encoded(item) for item in value] if isinstance(value, tuple | list) else value

@@ -17,6 +17,7 @@ from picluster.inventory.section import Expansion, Section
 from picluster.inventory.system import PACKAGE
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.services.containers.inventory import is_argument, read_container, read_data, read_ports
+from picluster.services.dhcp import with_dhcp
 from picluster.services.inventory_warnings import warn_of_services
 from picluster.services.name_records import with_node_names
 from picluster.services.placement_checks import check_places
@@ -33,8 +34,13 @@ ONCE_LEASE_MS = 4_000
 """Lease of an address with a `once` service, if the inventory sets none: the time after a power cut until another node may
 start the service. The service must be stopped, if necessary killed, before the lease ends."""
 SHORTEST_ONCE_LEASE_MS = 3_000
-READ_HEALTH = ("sh", "-c", 'cat "$0" && test ! -s "$0"')
-"""Checks run without privileges, so they cannot enter a container. Its unit does that, and notes the result in a file."""
+READ_HEALTH = (
+    "sh",
+    "-c",
+    '[ -e "$1" ] || [ ! -r "$0" ] || grep -qF picluster-health "$0" || exit 0; cat "$1" && test ! -s "$1"',
+)
+"""Checks run without privileges, so they cannot enter a container. Its unit `$0` does that, and notes the result in a file.
+A new check reaches a node before the unit that runs it, and stays if that update is undone. It passes meanwhile."""
 
 
 def read_services(
@@ -52,7 +58,7 @@ def read_services(
     _check_units(sections, found)
     _check_order(sections, found)
     candidates = {floating.name: floating.candidate_names for floating in addresses}
-    check_places(sections, {one: candidates[one.address] if one.address else members for one in found})
+    check_places(sections, {service: candidates[service.address] if service.address else members for service in found})
     for service in found:
         if gateway_decides and service.run is Run.ONCE:
             wrong = 'two_node = "gateway" cannot prevent two copies: the gateway may answer both Pis'
@@ -68,7 +74,11 @@ def with_leases(
     alone = {service.address for service in services if service.run is Run.ONCE}
     copied = {service.address for service in services if service.moving_volumes}
     firsts = {
-        one.address: node for one in services for volume in one.volumes if volume.is_copied for node in volume.nodes[:1]
+        service.address: node
+        for service in services
+        for volume in service.volumes
+        if volume.is_copied
+        for node in volume.nodes[:1]
     }
     return tuple(
         replace(
@@ -160,7 +170,7 @@ def _at_its_port(check: Check, ports: Sequence[Port]) -> Check:
 
 
 def _check_networks(sections: Mapping[str, Table], services: Sequence[Service]) -> None:
-    containers = {(one.name, one.address, one.run) for one in services if one.container}
+    containers = {(service.name, service.address, service.run) for service in services if service.container}
     for service in services:
         other = service.container.network_of if service.container else ""
         if other and (service.run is not Run.ONCE or (other, service.address, Run.ONCE) not in containers):
@@ -256,7 +266,8 @@ def _read_check(section: Table, service: str) -> tuple[Check | None, tuple[str, 
         return None, ()
     inside = table.words("inside", '["pg_isready", "-q"]', is_argument) if "inside" in table else ()
     kind = CheckKind.COMMAND if "inside" in table else CheckKind(kinds[0])
-    target = (*READ_HEALTH, health_file(service)) if "inside" in table else _read_target(table, kind)
+    health = (*READ_HEALTH, f"/etc/systemd/system/{unit_of(service)}", health_file(service))
+    target = health if "inside" in table else _read_target(table, kind)
     defaults = Check(kind, target)
     check = Check(
         kind,
@@ -331,7 +342,8 @@ def complete(root: Table, inventory: Inventory) -> Inventory:
     warn_of_services(root, sections, services, inventory)
     services = tuple(with_node_names(service, sections[service.name], inventory.nodes) for service in services)
     addresses = with_leases(configuration.addresses, root.named_sections("addresses", "web"), services, configuration.timing)
-    return replace(inventory, configuration=replace(configuration, addresses=addresses), services=services)
+    configuration = replace(configuration, addresses=addresses)
+    return with_dhcp(replace(inventory, configuration=configuration, services=services), sections)
 
 
 def expand(root: Table, content: Mapping[str, Any], text: str) -> Expansion:
@@ -354,11 +366,12 @@ PART = Section(
             "volume",
             "folders",
             "volumes",
+            "main",
             "services",
         ),
         "services.*": (
             *("unit", "run", "address", "packages", "files", "secrets", "after", "devices", "check"),
-            *("node_files", "local_domain", "memory_mb", "start_s", "stop_s", "watch_s"),
+            *("node_files", "local_domain", "dhcp_range", "memory_mb", "start_s", "stop_s", "watch_s"),
             *("image", "command", "network", "ports", "environment", "volumes", "options", "ready", "oneshot", "dump"),
             *("ports_at", "shares", "app"),
         ),

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 
+from picluster.agent.clients.agents import Agents
+from picluster.agent.requests import Maintenance
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
-from picluster.services.control import Cluster, until
 
 __all__ = ["maintain"]
 
@@ -14,12 +14,10 @@ PATIENCE_S = 10.0
 """Agents send each change to each other at once, and repeat it every 1.5 seconds."""
 
 
-def maintain(
-    cluster: Cluster, *, on: bool, nodes: Collection[str] = (), pause: Callable[[float], None] = time.sleep
-) -> tuple[NodeView, ...]:
+def maintain(agents: Agents, *, on: bool, nodes: Collection[str] = ()) -> tuple[NodeView, ...]:
     """These nodes, or all if none is named, as they are when their agents have received the change. A node that is off
     receives it when it returns. Raises ControlError if the agent refuses."""
-    cluster.ask(None, {"do": "maintenance", "switch": "on" if on else "off", "nodes": " ".join(nodes)})
+    agents.ask(None, Maintenance("on" if on else "off", tuple(nodes)))
 
     def meant(snapshot: ClusterSnapshot) -> tuple[NodeView, ...]:
         return tuple(node for node in snapshot.nodes if not nodes or node.name in nodes)
@@ -27,4 +25,4 @@ def maintain(
     def done(snapshot: ClusterSnapshot) -> bool:
         return all((node.maintenance_s is not None) is on for node in meant(snapshot) if node.uptime_s is not None)
 
-    return meant(until(cluster.snapshot, done, pause, PATIENCE_S))
+    return meant(agents.wait(done, PATIENCE_S))

@@ -14,7 +14,7 @@ from picluster.core.model.inventory import Node
 from picluster.core.model.services import Service
 from picluster.inventory.value_reader import Table, quoted
 
-__all__ = ["with_dnsmasq_file", "with_node_names"]
+__all__ = ["answers_names", "is_pihole", "with_dnsmasq_file", "with_node_names"]
 
 DNSMASQ = "dnsmasq.service"
 PI_HOLE = re.compile(r"(?:docker\.io/|ghcr\.io/)?pi-?hole/pihole(?:[:@].*)?")
@@ -23,12 +23,21 @@ READS_FILES = "FTLCONF_misc_etc_dnsmasq_d"
 DOMAIN = re.compile(r"[a-z0-9-]{1,63}(?:\.[a-z0-9-]{1,63})*")
 
 
+def is_pihole(service: Service) -> bool:
+    container = service.container
+    return container is not None and bool(PI_HOLE.fullmatch(container.image) or READS_FILES in dict(container.environment))
+
+
+def answers_names(service: Service) -> bool:
+    return service.unit == DNSMASQ or is_pihole(service)
+
+
 def with_dnsmasq_file(service: Service, name: str, text: str) -> Service:
     """The service with this file in /etc/dnsmasq.d; unchanged if it is neither dnsmasq nor Pi-hole."""
     path, container = f"/etc/dnsmasq.d/{name}", service.container
     if service.unit == DNSMASQ:
         return replace(service, made_files=(*service.made_files, (path, text)))
-    if container is None or not (PI_HOLE.fullmatch(container.image) or READS_FILES in dict(container.environment)):
+    if container is None or not is_pihole(service):
         return service
     mount = Mount(place_of(service.name, path), path, read_only=True)
     environment = tuple((dict(container.environment) | {READS_FILES: "true"}).items())

@@ -38,7 +38,9 @@ def _check_data(section: Table, service: Service, candidates: Sequence[str]) -> 
             section.add("volumes", wrong, f'Add keep = "10 s" to [volumes.{volume.name}] for copies, or name one node there')
         elif service.run is Run.EVERYWHERE and volume.is_copied:
             wrong = f"{service.name} runs everywhere, but only one node at a time can change a copied volume"
-            keys = " and ".join(["keep"] * (not volume.disks or len(volume.nodes) > 1) + ["disks"] * bool(volume.disks))
+            keys = " and ".join(
+                (["keep"] if not volume.disks or len(volume.nodes) > 1 else []) + (["disks"] if volume.disks else [])
+            )
             section.add("volumes", wrong, f"Delete {keys} in [volumes.{volume.name}]: then each node has its own data")
 
 

@@ -10,9 +10,12 @@ import base64
 import hashlib
 import math
 import posixpath
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 
+from picluster.agent.clients.agents import Agents, holder_of
+from picluster.agent.requests import Move
+from picluster.core.conditions.reasons import Code
 from picluster.core.model.containers import VOLUME_CLIENT, Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Run, Service
@@ -20,7 +23,7 @@ from picluster.errors import PiclusterError, ProvisionError
 from picluster.provision.nodes.node_client import WORDLESS, refuse
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Answer, Shell
-from picluster.services.control import PATIENCE_S, Cluster, change, until, view_of
+from picluster.services.control import change, view_of
 
 __all__ = ["MOST_BYTES", "VolumeFile", "VolumeFiles", "locate"]
 
@@ -67,11 +70,9 @@ def ask_file(shell: Shell, file: VolumeFile, more: Mapping[str, object]) -> Answ
 class VolumeFiles:
     """Every method raises PiclusterError."""
 
-    def __init__(
-        self, pool: NodePool, inventory: Inventory, cluster: Cluster, pause: Callable[[float], None], node: str = ""
-    ) -> None:
+    def __init__(self, pool: NodePool, inventory: Inventory, cluster: Agents, node: str = "") -> None:
         """`node` chooses among nodes that each have their own data."""
-        self._pool, self._inventory, self._cluster, self._pause, self._chosen = pool, inventory, cluster, pause, node
+        self._pool, self._inventory, self._cluster, self._chosen = pool, inventory, cluster, node
         self.stopped = False
         """Whether it has stopped the service, which then has to be started again."""
         self.node = ""
@@ -96,7 +97,7 @@ class VolumeFiles:
             return answer
         if not view_of(self._cluster.snapshot(), service.name).stopped:
             self.stopped = True
-            change(self._cluster, "stop", service.name, self._pause)
+            change(self._cluster, "stop", service.name)
         commands = {do: [*VOLUME_CLIENT.split(), do, volume.name, service.name] for do in ("open", "close")}
         answer = self._ask_node(self._bring_to_data(file), file, {**more, **commands})
         if answer.get("closed"):
@@ -109,18 +110,19 @@ class VolumeFiles:
         raise PiclusterError(f"each node has its own data in {volume.name}. Choose one: --node {'|'.join(volume.nodes)}")
 
     def _holder(self, service: Service) -> str:
-        return next((one.holder or "" for one in self._cluster.snapshot().addresses if one.name == service.address), "")
+        return holder_of(self._cluster.snapshot(), service.address) or ""
 
     def _bring_to_data(self, file: VolumeFile) -> str:
         """Only the holder of the address may open the volume. After failures, that may be a node without the newest data."""
         service, holder = file.service, self._holder(file.service)
         reports = view_of(self._cluster.snapshot(), service.name).nodes
-        homes = [one.node for one in reports if one.node in file.volume.nodes and "newest data" not in one.note]
+        behind = (Code.DATA_ELSEWHERE, Code.NEWEST_DATA_LOST)
+        homes = [report.node for report in reports if report.node in file.volume.nodes and not report.because(*behind)]
         if holder in homes:
             return holder
         if holder and homes:
-            self._cluster.ask(holder, {"do": "move", "address": str(service.address), "to": homes[0], "force": "yes"})
-            if until(lambda: self._holder(service), homes[0].__eq__, self._pause, PATIENCE_S) == homes[0]:
+            self._cluster.ask(holder, Move(str(service.address), homes[0], force=True))
+            if self._cluster.until_held(service.address, homes[0]):
                 return homes[0]
         raise ProvisionError(f"no node with the data of {service.name} holds its address. See picluster services")
 

@@ -15,8 +15,9 @@ from functools import partial
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.companion.workers import Part, Worker
 from picluster.agent.configuration import Place
+from picluster.agent.requests import CheckResult, RestartService, Updating
 from picluster.core.model.containers import Port
-from picluster.core.model.services import Check, Service, ServiceState
+from picluster.core.model.services import Check, Run, Service, ServiceState
 from picluster.core.model.snapshot import ServiceNodeView
 from picluster.errors import ControlError
 
@@ -57,7 +58,10 @@ def check_services(
     when that changes."""
     checked = [_Checking(service) for service in services]
     while not watch.ended:
-        next_s = [_turn(one, _here(one.service.name, node, watch), problem_of, leads_nowhere, watch) for one in checked]
+        next_s = [
+            _turn(checking, _here(checking.service.name, node, watch), problem_of, leads_nowhere, watch)
+            for checking in checked
+        ]
         watch.wait(min(next_s) - time.monotonic())
 
 
@@ -101,7 +105,7 @@ def _check(
         problem = problem_of(replace(service.port_check, timeout_s=1))
     else:
         return
-    watch.ask({"do": "checked", "service": service.name, "problem": told, "passed": "no" if problem else "yes"})
+    watch.ask(CheckResult(service.name, told, passed=not problem))
 
 
 def _mend_ports(checking: _Checking, leads_nowhere: Callable[[Port], bool], watch: AgentClient) -> bool:
@@ -113,11 +117,11 @@ def _mend_ports(checking: _Checking, leads_nowhere: Callable[[Port], bool], watc
     if checking.lost_s is not None and time.monotonic() >= checking.lost_s + LOST_S:
         problem = f"its port {lost} leads nowhere, since Podman's firewall rules are gone"
         if mends := time.monotonic() >= checking.mended_s + MEND_S:  # here, so its address has to stay
-            watch.ask({"do": "updating", "service": service.name, "seconds": str(PORTS_S)})
-        watch.ask({"do": "checked", "service": service.name, "problem": problem, "passed": "no"})
+            watch.ask(Updating(service.name, PORTS_S))
+        watch.ask(CheckResult(service.name, problem, passed=False))
         if mends:
             checking.mended_s = time.monotonic()
-            watch.ask({"do": "restart-service", "service": service.name})
+            watch.ask(RestartService(service.name))
     return lost is not None
 
 
@@ -126,10 +130,16 @@ def _here(service: str, node: str, watch: AgentClient) -> ServiceNodeView | None
         picture = watch.picture()
     except ControlError:
         return None
-    return next((one for view in picture.services if view.name == service for one in view.nodes if one.node == node), None)
+    return next(
+        (report for view in picture.services if view.name == service for report in view.nodes if report.node == node), None
+    )
 
 
 def threads(place: Place, watch: AgentClient) -> Iterator[Part]:
+    if once := [service.name for service in place.inventory.services if service.run is Run.ONCE]:
+        from picluster.services.system.memory_use import report_memory  # noqa: PLC0415  saves memory on a Pi Zero
+
+        yield Part("memory", partial(report_memory, once, watch))
     if checked := [service for service in place.inventory.services if service.check or service.tcp_port]:
         from picluster.services.system.health_checks import problem_of  # noqa: PLC0415  saves memory on a Pi Zero
         from picluster.services.system.published_ports import leads_nowhere  # noqa: PLC0415  as above

@@ -36,16 +36,16 @@ def candidates(inventory: Inventory, service: Service) -> tuple[Node, ...]:
 
 
 def servers(inventory: Inventory, site: Site) -> Iterator[Server]:
-    """A service that runs everywhere has one on each node, any other one at its floating address."""
+    """One at the service's floating address; or one on each node, if it runs everywhere and the site has no `holder`."""
     if site.host is not None:
         yield Server("outside", site.host)
     for service in inventory.services:
         if service.name != site.service:
             continue
         floating = inventory.configuration.floating(service.address) if service.address else None
-        if service.run is Run.ONCE and floating is not None:
+        if (service.run is Run.ONCE or site.holder) and floating is not None:
             yield Server(floating.name, _written(floating.address))
-        if service.run is Run.EVERYWHERE:
+        elif service.run is Run.EVERYWHERE:
             for node in candidates(inventory, service):
                 host = host_name(node.name) if node.address is None else _written(node.address)
                 yield Server(node.name, host, agent_port(node))

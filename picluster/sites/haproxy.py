@@ -6,8 +6,11 @@ Servers that fail or leave are noticed by checks, so nothing is loaded again whe
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from picluster.core.model.inventory import Inventory, IPAddress
+from picluster.services.name_records import is_pihole
+from picluster.sites import pihole_page
 from picluster.sites.backends import Server, servers
 from picluster.sites.settings import HTTP_PORTS, Site, Sites
 
@@ -104,6 +107,8 @@ MOVING = """\
     # Its service moves within seconds: requests wait for that.
     retries 20
 """
+TO_PIHOLE_PAGE = "    http-request redirect location /admin/ if { path / }"
+"""Pi-hole does that only for the name pi.hole, and answers 403 for others."""
 STICKY_HTTP = ("    cookie picluster insert indirect nocache httponly",)
 STICKY_TCP = ("    stick-table type ipv6 size 10k expire 1h", "    stick on src")
 CHECKS = "check inter 1s fastinter 500ms fall 2 rise 1 observe layer4 error-limit 1 on-error mark-down"
@@ -138,6 +143,8 @@ def configuration(
 ) -> str:
     """The whole file; `page` is the text of the first page. `handed_out` are the files in `HANDED_OUT` that the bare address
     has too, with their media types."""
+    sites = _with_pihole(inventory, sites, address)
+    piholes = {service.name for service in inventory.services if is_pihole(service)}
     behind = {site.name: tuple(servers(inventory, site)) for site in sites.sites}
     buffer = max(WIDEST_BUFFER, len(page.encode()) + ROOM)
     text = GLOBAL.format(socket=SOCKET, state=STATE, buffer=buffer)
@@ -149,10 +156,19 @@ def configuration(
     text += "".join(f"    use_backend {site.name} if {{ var(txn.site) -m str {site.name} }}\n" for site in by_name)
     text += "".join(f"{line}\n" for line in _first_page(address, handed_out or {}))
     for site in sites.sites:
-        text += "\n" + "".join(
-            f"{line}\n" for line in _site(site, behind[site.name], _bind(inventory, address, site.listen or 0))
-        )
+        lines = list(_site(site, behind[site.name], _bind(inventory, address, site.listen or 0)))
+        if site.service in piholes and site.listen is None:
+            lines.append(TO_PIHOLE_PAGE)
+        text += "\n" + "".join(f"{line}\n" for line in lines)
     return text
+
+
+def _with_pihole(inventory: Inventory, sites: Sites, address: IPAddress) -> Sites:
+    """The name pi.hole arrives here if the door shares Pi-hole's address."""
+    for service, its_address, port in pihole_page.pages(inventory):
+        if its_address == address and all(site.name != pihole_page.NAME for site in sites.sites):
+            return replace(sites, sites=(*sites.sites, Site(pihole_page.NAME, port, service.name, holder=True)))
+    return sites
 
 
 def _bind(inventory: Inventory, address: IPAddress, number: int) -> str:

@@ -14,10 +14,12 @@ from picluster.inventory.apps import services_named
 from picluster.inventory.section import Section
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.services.containers.container_mounts import option_values
+from picluster.services.name_records import is_pihole
 from picluster.sites.acme.section import read_domains, renewing_service
 from picluster.sites.backends import agent_port, candidates, servers
 from picluster.sites.haproxy import CERTIFICATES, CONFIGURATION, HANDED_OUT, OVERVIEW, configuration, unit_settings
 from picluster.sites.names import with_names
+from picluster.sites.pihole_page import with_page_rules
 from picluster.sites.settings import FRONT_DOOR, HTTP_PORTS, Site, Sites
 from picluster.sites.vpn.service import vpn_service, with_vpn_rules
 
@@ -25,11 +27,11 @@ __all__ = ["PART"]
 
 EXAMPLE = "photos.home"
 UNIT = "haproxy.service"
-HIGHEST_PORT = 65_535
+DNS_PORT, HIGHEST_PORT = 53, 65_535
 
 
 def complete(root: Table, inventory: Inventory) -> Inventory:
-    return with_vpn_rules(root, _with_sites(root, inventory))
+    return with_vpn_rules(root, with_page_rules(_with_sites(root, inventory)))
 
 
 def _with_sites(root: Table, inventory: Inventory) -> Inventory:
@@ -57,14 +59,14 @@ def _with_sites(root: Table, inventory: Inventory) -> Inventory:
 
 
 def _with_door(configuration: Configuration, floating: FloatingAddress) -> Configuration:
-    addresses = (replace(one, drained=one == floating) for one in configuration.addresses)
+    addresses = (replace(other, drained=other == floating) for other in configuration.addresses)
     return replace(configuration, addresses=tuple(addresses))
 
 
 def _behind_door(service: Service, sites: Sites) -> Service:
     """The service with its sites. It lets requests end before it stops, if others go on answering."""
     own = [site for site in sites.sites if site.service == service.name]
-    ports = {site.port for site in own if service.run is Run.EVERYWHERE}
+    ports = {site.port for site in own if service.run is Run.EVERYWHERE and not site.holder}
     return replace(service, drained_ports=tuple(sorted(ports)), sites=tuple(site.url for site in own))
 
 
@@ -104,8 +106,14 @@ def _read_site(name: str, section: Table, inventory: Inventory) -> Site | None:
     if "service" in section and "to" in section:
         section.add("to", "the site has a service already", "Delete service or to: each site has one of them")
     elif "to" in section:
+        if "holder" in section:
+            section.add("holder", "only a service has a holder", "Delete the line")
         host, port = _read_outside(section, outside or "") if outside is not None else ("", 0)
-        door = (one for one in inventory.configuration.addresses if str(one.address) == host.strip("[]") and not one.once)
+        door = (
+            address
+            for address in inventory.configuration.addresses
+            if str(address.address) == host.strip("[]") and not address.once
+        )
         if (host.startswith("127.") or host == "[::1]" or any(door)) and port in (*HTTP_PORTS, listen):
             section.warn(
                 "to", "the front door may answer there itself, and would forward in a circle", "Write the other machine"
@@ -115,20 +123,28 @@ def _read_site(name: str, section: Table, inventory: Inventory) -> Site | None:
         if "service" not in section:
             section.missing("service", f'{quoted("photos")} and port = 8080, or to = "192.168.1.20:5000"')
     elif (known := _service_for(service, section, inventory)) is None:
-        names = [one.name for one in inventory.services]
+        names = [service.name for service in inventory.services]
         mend = suggestion(service, names) if names else f"Add a section [services.{service}]"
         section.add("service", f"{quoted(service)} names no service", mend)
     elif port := _read_port(section, known):
-        return Site(name, port, known.name, None, sticky, listen, visitor_address, https)
+        return Site(name, port, known.name, None, sticky, listen, visitor_address, https, _read_holder(section, known, port))
     return None
+
+
+def _read_holder(section: Table, service: Service, port: int) -> bool:
+    """Each Pi-hole has its own logins, and only the holder's changes spread."""
+    is_set = section.flag("holder", default=is_pihole(service) and bool(service.address) and port != DNS_PORT)
+    if is_set and not service.address:
+        section.add("holder", f"{service.name} has no floating address", f"Add an address to [services.{service.name}]")
+    return is_set
 
 
 def _service_for(name: str, section: Table, inventory: Inventory) -> Service | None:
     """Of an app, the container that has the site's port, or else the only one with ports."""
     parts = services_named(inventory, name)
     wanted = section.whole("port", 1, HIGHEST_PORT, 8080) if "port" in section else 0
-    serving = [one for one in parts if one.tcp_port and (not wanted or any(port.number == wanted for port in one.ports))]
-    return serving[0] if len(serving) == 1 else next((one for one in parts if len(parts) == 1 or one.name == name), None)
+    serving = [part for part in parts if part.tcp_port and (not wanted or any(port.number == wanted for port in part.ports))]
+    return serving[0] if len(serving) == 1 else next((part for part in parts if len(parts) == 1 or part.name == name), None)
 
 
 def _read_http_flag(section: Table, key: str) -> bool:
@@ -200,10 +216,11 @@ def _read_address(own: Table, inventory: Inventory) -> FloatingAddress | None:
     free = [floating for floating in addresses if not floating.once]
     if len(free) > 1 and (vpn := vpn_service(inventory)):  # adding the VPN leaves the sites where they are
         free = [floating for floating in free if floating.name != vpn.address]
+    free = [floating for floating in free if floating.name == "web"] or free  # which `picluster new` writes for the sites
     if len(free) == 1:
         return free[0]
     if "address" not in own:
-        choices = " or ".join(f"address = {quoted(one.name)}" for one in free)
+        choices = " or ".join(f"address = {quoted(floating.name)}" for floating in free)
         wrong = "missing, and several addresses are possible" if free else "the sites need a floating address of their own"
         mend = f"Add a section [sites] with {choices}" if free else "Add a section [addresses.web]"
         own.add("address", wrong, mend)
@@ -260,7 +277,7 @@ PART = Section(
         "certificates": (),
         "certificates.*": ("provider", "email", "server", "resolvers", "options"),
         "sites": ("address",),
-        "sites.*": ("service", "port", "to", "sticky", "listen", "visitor_address", "https"),
+        "sites.*": ("service", "port", "to", "sticky", "holder", "listen", "visitor_address", "https"),
     },
     kind=Sites,
     exported="sites",

@@ -43,7 +43,9 @@ def with_names(
     """The inventory whose DNS service answers these names, and whether there is one. `local` keeps questions for other kinds
     of records in the house (man 8 dnsmasq). It covers all names below, so a site that is itself a `public` domain
     has none."""
-    lines = "".join(f"host-record={name},{address}\n" + f"local=/{name}/\n" * (name not in public) for name in names)
+    lines = "".join(
+        f"host-record={name},{address}\n" + (f"local=/{name}/\n" if name not in public else "") for name in names
+    )
     services = tuple(with_dnsmasq_file(service, "picluster-sites.conf", lines) for service in inventory.services)
     return replace(inventory, services=services), services != inventory.services
 

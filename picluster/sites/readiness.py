@@ -22,8 +22,10 @@ OPEN = (ServiceState.RUNNING, ServiceState.STARTING)
 
 def readiness(snapshot: ClusterSnapshot, node: str, service: str) -> str:
     """The word for this service on this node."""
-    states = [one.state for view in snapshot.services if view.name == service for one in view.nodes if one.node == node]
+    states = [
+        other.state for view in snapshot.services if view.name == service for other in view.nodes if other.node == node
+    ]
     if states and states[0] not in OPEN:
         return LEAVING
-    on_standby = any(one.name == node and one.state is NodeState.STANDBY for one in snapshot.nodes)
+    on_standby = any(other.name == node and other.state is NodeState.STANDBY for other in snapshot.nodes)
     return BUSY if on_standby else READY

@@ -32,6 +32,8 @@ class Site:
     """Whether requests name the visitor. Home Assistant refuses that from a proxy that it does not know."""
     https: bool = False
     """Whether the program behind the site speaks HTTPS."""
+    holder: bool = False
+    """Whether a service that runs everywhere is asked only at its floating address."""
 
     @property
     def url(self) -> str:

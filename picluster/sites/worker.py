@@ -50,7 +50,7 @@ def answer_haproxy(place: Place, watch: AgentClient) -> None:
         word_for,
         names_socket(NAMES_PORT),
         partial(answer, address_of=partial(address_of, watch, own)),
-        lambda: watch.ended,
+        watch.rest,
         partial(is_served_at, networks=(subnet, LOOPBACK) if subnet else ()),
     )
 

@@ -11,7 +11,6 @@ from dataclasses import replace
 import pytest
 
 from picluster import __version__
-from picluster.agent.control import read_request
 from picluster.agent.system.control import (
     follow,
 )
@@ -19,6 +18,7 @@ from picluster.core.model.events import EventKind
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.model.vitals import Vitals
+from picluster.core.requests import read_fields
 from picluster.errors import ControlError, InventoryError, Mistake
 from tests.agent.support.served import ServedAgent, happening, read_line
 from tests.agent.support.workbench import inventory
@@ -51,7 +51,7 @@ def test_a_companion_tells_how_the_board_feels_and_sees_this_node_alone(served: 
     assert served.asked({"do": "feel", "vitals": json.dumps(plain(vitals))}) == {"ok": True}
     view = rebuilt(NodeView, served.asked({"do": "self"})["node"])
     assert (view.name, view.vitals) == ("pi1", replace(vitals, lateness_ms=0.0))
-    assert "vitals are a JSON object" in served.asked({"do": "feel", "vitals": "warm"})["error"]
+    assert "vitals must be Vitals as JSON" in served.asked({"do": "feel", "vitals": "warm"})["error"]
 
 
 def test_data_that_was_set_aside_is_named_in_the_events(served):
@@ -59,13 +59,13 @@ def test_data_that_was_set_aside_is_named_in_the_events(served):
     [event] = served.bench.told(EventKind.DATA_KEPT)
     assert "home continued elsewhere" in event.text
     assert "/kept/today" in event.text
-    assert "needs a volume and a place" in served.asked({"do": "data-kept"})["error"]
+    assert "needs volume and place" in served.asked({"do": "data-kept"})["error"]
 
 
 def test_a_board_is_asked_to_show_itself(served: ServedAgent) -> None:
     assert served.asked({"do": "identify", "seconds": 30}) == {"ok": True}
     assert served.asked({"do": "self"})["node"]["identifying"] is True
-    assert "not a number of seconds" in served.asked({"do": "identify", "seconds": "long"})["error"]
+    assert "seconds must be a number" in served.asked({"do": "identify", "seconds": "long"})["error"]
 
 
 def test_standby_and_active_do_what_they_say(served: ServedAgent) -> None:
@@ -92,7 +92,8 @@ def test_a_standby_that_cannot_be_written_down_is_one_all_the_same_and_says_so(s
 
 
 def test_a_move_moves_or_says_why_not(served: ServedAgent) -> None:
-    assert served.asked({"do": "move", "address": "web"})["error"].startswith(" cannot hold web now")
+    assert served.asked({"do": "move", "address": "web"})["error"] == "move needs to"
+    assert served.asked({"do": "move", "address": "web", "to": "pi9"})["error"].startswith("pi9 cannot hold web now")
     assert served.asked({"do": "move", "address": "web", "to": "pi2"}) == {"ok": True}
     served.bench.run(25)
     assert served.bench.keeper.held == set()
@@ -130,8 +131,8 @@ def test_what_a_caller_wrote_comes_back_to_it_also_where_it_is_half_a_character(
 def test_events_stream_as_they_happen_to_who_asked_for_them(served: ServedAgent) -> None:
     listener, other = served.call(), served.call()
     assert served.asked({"do": "events"}, listener) == {"ok": True}
-    served.bench.agent.tell(happening("first"))
-    served.bench.agent.tell(happening("second"))
+    served.bench.agent.emit(happening("first"))
+    served.bench.agent.emit(happening("second"))
     served.turn()
     told = [read_line(listener), read_line(listener)]
     assert [line["event"]["text"] for line in told] == ["first", "second"]
@@ -195,7 +196,7 @@ def test_who_says_no_more_still_gets_its_answer(served: ServedAgent) -> None:
 @pytest.mark.parametrize("line", [b"", b"status", b"\xff", b"[" * 4_000, b'{"do": ', b'["status"]', b"9" * 4_090], ids=repr)
 def test_what_is_no_request_is_told_what_one_looks_like(line: bytes) -> None:
     with pytest.raises(ValueError, match="a request is a JSON object"):
-        read_request(line)
+        read_fields(line)
 
 
 # ── measuring ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -224,7 +225,7 @@ def test_a_measurement_ends_with_its_caller(served: ServedAgent) -> None:
 
 
 @pytest.mark.parametrize(
-    ("seconds", "reason"), [("soon", "'soon' is not a number of seconds"), (0, "measure for 1 to 86400 seconds, not 0")]
+    ("seconds", "reason"), [("soon", "seconds must be a number, not 'soon'"), (0, "measure for 1 to 86400 seconds, not 0")]
 )
 def test_odd_lengths_of_a_measurement_are_refused(served: ServedAgent, seconds: object, reason: str) -> None:
     assert served.asked({"do": "measure", "seconds": seconds}) == {"ok": False, "error": reason}

@@ -7,7 +7,7 @@ import pytest
 from picluster.core.model.events import EventKind, Severity
 from picluster.core.model.inventory import Role
 from picluster.core.model.messages import Claim, Grant, Heartbeat
-from picluster.core.model.sighting import Sighting
+from picluster.core.model.sighting import DiscoveredAgent
 from picluster.core.model.snapshot import Health, NodeState
 from picluster.failover.wire import WireFault
 from tests.agent.support.workbench import STRANGER, TWO_ADDRESSES, Bench, releases
@@ -150,8 +150,8 @@ def test_leaving_is_the_last_word_and_ends_when_all_is_handed_over() -> None:
 def test_its_picture_tells_of_company_that_it_cannot_read_and_of_strangers() -> None:
     bench = Bench().ready()
     bench.beacon.waiting += [
-        Sighting("pi9", "bench", Role.MEMBER, "1", (STRANGER,), 9),
-        Sighting("pi1", "attic", Role.MEMBER, "1", (STRANGER,), 10),
+        DiscoveredAgent("pi9", "bench", Role.MEMBER, "1", (STRANGER,), 9),
+        DiscoveredAgent("pi1", "attic", Role.MEMBER, "1", (STRANGER,), 10),
     ]
     bench.agent.messenger.counters[WireFault.OTHER_KEY] += 3
     bench.step()

@@ -59,7 +59,7 @@ def test_where_it_cannot_be_let_go_of_no_release_is_sent(way_out: Callable[[Benc
     [lost] = bench.told(EventKind.LOST)
     assert lost.severity is Severity.BAD
     assert "trying again" in lost.text
-    assert len(bench.deeds("let_go refused")) > 3, "it is tried again"
+    assert len(bench.actions("let_go refused")) > 3, "it is tried again"
     bench.keeper.refuse = set()
     bench.run(400)
     assert bench.keeper.held == set()
@@ -72,7 +72,7 @@ def test_where_one_cannot_be_let_go_of_the_others_are_and_nothing_is_said() -> N
     bench.keeper.refuse = {"let_go"}
     bench.agent.stop()
     bench.run(25)
-    assert bench.deeds("let_go refused")[:2] == [("let_go refused", "web"), ("let_go refused", "dns")]
+    assert bench.actions("let_go refused")[:2] == [("let_go refused", "web"), ("let_go refused", "dns")]
     assert len([word for word in bench.history() if word[0] == "sent release"]) == sent
 
 
@@ -84,11 +84,11 @@ def test_an_address_that_is_held_again_is_not_let_go_of_by_an_old_attempt() -> N
     bench.agent.set_standby(False)
     bench.keeper.refuse = {"let_go"}
     bench.run(1_500)
-    assert bench.deeds("hold"), "it came back to this node, nobody else wanted it"
+    assert bench.actions("hold"), "it came back to this node, nobody else wanted it"
     bench.forget()
     bench.keeper.refuse = set()
     bench.run(500)
-    assert bench.deeds("let_go") == []
+    assert bench.actions("let_go") == []
     assert bench.keeper.held == {"web"}
 
 
@@ -103,6 +103,22 @@ def test_what_could_not_be_held_is_neither_announced_nor_reported_as_taken(late:
     assert ("told lost", "web") in words
     assert words.index(("let_go", "web")) > first, "whatever the kernel did half, is undone"
     assert words.index(("let_go", "web")) < words.index(("sent release", "pi2"))
+
+
+def test_a_holder_that_is_paused_between_the_votes_and_the_kernel_loses_its_lease_as_after_any_pause() -> None:
+    bench = Bench().holding()
+    usual_us = bench.puppets["pi2"].heard_of(Claim)[-1].term_us
+    hold = bench.keeper.hold
+
+    def after_a_pause(_floating, _until_ns):
+        bench.clock.ns += SECOND
+        bench.keeper.hold = hold
+        return False
+
+    bench.keeper.hold = after_a_pause
+    bench.run(1_500)
+    assert [lost.reason for lost in bench.told(EventKind.LOST)] == [Cause.EXPIRED.value]
+    assert bench.puppets["pi2"].heard_of(Claim)[-1].term_us == 2 * usual_us
 
 
 def test_a_renewal_that_the_kernel_refuses_ends_the_lease() -> None:

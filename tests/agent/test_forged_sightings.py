@@ -12,7 +12,7 @@ from picluster.agent.messenger import OBSERVER_HINTS, Identity, Messenger
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
 from picluster.core.model.messages import Heartbeat
-from picluster.core.model.sighting import Sighting
+from picluster.core.model.sighting import DiscoveredAgent
 from picluster.core.ports import EVERYTHING
 from picluster.discovery.records import encode_text, read
 from picluster.discovery.sightings import MOST_OBSERVERS
@@ -62,7 +62,7 @@ def test_a_flood_of_invented_observers_costs_no_more_than_a_few() -> None:
     outbox = Outbox()
     messenger = Messenger(Identity("pi1", Role.MEMBER, 5), INVENTORY, Keyring.parse("5" * 64), outbox, Random(1))
     places = tuple(Endpoint(f"10.0.0.{number}", 7654) for number in range(8))
-    invented = [Sighting(f"o{number}", "home", Role.OBSERVER, "1", places, number) for number in range(600)]
+    invented = [DiscoveredAgent(f"o{number}", "home", Role.OBSERVER, "1", places, number) for number in range(600)]
     messenger.sighted(0, invented)
     for link in list(messenger.links):
         messenger.send(0, link, BEAT)

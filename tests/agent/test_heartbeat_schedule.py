@@ -15,7 +15,9 @@ def rhythm(bench: Bench, turns: int) -> list[tuple[int, set[str]]]:
         bench.forget()
         bench.step()
         bench.step()  # the answers
-        said.append(((bench.clock.ns - began_ns) // MS, {deed[0] for deed in bench.history() if deed[0].startswith("sent")}))
+        said.append(
+            ((bench.clock.ns - began_ns) // MS, {action[0] for action in bench.history() if action[0].startswith("sent")})
+        )
     return said
 
 
@@ -37,7 +39,7 @@ def test_all_addresses_are_renewed_together_and_by_the_same_voter() -> None:
     for _ in range(0, 1_000, 5):
         bench.forget()
         bench.run(5)
-        claims = [deed[1] for deed in bench.history() if deed[0] == "sent claim"]
+        claims = [action[1] for action in bench.history() if action[0] == "sent claim"]
         if claims:
             assert len(claims) == 2
             asked.append(set(claims))
@@ -56,4 +58,4 @@ def test_where_nothing_else_wakes_it_up_a_heartbeat_goes_out_at_its_deadline() -
     assert not bench.history()
     bench.clock.ns = bench.agent.deadline_ns
     bench.step()
-    assert [deed[0] for deed in bench.history()] == ["sent heartbeat"] * 2
+    assert [action[0] for action in bench.history()] == ["sent heartbeat"] * 2

@@ -7,7 +7,7 @@ from ipaddress import ip_address, ip_interface
 
 import pytest
 
-from picluster.agent.interface_choice import Place, choose
+from picluster.agent.interface_choice import Place, choose, outside
 from picluster.core.model.events import EventKind, Severity
 from picluster.core.model.inventory import AUTO, FloatingAddress
 from picluster.core.model.local_network import NetworkInterface
@@ -120,7 +120,7 @@ def test_a_standby_that_could_not_hold_says_so_beforehand_and_is_no_candidate() 
     bench.ready()
     bench.run(1_000)
     assert bench.keeper.held == set()
-    assert not bench.deeds("hold", "hold refused")
+    assert not bench.actions("hold", "hold refused")
     assert not said(bench).fit
     assert "in the subnet of 10.77.0.100" in said(bench).note
     [unfit] = bench.told(EventKind.FITNESS)
@@ -177,5 +177,15 @@ def test_a_reload_moves_it_to_the_interface_that_is_named_now() -> None:
     bench.holding()
     newer = inventory(more='[network]\ninterface = "wlan0"\n')
     bench.agent.reconfigure(replace(bench.settings, inventory=newer))
-    assert bench.deeds("hold", "let_go", "forget")[:1] == [("hold", "web")]
+    assert bench.actions("hold", "let_go", "forget")[:1] == [("hold", "web")]
     assert bench.agent.placement.floating("web").interface == "wlan0"
+
+
+def test_an_address_outside_the_subnet_is_named_although_eth0_still_carries_it() -> None:
+    web = replace(WEB, interface="eth0")
+    assert str(outside([web], [link("eth0", "192.168.178.11/24", "10.77.0.100/24")])) == (
+        "web lies outside its network 192.168.178.0/24"
+    )
+    assert outside([web], [link("eth0", OWN)]) is None
+    assert outside([web], [link("eth0")]) is None, "without an address of its own, it cannot tell"
+    assert outside([replace(WEB6, interface="eth0")], [link("eth0", OWN, "2001:db8:1::5/128")]) is None

@@ -226,7 +226,7 @@ def test_a_holder_measures_and_goes_on_holding() -> None:
     assert [path.voter for path in seen.paths] == ["pi2", "pi3"]
     assert bench.keeper.held == {"web"}
     assert bench.events == [], "no event tells of it"
-    assert bench.deeds("remember", "let_go", "probe") == [], "and nothing is written"
+    assert bench.actions("remember", "let_go", "probe") == [], "and nothing is written"
     questions, renewals = ([one for one in claims(bench) if one.ask is ask] for ask in (True, False))
     assert not {one.number for one in questions} & {one.number for one in renewals}
     assert bench.agent.surveyor.deadline_ns == NEVER_NS

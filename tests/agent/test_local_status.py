@@ -30,7 +30,7 @@ def seen(bench: Bench) -> NodeView:
 def test_everybody_hears_how_the_board_feels_until_nobody_looks_any_more() -> None:
     bench = Bench().ready()
     assert told(bench).vitals is None
-    bench.agent.condition.feel(bench.clock.ns, WARM)
+    bench.agent.condition.receive_vitals(bench.clock.ns, WARM)
     bench.run(1_000)
     heard = told(bench).vitals
     assert heard is not None

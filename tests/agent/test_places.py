@@ -5,12 +5,12 @@ from __future__ import annotations
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.events import EventKind
 from picluster.core.model.inventory import Role
-from picluster.core.model.sighting import Sighting
+from picluster.core.model.sighting import DiscoveredAgent
 from tests.agent.support.workbench import HOMES, MS, STRANGER, Bench, Puppet
 
 
-def sighting(node: str, *endpoints: Endpoint, role: Role = Role.MEMBER, incarnation: int = 77) -> Sighting:
-    return Sighting(node, "bench", role, "1", endpoints, incarnation)
+def sighting(node: str, *endpoints: Endpoint, role: Role = Role.MEMBER, incarnation: int = 77) -> DiscoveredAgent:
+    return DiscoveredAgent(node, "bench", role, "1", endpoints, incarnation)
 
 
 def destinations(bench: Bench) -> set[Endpoint]:

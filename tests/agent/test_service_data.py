@@ -10,12 +10,12 @@ import pytest
 
 from picluster.agent.hosting.local_data import LocalData
 from picluster.agent.observation.service_data import data_view
+from picluster.agent.observation.service_links import link_of
 from picluster.backup.system.node_files import Records
 from picluster.backup.versions import Record
 from picluster.backup.worker import report_backups
 from picluster.core.model.messages import DataReport, DataReports
 from picluster.core.model.snapshot import BackupState
-from picluster.core.texts.service_links import link_of
 from tests.agent.hosting.test_data_handovers import COPIED
 from tests.agent.support.workbench import SECOND, Bench, inventory
 
@@ -93,3 +93,10 @@ def test_the_link_of_a_service(keys, host, link):
     [service] = inventory(more=f'[services.app]\nunit = "app.service"\naddress = "web"\n{keys}\n').services
     assert link_of(service, host) == link
     assert link_of(replace(service, sites=("db.home:5432", "https://app.home/")), host) == "https://app.home/"
+
+
+def test_a_backup_is_not_called_fresh_while_the_only_node_with_its_repository_is_down():
+    reports = {"pi1": backup(180), "pi2": backup()}
+    view = data_view(INVENTORY, HOME, reports, ["pi1"], absent=["pi3"])
+    assert (view.backup, view.backup_age_s, view.absent_repository) == (BackupState.UNKNOWN, None, "pi3")
+    assert data_view(INVENTORY, HOME, reports, ["pi1"], absent=["pi2"]).backup is BackupState.FRESH

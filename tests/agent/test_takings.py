@@ -43,11 +43,12 @@ def test_a_peer_that_lost_it_and_took_it_again_is_written_down_again() -> None:
 def test_an_address_that_nobody_takes_for_ten_seconds_is_told_of_once() -> None:
     bench = Bench().ready()
     bench.agent.set_standby(True)
+    bench.puppets["pi2"].state = replace(bench.puppets["pi2"].state, standby=True)
     bench.run(9_000)
     assert not bench.told(EventKind.VACANT)
     bench.run(12_000)
     [told] = bench.told(EventKind.VACANT)
-    assert (told.address, told.text) == ("web", "nobody holds web, for 10 s now")
+    assert (told.address, told.text) == ("web", "nobody holds web, for 10 s now: pi2 is on standby")
     bench.agent.set_standby(False)
     bench.run(12_000)
     assert len(bench.told(EventKind.VACANT)) == 1, "it holds it itself"

@@ -110,10 +110,10 @@ def test_a_repository_that_has_vanished_is_begun_anew_only_on_request(desk):
 
 def test_damage_and_a_failure_at_the_second_place_are_reported_to_the_agent(tmp_path):
     def failure_age(*places):
-        return next(_requests(["home"], tmp_path / "backups.json", 100.0, places))["failure_age_s"]
+        return next(_requests(["home"], tmp_path / "backups.json", 100.0, places)).failure_age_s
 
     records = Records(tmp_path / "backups.json")
     records.write_place("/mnt/old", PlaceRecord(damage="it is damaged"))
     records.write("home", Record(90.0))
     records.write("home+also", Record(failed_s=95.0, failure="it is full"))
-    assert (failure_age("pi3"), failure_age("pi3", "/mnt/usb"), failure_age("/mnt/old")) == ("", "5", "0")
+    assert (failure_age("pi3"), failure_age("pi3", "/mnt/usb"), failure_age("/mnt/old")) == (None, 5, 0)

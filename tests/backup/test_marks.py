@@ -13,11 +13,13 @@ from picluster.backup.commands.chosen_version import exact, found_version, until
 from picluster.backup.commands.restore import question
 from picluster.backup.restoring import targets_of
 from picluster.backup.versions import COMPARED_S, Content, Version, compared, protected
+from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.backup import RESTORING, restore_conditions
 from picluster.core.model.containers import Volume
 from picluster.core.model.serialization import plain
 from picluster.core.model.services import Run, Service
 from picluster.errors import BackupError, DoesNotFitError
+from picluster.services.rules.obstacles import Obstacles
 from picluster.volumes.system.btrfs import VolumeFiles
 from tests.backup.test_job import Desk
 from tests.loops import MISSING, small_file_system
@@ -105,18 +107,24 @@ def test_data_with_a_rotten_block_gives_an_incomplete_version_and_can_be_replace
 
 def test_the_start_condition_fails_while_the_marker_exists(tmp_path):
     [line] = restore_conditions("home", [str(tmp_path)])
-    command = line.removeprefix("ExecCondition=+").replace("$$", "$")
+    command = line.removeprefix("ExecCondition=+").replace("$$", "$").replace("%%", "%")
+    command, note = command.replace("/run/picluster-notes", f'"{tmp_path}"'), tmp_path / "home.start/note"
     assert subprocess.run(["sh", "-c", command], check=False).returncode == 0
     (tmp_path / RESTORING).touch()
     done = subprocess.run(["sh", "-c", command], capture_output=True, text=True, check=False)
     assert (done.returncode, "picluster restore home" in done.stderr) == (1, True)
+    obstacles = Obstacles()
+    obstacles.update(0, None, (), note.read_text())
+    assert obstacles.cause == Reason(Code.RESTORE_UNFINISHED)
+    (tmp_path / RESTORING).unlink()
+    assert (subprocess.run(["sh", "-c", command], check=False).returncode, note.exists()) == (0, False)
 
 
 @with_restic
 def test_a_backup_waits_for_a_restore(desk):
     (desk.data / "note").write_text("half")
     told, results = [], []
-    desk.files._tell = told.append
+    desk.files._emit = told.append
     night = threading.Thread(target=lambda: results.append(desk.job.back_up(desk.service)))
     with desk.files.locked(desk.service):
         night.start()

@@ -36,13 +36,13 @@ def unit(tmp_path, monkeypatch):
     group.rmdir()
 
 
-@pytest.mark.parametrize("deed", ["kill", "terminate", None])
-def test_the_pause_ends_when_the_service_is_to_end_or_the_files_are_read(unit, deed):
+@pytest.mark.parametrize("action", ["kill", "terminate", None])
+def test_the_pause_ends_when_the_service_is_to_end_or_the_files_are_read(unit, action):
     group, process = unit
     with ServiceData().paused(SERVICE, 10) as is_paused:
         until(lambda: "frozen 1" in (group / "cgroup.events").read_text(), "it is frozen")
         assert is_paused()
-        if deed:
-            getattr(process, deed)()
+        if action:
+            getattr(process, action)()
             until(lambda: not is_paused() and process.poll() is not None, "it has ended")
     assert (group / "cgroup.freeze").read_text() == "0\n"

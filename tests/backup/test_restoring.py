@@ -95,7 +95,7 @@ def test_the_lock_of_a_dead_machine_is_removed(desk):
         until(lambda: any(len(lock.name) == COMPLETE for lock in locks.iterdir()), "it holds a lock", 60)
         killed.kill()
     restic = desk.job._node.restic
-    restic._tell, restic._is_dead = told.append, lambda _host: False
+    restic._emit, restic._is_dead = told.append, lambda _host: False
     assert (restic._unlock(), any(locks.iterdir())) == ("pi9", True)
     new = locks / ("f" * COMPLETE)
     restic._is_dead = lambda _host: new.write_bytes(b"a lock that comes while pi9 is asked") > 0
@@ -112,9 +112,9 @@ def test_files_that_vanish_lead_to_the_pause(desk):
 
     def churn():
         while not over.is_set() and not desk.files.pauses:
-            for deed in ("touch", "unlink"):
+            for action in ("touch", "unlink"):
                 for number in range(500):
-                    getattr(desk.data / f"z{number}", deed)()
+                    getattr(desk.data / f"z{number}", action)()
 
     writer = threading.Thread(target=churn)
     writer.start()

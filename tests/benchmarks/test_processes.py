@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 from benchmarks import processes
 from tests.patience import until
@@ -50,6 +51,8 @@ def test_processor_time_and_memory_are_those_of_the_whole_family() -> None:
 
 def test_processor_time_grows_with_work_alone() -> None:
     with family() as (_, child):
+        stat = Path(f"/proc/{child}/stat")
+        until(lambda: stat.read_text().rpartition(")")[2].split()[0] == "S", "the child sleeps")
         before = processes.cpu_ns([child])
         assert processes.cpu_ns([child]) == before
         mine = processes.cpu_ns([os.getpid()])

@@ -19,9 +19,10 @@ import pytest
 from picluster.agent.system.control import ControlSocket
 from picluster.cli.docs import FORMER_NAMES
 from picluster.cli.main import load, main, parser_of, readable
-from picluster.cli.verbs import GROUPS, VERBS, module_of
+from picluster.cli.verbs import EVERYDAY, GROUPS, VERBS, module_of
 from picluster.failover.wire import Keyring
 from picluster.lab.processes import environment
+from tests.machines.support.terminal import typed
 
 pytestmark = pytest.mark.slow
 
@@ -68,7 +69,7 @@ def test_every_verb_explains_itself(verb: str) -> None:
 
 def test_every_module_of_the_command_line_is_a_verb() -> None:
     modules = {path.stem for path in (ROOT / "picluster" / "cli").glob("*.py")} - {"__init__"}
-    assert modules - {verb.replace("-", "_") for verb in VERBS} == {"main", "systems", "verbs"}
+    assert modules - {verb.replace("-", "_") for verb in VERBS} == {"inspection", "main", "systems", "verbs"}
 
 
 def test_help_is_on_the_output_and_complaints_are_not() -> None:
@@ -96,8 +97,16 @@ def test_a_verb_that_there_is_not_is_answered_with_the_one_that_is_meant(
     assert f"Did you mean picluster {meant}?" in said.err
 
 
+def test_the_first_help_fits_one_screen_and_leads_to_all_verbs_on_a_terminal() -> None:
+    shown = typed([*PICLUSTER, "--help"], directory=ROOT, environment=environment()).text
+    assert len(shown.splitlines()) < 24
+    assert max(map(len, shown.splitlines())) < 80
+    assert all(word in shown for word in ("container", "Compose", "picluster help all"))
+    assert set(EVERYDAY) <= set(VERBS)
+
+
 def test_the_help_has_each_verb_once_in_a_group(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["--help"]) == 0
+    assert main(["help", "all"]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert [line.split()[0] for line in lines if line.startswith("  ")] == list(VERBS)
     assert set(GROUPS) <= set(VERBS)

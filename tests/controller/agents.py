@@ -26,7 +26,7 @@ from picluster.inventory import load
 from picluster.provision.nodes.pool import MOST_AT_ONCE, NodePool
 from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.steps import Blob
-from tests.controller.shells import Heard
+from tests.controller.shells import Exchanging, Heard
 
 __all__ = ["KEY", "Agents", "Machine", "written"]
 
@@ -112,7 +112,7 @@ class Machine:
             agent["holds"] = ["web"] if holder == self.name else []
         return {"files": files, "units": units, "stamps": self.stamps, "agent": agent, "boot_id": self.name}
 
-    def obey(self, step: Mapping[str, object]) -> None:
+    def apply_steps(self, step: Mapping[str, object]) -> None:
         do = str(step["do"])
         if do == self.cut_before:
             self.cut_before = ""
@@ -209,13 +209,13 @@ class Agents:
     def epochs(self) -> dict[str, int]:
         return {name: one.epoch for name, one in self.machines.items()}
 
-    def locked(self, deed: Callable[[], None]) -> None:
+    def locked(self, action: Callable[[], None]) -> None:
         with self._lock:
-            deed()
+            action()
             self.after()
 
 
-class _Shell:
+class _Shell(Exchanging):
     def __init__(self, agents: Agents, machine: Machine) -> None:
         self._agents, self._machine = agents, machine
 
@@ -227,26 +227,26 @@ class _Shell:
         steps = request["steps"]
         assert isinstance(steps, list)
         for number, step in enumerate(steps):
-            self._agents.locked(partial(self._machine.obey, step))
+            self._agents.locked(partial(self._machine.apply_steps, step))
             yield {"kind": "done", "step": number, "changed": True}
 
-    def run(self, command: str, tell: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:  # noqa: ARG002 (a shell's)
+    def run(self, command: str, emit: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:  # noqa: ARG002 (a shell's)
         self._reach()
         machine = self._machine
         if "picluster check" in command:
             text = base64.b64decode(command.split()[2]).decode()
             if not machine.unknown or f"[{machine.unknown}" not in text:
                 return 0
-            tell(f"picluster check: /dev/stdin:3: {machine.unknown}: unknown section.")
+            emit(f"picluster check: /dev/stdin:3: {machine.unknown}: unknown section.")
             return 2
         if machine.inventory is None:
-            tell("ConnectionRefusedError: [Errno 111] Connection refused")
+            emit("ConnectionRefusedError: [Errno 111] Connection refused")
             return 1
         requests = [word for word in shlex.split(command) if word.startswith('{"')]
         request = json.loads(requests[0]) if requests else {"do": "status"}
         answer: Answer = {}
         self._agents.locked(lambda: answer.update(machine.answer(request, self._agents.cluster(machine))))
-        tell(json.dumps(answer))
+        emit(json.dumps(answer))
         return 0
 
     def close(self) -> None:

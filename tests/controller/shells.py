@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import ipaddress
 import json
+import shlex
 import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
+from picluster.agent.clients.agents import Agents
 from picluster.core.model.inventory import Candidate, Configuration, FloatingAddress, Inventory, Node, Role
 from picluster.core.model.serialization import plain
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView, QuorumView
@@ -68,7 +70,26 @@ Program = Callable[[str, bool], tuple[int, Sequence[str]]]
 """What a command does: by its line, and whether root runs it, its exit code and what it says."""
 
 
-class Answering:
+class Exchanging:
+    """For shells without processes: a line of input becomes the command's last word."""
+
+    def exchange(self, command, line, emit, **options):
+        return self.run(f"{command} {shlex.quote(line)}", emit, **options)
+
+
+def agents_of(cluster, pause=None, now_s=None):
+    """Agents for an object with `snapshot()` and `ask(node, request)`. Time passes only in pauses."""
+    pauses = []
+
+    def send(node, request):
+        if request["do"] == "status":
+            return {"status": {"node": node, "cluster": plain(cluster.snapshot())}}
+        return cluster.ask(node, request) or {}
+
+    return Agents(send, pause or pauses.append, now_s or (lambda: sum(pauses)))
+
+
+class Answering(Exchanging):
     """Says what it was given to say. `talks` are the answers to one request after the other."""
 
     def __init__(self, *talks: Sequence[Answer], program: Program = lambda _line, _root: (0, ())) -> None:
@@ -84,20 +105,20 @@ class Answering:
         self.blobs += [blob.name for blob in blobs]
         yield from self._talks.pop(0)
 
-    def run(self, command: str, tell: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:  # noqa: ARG002 (a shell's)
+    def run(self, command: str, emit: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:  # noqa: ARG002 (a shell's)
         if self.closed:
             raise AccessError("the connection is closed")
         self.commands.append(command)
         code, lines = self._program(command, root)
         for line in lines:
-            tell(line)
+            emit(line)
         return code
 
     def close(self) -> None:
         self.closed = True
 
 
-class Hanging:
+class Hanging(Exchanging):
     """Says nothing until somebody hangs up."""
 
     def __init__(self) -> None:
@@ -107,7 +128,7 @@ class Hanging:
         self._wait()
         yield {}
 
-    def run(self, command: str, tell: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:  # noqa: ARG002 (a shell's)
+    def run(self, command: str, emit: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:  # noqa: ARG002 (a shell's)
         self._wait()
         return 0
 
@@ -142,7 +163,7 @@ class Status:
         return NodeView(name, Role.MEMBER, True, state, maintenance_s=60 if name in self.maintained else None)
 
 
-class ChildShell:
+class ChildShell(Exchanging):
     """The real node program in a process of its own, on a node that is a directory."""
 
     def __init__(self, node: Pretended, program: Program, command: Sequence[str] = (sys.executable,)) -> None:
@@ -161,10 +182,10 @@ class ChildShell:
                 raise AccessError("the program there ended before it was done")
             yield answer
 
-    def run(self, command: str, tell: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:  # noqa: ARG002 (a shell's)
+    def run(self, command: str, emit: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:  # noqa: ARG002 (a shell's)
         code, lines = self._program(command, root)
         for line in lines:
-            tell(line)
+            emit(line)
         return code
 
     def close(self) -> None:

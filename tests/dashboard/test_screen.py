@@ -14,11 +14,11 @@ import pytest
 from rich.cells import cell_len
 from rich.console import Console
 
+from picluster.core.conditions.cluster import problems
 from picluster.core.console.canvas import Frame, Line, Lines
 from picluster.core.console.glyphs import ASCII, UNICODE, for_encoding
 from picluster.core.model.inventory import Role
 from picluster.core.model.snapshot import ClusterSnapshot, EventView, NodeState, NodeView, QuorumView
-from picluster.core.texts.problems import problems
 from picluster.core.texts.survival import outlook
 from picluster.dashboard.navigation import Navigation, Page, row_key
 from picluster.dashboard.panels.footer import Key

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
-from picluster.core.model.sighting import Sighting
+from picluster.core.model.sighting import DiscoveredAgent
 from picluster.discovery.records import (
     LONGEST_TEXT,
     MOST_ADDRESSES,
@@ -45,7 +45,7 @@ def pairs(**changed: str) -> bytes:
 @given(announcements)
 def test_what_is_announced_is_read_back(announcement: Announcement) -> None:
     sighting = read(announcement.text, announcement.port, ["192.168.1.11"])
-    assert sighting == Sighting(
+    assert sighting == DiscoveredAgent(
         announcement.node,
         announcement.cluster,
         announcement.role,

@@ -7,18 +7,20 @@ from hypothesis import strategies as st
 
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
-from picluster.core.model.sighting import Sighting
+from picluster.core.model.sighting import DiscoveredAgent
 from picluster.discovery.sightings import FORGET_NS, MOST_CLUSTERS, MOST_HINTS, MOST_OBSERVERS, MOST_STRANGERS, SightingTable
 
 NODES = ("pi1", "pi2", "pi3")
 LATER = FORGET_NS + 1
 
 
-def sighting(node: str = "pi2", *hosts: str, run: int = 1, cluster: str = "home", role: Role = Role.MEMBER) -> Sighting:
-    return Sighting(node, cluster, role, "0.1.0", tuple(Endpoint(host, 7654) for host in hosts), incarnation=run)
+def sighting(
+    node: str = "pi2", *hosts: str, run: int = 1, cluster: str = "home", role: Role = Role.MEMBER
+) -> DiscoveredAgent:
+    return DiscoveredAgent(node, cluster, role, "0.1.0", tuple(Endpoint(host, 7654) for host in hosts), incarnation=run)
 
 
-def roster(*sightings: Sighting) -> SightingTable:
+def roster(*sightings: DiscoveredAgent) -> SightingTable:
     """pi1's roster after these sightings, all at the same moment."""
     made = SightingTable("home", "pi1", NODES)
     for each in sightings:
@@ -147,7 +149,7 @@ flood = st.lists(
 
 
 @given(flood)
-def test_a_flood_fills_nothing_beyond_its_bounds(sightings: list[Sighting]) -> None:
+def test_a_flood_fills_nothing_beyond_its_bounds(sightings: list[DiscoveredAgent]) -> None:
     seen = roster(*sightings)
     assert all(len(seen.hints(node, 0)) <= MOST_HINTS for node in NODES)
     assert len(seen.observers(0)) <= MOST_OBSERVERS
@@ -157,7 +159,7 @@ def test_a_flood_fills_nothing_beyond_its_bounds(sightings: list[Sighting]) -> N
 
 
 @given(flood)
-def test_hints_are_what_the_cluster_itself_announced(sightings: list[Sighting]) -> None:
+def test_hints_are_what_the_cluster_itself_announced(sightings: list[DiscoveredAgent]) -> None:
     seen = roster(*sightings)
     ours = [each for each in sightings if each.cluster == "home" and each.role is not Role.OBSERVER]
     for node in NODES:

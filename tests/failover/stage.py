@@ -44,7 +44,7 @@ from picluster.core.model.messages import Claim, Dead, FencingMessage, Grant, Le
 from picluster.core.model.timing import Timing
 from picluster.core.units import NS_PER_MS
 from picluster.errors import TransitionError
-from picluster.failover.effects import Announce, Answer, AskGateway, Effect, Hold, LetGo, Probe, RememberTerm, Send, Tell
+from picluster.failover.effects import Announce, Answer, AskGateway, Effect, Emit, Hold, LetGo, Probe, RememberTerm, Send
 from picluster.failover.member import Member
 from picluster.failover.voter import Holder
 
@@ -175,7 +175,7 @@ class Stage:
         actor = self.actors[name]
         actor.frozen = False
         for sender, incarnation, message in actor.waiting:
-            self._obey(name, actor.member.receive(self.now_ns, sender, incarnation, message))
+            self._carry_out(name, actor.member.receive(self.now_ns, sender, incarnation, message))
         actor.waiting.clear()
 
     def play_cut(self, *names: str) -> None:
@@ -191,27 +191,27 @@ class Stage:
         self.losing = ""
 
     def play_stop(self, name: str) -> None:
-        self._obey(name, self.actors[name].member.stop(self.now_ns))
+        self._carry_out(name, self.actors[name].member.stop(self.now_ns))
 
     def play_standby(self, name: str) -> None:
-        self._obey(name, self.actors[name].member.set_standby(self.now_ns, standby=True))
+        self._carry_out(name, self.actors[name].member.set_standby(self.now_ns, standby=True))
         self._see_all()
 
     def play_active(self, name: str) -> None:
-        self._obey(name, self.actors[name].member.set_standby(self.now_ns, standby=False))
+        self._carry_out(name, self.actors[name].member.set_standby(self.now_ns, standby=False))
         self._see_all()
 
     def play_unfit(self, name: str) -> None:
-        self._obey(name, self.actors[name].member.set_problem(self.now_ns, "link", "no cable"))
+        self._carry_out(name, self.actors[name].member.set_problem(self.now_ns, "link", "no cable"))
         self._see_all()
 
     def play_fit(self, name: str) -> None:
-        self._obey(name, self.actors[name].member.set_problem(self.now_ns, "link", ""))
+        self._carry_out(name, self.actors[name].member.set_problem(self.now_ns, "link", ""))
         self._see_all()
 
     def play_move(self, address: str, holder: str, to: str) -> None:
         try:
-            self._obey(holder, self.actors[holder].member.move(self.now_ns, address, to))
+            self._carry_out(holder, self.actors[holder].member.move(self.now_ns, address, to))
         except ValueError as refused:
             self._note(holder, f"refused: {refused}")
 
@@ -221,30 +221,30 @@ class Stage:
     def play_foreign(self, address: str) -> None:
         self.foreign.add(address)
         for name, actor in self.actors.items():
-            self._obey(name, actor.member.foreign_claim(self.now_ns, address, "02:00:00:00:00:01"))
+            self._carry_out(name, actor.member.foreign_claim(self.now_ns, address, "02:00:00:00:00:01"))
 
     def play_leave(self, address: str) -> None:
         self.foreign.discard(address)
 
     def play_removed(self, address: str, name: str) -> None:
-        self._obey(name, self.actors[name].member.address_removed(self.now_ns, address))
+        self._carry_out(name, self.actors[name].member.address_removed(self.now_ns, address))
 
     def play_silent(self, name: str) -> None:
         for other, actor in list(self.actors.items()):
             if other != name:
-                self._obey(other, actor.member.unheard(self.now_ns, [name]))
+                self._carry_out(other, actor.member.unheard(self.now_ns, [name]))
 
     def play_dark(self, name: str) -> None:
         self.actors.pop(name, None)
         for other, actor in self.actors.items():
-            self._obey(other, actor.member.power_is_off(self.now_ns, name, silent=True))
+            self._carry_out(other, actor.member.power_is_off(self.now_ns, name, silent=True))
 
     def play_reconfigure(self, epoch: str, *names: str) -> None:
         only = [name.removeprefix("@") for name in names if name.startswith("@")]
         self.epoch, self.voters = int(epoch), tuple(name for name in names if not name.startswith("@"))
         for name in only or list(self.actors):
             try:
-                self._obey(name, self.actors[name].member.reconfigure(self.now_ns, self.configuration))
+                self._carry_out(name, self.actors[name].member.reconfigure(self.now_ns, self.configuration))
             except TransitionError as refused:
                 self._note(name, f"refused: {refused}")
 
@@ -282,7 +282,7 @@ class Stage:
             }
             views |= {ghost: view for ghost, view in self._ghosts.items() if ghost not in self.actors}
             if not actor.frozen:
-                self._obey(name, actor.member.see(self.now_ns, views))
+                self._carry_out(name, actor.member.see(self.now_ns, views))
 
     def _view(self, member: Member) -> PeerView:
         holds = frozenset(held.address for held in member.held(self.now_ns))
@@ -309,7 +309,7 @@ class Stage:
             return
         due = [name for name, actor in self.actors.items() if not actor.frozen and actor.member.deadline_ns <= self.now_ns]
         for name in due:
-            self._obey(name, self.actors[name].member.tick(self.now_ns))
+            self._carry_out(name, self.actors[name].member.tick(self.now_ns))
         if not due:
             self._see_all()
 
@@ -318,7 +318,7 @@ class Stage:
         while self._events and self._events[0][0] <= self.now_ns:
             heapq.heappop(self._events)[2]()
 
-    def _obey(self, name: str, effects: list[Effect]) -> None:
+    def _carry_out(self, name: str, effects: list[Effect]) -> None:
         actor = self.actors[name]
         for effect in effects:
             self._show(name, effect)
@@ -326,9 +326,9 @@ class Stage:
                 case Send():
                     self._send(name, effect)
                 case Answer(by, claim):
-                    self._obey(name, actor.member.receive(self.now_ns, by.node, by.incarnation, claim))
+                    self._carry_out(name, actor.member.receive(self.now_ns, by.node, by.incarnation, claim))
                 case Hold(address, _) if actor.refuses:
-                    self._obey(name, actor.member.could_not_hold(self.now_ns, address, "no such device"))
+                    self._carry_out(name, actor.member.could_not_hold(self.now_ns, address, "no such device"))
                     return
                 case Hold(address, until_ns):
                     actor.open_until_ns[address] = until_ns
@@ -344,7 +344,7 @@ class Stage:
     def _later(self, name: str, give: Callable[[Member, int], list[Effect]]) -> None:
         def happen() -> None:
             if name in self.actors:
-                self._obey(name, give(self.actors[name].member, self.now_ns))
+                self._carry_out(name, give(self.actors[name].member, self.now_ns))
 
         self._count += 1
         heapq.heappush(self._events, (self.now_ns + MS, self._count, happen))
@@ -352,7 +352,7 @@ class Stage:
     def _send(self, sender: str, effect: Send) -> None:
         incarnation = self.actors[sender].member.me.incarnation
         if effect.to == sender:
-            self._obey(sender, self.actors[sender].member.receive(self.now_ns, sender, incarnation, effect.message))
+            self._carry_out(sender, self.actors[sender].member.receive(self.now_ns, sender, incarnation, effect.message))
             return
         if frozenset((sender, effect.to)) in self.cuts or type(effect.message).__name__.lower() == self.losing:
             return
@@ -362,7 +362,7 @@ class Stage:
             if actor is not None and actor.frozen:
                 actor.waiting.append((sender, incarnation, effect.message))
             elif actor is not None:
-                self._obey(effect.to, actor.member.receive(self.now_ns, sender, incarnation, effect.message))
+                self._carry_out(effect.to, actor.member.receive(self.now_ns, sender, incarnation, effect.message))
 
         self._count += 1
         heapq.heappush(self._events, (self.now_ns + MS, self._count, arrive))
@@ -386,7 +386,7 @@ class Stage:
                 return f"ask the gateway, for {address}" if self._news(name, address) else ""
             case Announce(address, _):
                 return f"announce {address}" if self.verbose else ""
-            case Tell(event):
+            case Emit(event):
                 return "" if event.kind is EventKind.FITNESS else f"“{event.text}”"
             case Send(to, message):
                 return f"to {to}: {self._said(name, message)}" if self._said(name, message) and to != name else ""

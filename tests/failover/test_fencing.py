@@ -5,7 +5,7 @@ import ipaddress
 from picluster.core.model.events import EventKind
 from picluster.core.model.inventory import Candidate, Configuration, FloatingAddress
 from picluster.core.model.messages import Dead, Refusal, RefusalReason, Unheard
-from picluster.failover.effects import Send, Tell
+from picluster.failover.effects import Emit, Send
 from picluster.failover.fencing import DEAD_NS, Fencing
 from picluster.failover.voter import Holder
 
@@ -47,7 +47,7 @@ def orders_of(name):
     fencing.unheard(NOW_NS, ["pi1"])
     for voter in ("pi4", "pi5"):
         fencing.receive(NOW_NS, voter, Unheard("pi1"))
-    return [one.event.node for one in node.done if isinstance(one, Tell) and one.event.kind is EventKind.FENCING]
+    return [one.event.node for one in node.done if isinstance(one, Emit) and one.event.kind is EventKind.FENCING]
 
 
 def test_only_who_takes_over_an_address_with_fence_from_the_silent_node_has_its_power_cut():

@@ -1,6 +1,6 @@
 """What makes a node unfit, and for which addresses."""
 
-from picluster.core.model.messages import unable_note
+from picluster.core.conditions.notes import unable_note
 from picluster.failover.fitness import Fitness
 
 

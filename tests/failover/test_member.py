@@ -12,7 +12,7 @@ from picluster.core.model.inventory import Candidate, Configuration, FloatingAdd
 from picluster.core.model.membership import PeerView
 from picluster.core.model.messages import Claim, Grant, Release
 from picluster.core.model.timing import Timing
-from picluster.failover.effects import Announce, Effect, EndRequests, Hold, LetGo, RememberTerm, Send, StopServices, Tell
+from picluster.failover.effects import Announce, Effect, Emit, EndRequests, Hold, LetGo, RememberTerm, Send, StopServices
 from picluster.failover.leaving import LONGEST_END_NS
 from picluster.failover.member import Member
 from picluster.failover.retry_limits import UNFIT_NS
@@ -223,7 +223,7 @@ def test_where_no_address_floats_that_is_said() -> None:
 def test_fitness_is_reported_when_it_changes_and_not_with_every_problem() -> None:
     one = member("web")
     reported = [
-        [effect.event.severity for effect in one.set_problem(0, kind, text) if isinstance(effect, Tell)]
+        [effect.event.severity for effect in one.set_problem(0, kind, text) if isinstance(effect, Emit)]
         for kind, text in (("link", "no link"), ("wire", "mute"), ("link", ""), ("wire", ""), ("wire", ""))
     ]
     assert reported == [[Severity.BAD], [], [], [Severity.INFO], []]

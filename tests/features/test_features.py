@@ -8,11 +8,9 @@ import pytest
 from picluster import features
 from picluster.agent.companion.workers import Worker
 from picluster.agent.configuration import Mode, Place
-from picluster.dashboard.screen import View, lines
 from picluster.inventory import load
 from picluster.inventory.export import exported
 from picluster.monitoring.doctor.checks import CHECKS, all_checks
-from tests.dashboard.example import HEALTHY
 from tests.features.greeting.inventory import Greeting
 from tests.provision.example_nodes import CLUSTER, TRIXIE, plan
 
@@ -52,11 +50,6 @@ def test_doctor_looks_at_it_with_the_others_of_its_group():
     assert {check.name for check in CHECKS} < set(names)
     assert len(names) == len(set(names))
     assert names[names.index("greeting") - 1] == "boot on power"
-
-
-def test_the_dashboard_has_its_panel_below_the_nodes():
-    shown = ["".join(part.text for part in line).strip() for line in lines(HEALTHY, 100, 40, View())]
-    assert "hello" in shown
 
 
 def test_a_part_of_another_type_is_refused_by_name(monkeypatch):

@@ -3,6 +3,7 @@
     make household                                       twenty minutes, with a new seed
     make household ARGS="--seed 7 --minutes 5"
     make household ARGS="--faults refuse-copies:postgres:successor+move:postgres,power"
+    make household ARGS="--faults crashing-migration,wrong-migration,slow-migration,rollback,interrupted-migration"
     make household ARGS="--picluster /opt/other/bin/picluster"
 
 A seed fixes the faults, their order and their length, but not how the programs react. Needs root.
@@ -24,7 +25,7 @@ from pathlib import Path
 from picluster.errors import LabError
 from picluster.lab.booted.fresh_pis import FreshWorld, run_fresh
 from picluster.lab.booted.machines import machines_refused
-from tests.household import images, plan
+from tests.household import images, news, plan
 from tests.household.home import Home
 from tests.household.judge import judge
 from tests.household.message_judge import judge_messages
@@ -72,6 +73,7 @@ def soak(world: FreshWorld, registry: images.Registry, arguments: argparse.Names
         with serving(registry, world.controller):
             home = Home(FreshStage(world), registry, arguments.command)
             home.describe(arguments.keep)
+            home.add_news()
             home.install()
             if not arguments.fast:
                 world.slow_down()
@@ -112,7 +114,7 @@ def main() -> int:
         return 2
     try:
         print(f"seed {arguments.seed}", flush=True)
-        registry = images.Registry(images.HOME_ASSISTANT, images.POSTGRESQL)
+        registry = images.Registry(images.HOME_ASSISTANT, images.POSTGRESQL, news.NEWS)
         return run_fresh(Setting(3), lambda world: soak(world, registry, arguments), print)
     except LabError as error:
         print(error, file=sys.stderr)

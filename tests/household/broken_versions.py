@@ -6,7 +6,8 @@ from tests.household.images import Program
 
 ERROR = "this version is broken"
 DATA = {"home-assistant": "/config", "postgres": "/var/lib/postgresql/data"}
-HAS_NETWORK = "[ $(busybox wc -l </proc/net/route) -gt 1 ]"
+HAS_NETWORK = "busybox ip route | busybox grep -qE '^(default|10.77.0.0/24) '"
+"""False in a rehearsal. A container in the network of its Pi has no default route, since the lab gives Pis none."""
 
 
 def crashing(_program: Program) -> str:

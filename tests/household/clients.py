@@ -240,6 +240,9 @@ class Database:
     def read(self) -> frozenset[int]:
         return frozenset(number for (number,) in self._run("SELECT number FROM records"))
 
+    def column(self, query: str) -> set[str]:
+        return {value for (value,) in self._run(query)}
+
     def _run(self, statement: str, **values: int) -> list:
         """Keeps its connection until that fails, as applications do."""
         connection, self._connection = self._connection, None

@@ -14,9 +14,9 @@ from pathlib import Path
 from random import Random
 
 from picluster.errors import LabError
-from tests.household import broken_versions, clients, images
+from tests.household import broken_versions, clients, images, news
 from tests.household.history import Backup, BrokenUpdate, Fault, Handover, History, Outage
-from tests.household.home import DNS, SERVICES, SITE, Home, Result, Task, pause, successor_in, until
+from tests.household.home import DATABASE_PASSWORD, DNS, SERVICES, SITE, Home, Result, Task, pause, successor_in, until
 from tests.household.observer import VOLUMES, Observer
 from tests.household.plan import OUTAGES, Round, Step
 from tests.machines.support.package_updates import ADD_SOURCE, publish
@@ -55,6 +55,8 @@ class Player:
         """What the owner does when the round's faults have ended, such as repeating an interrupted `up`."""
         self._backups: list[float] = []
         self._system_updates = 0
+        self._news_version = 0
+        self._database = clients.Database(SERVICES["postgres"].address, DATABASE_PASSWORD)
 
     def play(self, steps: Round) -> Task[None]:
         """Each step begins a moment after the one before it."""
@@ -338,10 +340,74 @@ class Player:
 
     _hanging_image = _rewriting_image = _broken_image
 
+    def _update_news(self, start: str) -> Task[Result]:
+        self._home.registry.publish(news.NEWS, start)
+        yield from self._home.picluster("services", "update")
+        return (yield from self._home.picluster("up", "--yes"))
+
+    def _crashing_migration(self, step: Step, _node: str, _length_s: float) -> Task[None]:
+        """The rehearsal has to find it, unless it hides from that."""
+        start_s = self._now()
+        result = yield from self._update_news(news.BROKEN[step.kind])
+        self._home.registry.publish(news.NEWS, news.version(self._news_version))
+        is_harmless = step.kind != "hidden-migration"
+        told = (result.code, broken_versions.ERROR in result.output, is_harmless)
+        self._history.broken_updates.append(BrokenUpdate("postgres", start_s, self._now(), *told))
+        self._history.faults += [] if is_harmless else [Fault(step.kind, self._all, start_s, self._now(), True, "postgres")]
+
+    _wrong_migration = _hidden_migration = _crashing_migration
+
+    def _slow_migration(self, _step: Step, _node: str, _length_s: float) -> Task[None]:
+        self._news_version += 1
+        if (yield from self._update_news(news.version(self._news_version))).code:
+            self._history.failures.append((self._now(), "bad update", "a slow migration that works was not kept"))
+            self._news_version -= 1
+
+    def _interrupted_migration(self, step: Step, _node: str, length_s: float) -> Task[None]:
+        """Its Pi loses power at some moment of the rehearsal or the trial. The writes of a trial stay on that Pi."""
+        self._news_version += 1
+        start_s, power = self._now(), Step("power", "postgres", "holder")
+        tasks = [self._update_news(news.version(self._news_version))]
+        tasks += [self._step(power, self._node(power), self._random.uniform(10, 5 * news.START_S), length_s)]
+        while tasks := [task for task in tasks if next(task, "ended") != "ended"]:
+            yield
+        self._history.faults.append(Fault(step.kind, self._all, start_s, self._now(), True, "postgres"))
+        self._afterwards.append(self._insist("up", "--yes"))
+
+    def _rollback(self, step: Step, node: str, length_s: float) -> Task[None]:
+        """After an update and a takeover, while the Pi of the update is off. It sets the writes since then aside."""
+        start_s, power = self._now(), Step("power", "postgres", "holder")
+        yield from self._slow_migration(step, node, length_s)
+        yield from pause(2 * self._history.may_lose_s["postgres"])
+        with self._noted(power, node := self._node(power), abrupt=True), self._observer.halted(node):
+            self._world.cut(node)
+            yield from until(lambda: set(self._observer.nodes_of("postgres")) - {node}, self._patience_s)
+            yield from pause(length_s)
+            if (yield from self._home.picluster("services", "rollback", "news", "--yes")).code:
+                self._history.failures.append((self._now(), "bad update", "a rollback after a takeover failed"))
+            else:
+                self._news_version -= 1
+        self._home.registry.publish(news.NEWS, news.version(self._news_version))
+        self._history.faults.append(Fault(step.kind, self._all, start_s, self._now(), True, "postgres"))
+        self._world.plug(node)
+        self._afterwards.append(self._insist("up", "--yes"))
+
+    def check_schema(self) -> Task[None]:
+        """It has to be that of the app's version. The cluster has to be healthy."""
+        found: set[str] = set()
+        for _ in range(2 if self._home.has_news else 0):  # the first attempt may use a connection to a dead Pi
+            if not (yield from self._client(lambda: found.update(self._database.column(news.SCHEMA)))):
+                wanted = {"sessions", "user_sessions", *map(news.table, range(1, self._news_version + 1))}
+                if wrong := sorted(found ^ wanted):
+                    self._history.failures.append((self._now(), "wrong schema", f"these tables differ: {', '.join(wrong)}"))
+                return
+
     def _backup(self, _step: Step, _node: str, _length_s: float) -> Task[None]:
         start_s = self._now()
         if (yield from self._home.picluster("backup")).code == 0:
             self._backups.append(start_s)
+        elif self._kinds - HARMLESS == {"backup"}:
+            self._history.failures.append((start_s, "bad backup", "a backup failed, although nothing else was wrong"))
 
     def restore_backups(self) -> Task[None]:
         """Extract the folder from the round's backup. The cluster has to be healthy."""

@@ -143,6 +143,8 @@ class History:
     broken_updates: list[BrokenUpdate] = field(default_factory=list)
     damaged_copies: list[tuple[float, str, str]] = field(default_factory=list)
     """When a copy still had a block that was made to rot, after picluster had had its time; its service and node."""
+    failures: list[tuple[float, str, str]] = field(default_factory=list)
+    """What a step has seen go wrong by itself: when, the broken promise, and a sentence."""
     recoveries: list[Recovery] = field(default_factory=list)
     spaces: list[Space] = field(default_factory=list)
     notes: list[tuple[float, str]] = field(default_factory=list)

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from tests.household import clients, images
+from tests.household import clients, images, news
 from tests.machines.support.fresh import WEB, FreshStage, put_cards_in
 
 T = TypeVar("T")
@@ -105,6 +105,7 @@ class Home:
         """`command` is the picluster under test; by default this one."""
         self.stage, self.world, self.registry = stage, stage.world, registry
         self.inventory = stage.desk / "home.toml"
+        self.has_news = False
         self.log: Callable[[str], None] = lambda text: print(text, flush=True)
         self._command = command or (sys.executable, "-m", "picluster.cli.main")
         self._environment = {**stage.environment, "COLUMNS": "200", "NO_COLOR": "1"}
@@ -143,7 +144,7 @@ class Home:
         self.add("home-assistant", address=SERVICES["home-assistant"].address, zone="Europe/Berlin")
         self.use_image(images.HOME_ASSISTANT)
         # So long a version that hangs is waited for.
-        self.edit("services.home-assistant", start_s=300)
+        self.edit("services.home-assistant", start_s=300, watch_s=None)
         self._place("home-assistant", keep_s)
         self.assistant = clients.HomeAssistant(SERVICES["home-assistant"].address)
 
@@ -153,6 +154,13 @@ class Home:
         self.must("services", "import", "compose.yml", "--yes", *(f"--set={answer}" for answer in answers))
         self._place("postgres", keep_s)
         self.database = clients.Database(SERVICES["postgres"].address, DATABASE_PASSWORD)
+
+    def add_news(self) -> None:
+        """An app on that database."""
+        self.edit("services.postgres", ready=[f"{news.TOOLS}/pg_isready", "--host=127.0.0.1", "--username=postgres"])
+        self.inventory.write_text(self.inventory.read_text() + news.SERVICE)
+        self.registry.publish(news.NEWS, news.version(0))
+        self.has_news = True
 
     def add_folder(self, keep_s: int) -> None:
         """With a site, and backups of all volumes."""

@@ -12,6 +12,8 @@ LEASE_S = 4.0
 """A service may run this long after its node was cut off, or its agent has ended."""
 MEASURING_S = 2.0
 """Allowed on top of every promised time: a confirmation reaches its client late, and processes are seen at intervals."""
+HUNG_REPLICATOR_S = 35.0
+"""The longest that a replicator makes no copies: until its watchdog has ended it, and it has started again."""
 REPORT_LAG_S = 15.0
 """A report may be this old: nodes learn of each other by heartbeats."""
 OVERHEAD_MB = 30
@@ -28,7 +30,8 @@ class Violation:
 def judge(history: History) -> list[Violation]:
     """All broken promises, the earliest first."""
     rules = (_two_copies, _lost_writes, _outages, _recoveries, _reports, _handovers, _backups, _updates, _leaks, _damage)
-    return sorted(violation for rule in rules for violation in rule(history))
+    found = (violation for rule in rules for violation in rule(history))
+    return sorted([*found, *(Violation(*failure) for failure in history.failures)])
 
 
 def _two_copies(history: History) -> Iterator[Violation]:
@@ -58,7 +61,7 @@ def _lost_writes(history: History) -> Iterator[Violation]:
             continue
         cuts = [fault for fault in history.faults if _may_have_ended(history, fault, service)]
         wrong = {write for write in writes if write.number not in history.stored[service]}
-        wrong -= {write for write in wrong for cut in cuts if _may_be_lost(write, cut, may_lose_s)}
+        wrong -= {write for write in wrong for cut in cuts if _may_be_lost(history, write, cut, may_lose_s)}
         for is_wrong, group in groupby(writes, wrong.__contains__):
             if is_wrong:
                 lost = list(group)
@@ -71,8 +74,22 @@ def _may_have_ended(history: History, fault: Fault, service: str) -> bool:
     return fault.abrupt and fault.service in ("", service) and _ran(history, service, fault.nodes, start_s, end_s)
 
 
-def _may_be_lost(write: Write, cut: Fault, may_lose_s: float) -> bool:
-    return cut.start_s - may_lose_s - MEASURING_S <= write.confirmed_s <= cut.end_s + LEASE_S
+def _may_be_lost(history: History, write: Write, cut: Fault, may_lose_s: float) -> bool:
+    return (
+        _copied_until_s(history, cut, write.service) - may_lose_s - MEASURING_S <= write.confirmed_s <= cut.end_s + LEASE_S
+    )
+
+
+def _copied_until_s(history: History, cut: Fault, service: str) -> float:
+    """Until the cut, unless the replicator of the service's node was out of order then (docs/guides/volumes.md)."""
+    starts_s = (
+        max(fault.start_s, cut.start_s - HUNG_REPLICATOR_S)
+        for fault in history.faults
+        if fault.kind in ("stop-volumes", "kill-volumes")
+        and cut.start_s <= fault.end_s + MEASURING_S
+        and _ran(history, service, tuple({*fault.nodes} & {*cut.nodes}), fault.start_s, fault.end_s)
+    )
+    return min([cut.start_s, *starts_s])
 
 
 def _describe_loss(lost: list[Write], may_lose_s: float) -> str:

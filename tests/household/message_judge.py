@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from tests.household.history import Fault
 from tests.household.judge import Violation
-from tests.household.plan import BROKEN_UPDATES
+from tests.household.plan import BROKEN_UPDATES, MIGRATIONS
 
 LASTING_S = {"power": 15.0, "cable": 15.0, "freeze": 15.0, "full-card": 22.0, "power-all": 0.0, "rot": 0.0}
 """A shorter fault may go untold, and so may the other kinds, which picluster can mend before anybody notices."""
@@ -23,7 +23,7 @@ CAUSES = {
     "power": ("power-all",),
     "card": ("full-card",),
     "volume": ("full-volume",),
-    "update": BROKEN_UPDATES,
+    "update": (*BROKEN_UPDATES, *MIGRATIONS),
     "damage": ("rot",),
     "storage": ("hung-disk",),
 }

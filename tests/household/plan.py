@@ -24,7 +24,12 @@ BURDENS = (
 )
 WEAR = ("rot", "hung-disk")
 """Each has a round of its own, with the folder's volume."""
-KINDS = (*OUTAGES, *COMMANDS, *BURDENS, *WEAR)
+MIGRATIONS = (
+    *("crashing-migration", "wrong-migration", "hidden-migration"),
+    *("slow-migration", "interrupted-migration", "rollback"),
+)
+"""Versions of the app on the database; each has a round of its own."""
+KINDS = (*OUTAGES, *COMMANDS, *BURDENS, *WEAR, *MIGRATIONS)
 WEIGHTS = {"power": 3, "move": 3, "burst": 3}
 """Of the kinds that are played more often than the others."""
 
@@ -44,9 +49,11 @@ Round = tuple[Step, ...]
 
 def seeded_rounds(seed: int) -> Iterator[Round]:
     """Without end. A round has up to two burdens, and then an outage, a command of the owner, or both. Now and
-    then a card wears out instead."""
-    random, wear = Random(seed), Random(f"{seed} wear")
+    then a card wears out instead, or the app gets a new version."""
+    random, wear, app = Random(seed), Random(f"{seed} wear"), Random(f"{seed} app")
     while True:
+        if app.random() < 0.15:
+            yield (Step(app.choice(MIGRATIONS), "postgres", "holder"),)
         if wear.random() < 0.15:
             yield (Step(wear.choice(WEAR), "folder", wear.choice(ROLES[:2])),)
         service = random.choice(SERVICES)

@@ -18,7 +18,7 @@ from tests.household.home import DNS, SERVICES, SITE, Home, Task, pause, success
 from tests.household.judge import has_leaked
 from tests.household.observer import Observer
 from tests.household.phone import Phone
-from tests.household.plan import BROKEN_UPDATES, Round, format_round
+from tests.household.plan import BROKEN_UPDATES, MIGRATIONS, Round, format_round
 from tests.household.verdict import format_note
 from tests.machines.support.fresh import WEB
 
@@ -59,6 +59,9 @@ class Soak:
         requests = {name: partial(self._write, name) for name in SERVICES}
         requests["dns"] = partial(clients.resolve, DNS, SITE)
         requests["front-door"] = partial(clients.request, WEB, 80, "GET", "/ok", headers={"Host": SITE})
+        if self._home.has_news:
+            requests["news"] = partial(clients.request, SERVICES["postgres"].address, 8080, "GET", "/healthcheck")
+            self._answered_s["news"] = -1.0
         with self._repeated([self._observer.look]):
             with self._repeated([partial(self._request, name, request) for name, request in requests.items()]):
                 self._home.run(self._rounds(rounds, length_s))
@@ -79,10 +82,11 @@ class Soak:
                 yield next(reporter)
             reporter.close()
             self.history.faults += [
-                Fault(step.kind, (), start_s, self.now()) for step in steps if step.kind in BROKEN_UPDATES
+                Fault(step.kind, (), start_s, self.now()) for step in steps if step.kind in (*BROKEN_UPDATES, *MIGRATIONS)
             ]
             if healthy := (yield from self._recovery()):
                 yield from self._player.restore_backups()
+                yield from self._player.check_schema()
             if self._phone is not None:
                 yield from self._phone.settled(self._patience_s)
 

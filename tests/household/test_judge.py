@@ -55,6 +55,17 @@ def test_a_cut_may_not_lose_older_writes():
     assert "records 80 to 87," in violation.text
 
 
+@pytest.mark.parametrize(
+    ("node", "start_s", "end_s", "oldest"),
+    [("pi1", 88.0, 111.0, 76), ("pi1", 20.0, 111.0, 53), ("pi1", 70.0, 90.0, 88), ("pi2", 88.0, 111.0, 88)],
+    ids=["it hangs at the cut", "its watchdog has failed", "it works again", "that of another node"],
+)
+def test_the_time_for_which_the_holders_replicator_has_hung_is_lost_too(node, start_s, end_s, oldest):
+    faults = [Fault("stop-volumes", (node,), start_s, end_s), cut()]
+    assert rules(history(lost=range(oldest, 101), faults=faults)) == []
+    assert rules(history(lost=range(oldest - 1, 101), faults=faults)) == ["lost write"]
+
+
 def test_a_cut_does_not_excuse_later_writes():
     assert rules(history(lost=[130], faults=[cut()])) == ["lost write"]
 

@@ -4,7 +4,7 @@ from itertools import islice
 
 import pytest
 
-from tests.household.plan import COMMANDS, KINDS, OUTAGES, WEAR, Step, format_round, parse_rounds, seeded_rounds
+from tests.household.plan import COMMANDS, KINDS, MIGRATIONS, OUTAGES, WEAR, Step, format_round, parse_rounds, seeded_rounds
 
 
 def rounds(seed, count=300):
@@ -20,7 +20,7 @@ def test_every_kind_is_played():
 
 
 def test_a_round_has_one_outage_and_one_command_at_most_and_not_neither():
-    usual = [steps for steps in rounds(1) if steps[0].kind not in WEAR]
+    usual = [steps for steps in rounds(1) if steps[0].kind not in (*WEAR, *MIGRATIONS)]
     counts = {tuple(sum(step.kind in kinds for step in steps) for kinds in (OUTAGES, COMMANDS)) for steps in usual}
     assert counts == {(0, 1), (1, 0), (1, 1)}
 

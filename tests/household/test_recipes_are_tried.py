@@ -14,7 +14,12 @@ IN_NAMESPACES = (
     "test_a_phone_reaches_names_sites_and_the_home_through_whichever_pi_has_the_address",
 )
 """Its test on booted Pis is rare."""
+DHCP = (
+    "tests.services.recipes.test_dhcp_recipe",
+    "test_a_device_is_told_the_floating_address_and_keeps_its_lease_after_a_takeover",
+)
 TESTED_BY = {
+    "dhcp": DHCP,
     "dns": REAL_PROGRAMS,
     "file-server": REAL_PROGRAMS,
     "home-assistant": HOUSEHOLD,
@@ -38,6 +43,6 @@ def test_the_test_of_a_recipe_exists_and_runs_in_ci(recipe):
     module, name = TESTED_BY[recipe]
     module = importlib.import_module(module)
     marks = {mark.name for mark in getattr(module, name).pytestmark}
-    assert ("scenario" if TESTED_BY[recipe] is IN_NAMESPACES else "machine") in marks
+    assert ("scenario" if TESTED_BY[recipe] in (IN_NAMESPACES, DHCP) else "machine") in marks
     assert not marks & {"rare", "emulated", "skip", "xfail"}
     assert f'"{recipe}"' in inspect.getsource(module) + inspect.getsource(getattr(module, "Home", module))

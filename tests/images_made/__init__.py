@@ -15,7 +15,7 @@ from pathlib import Path
 
 from tests.programs import PATH, missing_packages
 
-__all__ = ["BOOKWORM", "MISSING", "TRIXIE", "file_system_errors", "make_image", "run"]
+__all__ = ["BOOKWORM", "MISSING", "TRIXIE", "Mtools", "file_system_errors", "make_image", "run"]
 
 MIB = 1 << 20
 SECTOR = 512
@@ -78,6 +78,22 @@ def make_image(
         f"{root_size // 1024}k",
     )
     return path
+
+
+class Mtools:
+    """A boot partition as another program than picluster sees it."""
+
+    def __init__(self, image: Path, offset: int) -> None:
+        self._image = f"{image}@@{offset}"
+
+    def names(self) -> set[str]:
+        return {line.removeprefix("::/") for line in run("mdir", "-i", self._image, "-b", "::/").decode().splitlines()}
+
+    def read(self, path: str) -> bytes:
+        return run("mcopy", "-i", self._image, f"::/{path}", "-")
+
+    def write(self, path: str, content: bytes) -> None:
+        run("mcopy", "-i", self._image, "-o", "-", f"::/{path}", content=content)
 
 
 def file_system_errors(image: Path, offset: int, size: int) -> str:

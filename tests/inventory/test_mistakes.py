@@ -9,6 +9,7 @@ import pytest
 
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory import load
+from picluster.inventory.toml.syntax import parse
 
 GOOD = """\
 [cluster]
@@ -102,6 +103,8 @@ CASES = [
     Case(
         "table over lines, begun", LIGHTS, LIGHTS.replace("{ b", "{\nb"), "nodes.pi2.lights", "lights", "[nodes.pi2.lights]"
     ),
+    Case("table with a last comma", LIGHTS, LIGHTS[:-1] + ", }", "nodes.pi2.lights", "lights", "Delete the last comma"),
+    Case("escape of TOML 1.1", 'name = "home"', r'name = "h\x6fme"', "cluster.name", "name = ", r"\x is not allowed"),
     Case("number without end", "epoch = 1", "epoch = " + "1" * 5_000, "", None, "not valid TOML"),
     Case("brackets without end", "epoch = 1", "epoch = " + "[" * 5_000, "", None, "nested too deeply"),
     # keys and types
@@ -406,3 +409,16 @@ def test_a_subnet_of_ipv6(subnet: str, address: str, helps: str) -> None:
     [mistake] = mistakes_of(text)
     assert mistake.key == "addresses.web.address"
     assert helps in str(mistake)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'a = { b = [\n1,\n], c = """\n{,}""" }',
+        "a = \"\\\\x\" # {\nb = '\\x{'",
+        "a = '''\n{\\e''''\n[[b]]",
+        "a = [{ b = 1 },\n{},]",
+    ],
+)
+def test_what_only_looks_like_later_toml_is_read(text):
+    assert "a" in parse(text, "cluster.toml")

@@ -53,6 +53,7 @@ class Cluster:
     def cut(self, name):
         """Its power: nothing there runs any more."""
         server = self.servers[name]
+        server.send(signal.SIGSTOP)  # a runner that outlived its login for a moment would tidy up
         server.send(signal.SIGKILL)
         server._process.kill()
 

@@ -6,6 +6,7 @@ import signal
 import struct
 import subprocess
 import zlib
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -116,9 +117,13 @@ def test_a_failed_command_is_reported_with_its_reason(pis):
 def test_the_sensors_of_a_node_know_how_many_pieces_it_runs(pis):
     before = {*Path("/").glob(f"{JOB_FILES.lstrip('/')}*")}
     process = pis.begin("-l", "pi1", "-j3", "--", "sleep 33.3; : {}", ":::", "1", "2", "3")
-    until(
-        lambda: 3 in [file.stat().st_size for file in {*Path("/").glob(f"{JOB_FILES.lstrip('/')}*")} - before], "three run"
-    )
+
+    def sizes():
+        for file in {*Path("/").glob(f"{JOB_FILES.lstrip('/')}*")} - before:
+            with suppress(FileNotFoundError):  # that of another test, whose job has just ended
+                yield file.stat().st_size
+
+    until(lambda: 3 in list(sizes()), "three run")
     process.send_signal(signal.SIGINT)
     process.communicate(timeout=20)
 

@@ -58,10 +58,10 @@ def test_time_in_which_the_client_was_late_is_not_counted_at_the_edges() -> None
 
 def test_the_longest_pause_of_the_client_is_remembered() -> None:
     ledger = ledger_of((PI1, 100))
-    assert ledger.longest_pause_ms == 1.0
+    assert ledger.longest_pause_ms(0) == 1.0
     write(ledger, 100, 199.0, PI1)
     write(ledger, 101, 200.0, PI1)
-    assert ledger.longest_pause_ms == 100.0
+    assert [ledger.longest_pause_ms(since_ms * MS) for since_ms in (0, 150, 200, 201)] == [100.0, 100.0, 1.0, 0.0]
 
 
 def test_an_outage_that_lasts_is_not_over_and_counts_what_there_is() -> None:

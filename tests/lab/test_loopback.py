@@ -23,9 +23,16 @@ TAKEN = "taken"
 STILL_BOUND = "is still bound by another process"
 
 
+class LongLeases(Stack):
+    """Voters wait a hundredth of a lease longer than its holder, which needs a processor in that time to close its port."""
+
+    def inventory(self, ports=None):
+        return super().inventory(ports) + "[failover]\nlease_ms = 5000\nrenewal_ms = 64\n"
+
+
 @pytest.fixture
-def world() -> Iterator[LoopbackWorld]:
-    with LoopbackWorld(Stack(3)) as made:
+def world(request: pytest.FixtureRequest) -> Iterator[LoopbackWorld]:
+    with LoopbackWorld(getattr(request, "param", Stack(3))) as made:
         yield made
 
 
@@ -41,12 +48,12 @@ def said(world: LoopbackWorld, name: str) -> str:
     return world.log(name).read_text(encoding="utf-8")
 
 
+@pytest.mark.parametrize("world", [LongLeases(3)], indirect=True, ids=["long leases"])
 def test_a_holder_cut_off_lets_go_before_another_takes_over(world: LoopbackWorld) -> None:
     Director(world).start()
     alone = holder(world)
     world.part([alone])
-    until(world, lambda: answering(world) not in ("", alone))
-    heir = answering(world)
+    heir = found(lambda: answering(world).replace(alone, ""), "another answers", meanwhile=lambda: world.client.pump(0.02))
     until(world, lambda: GIVEN_UP in said(world, alone) and TAKEN in said(world, heir))
     # A port has one owner: an heir that came too early would have been refused.
     assert not any(STILL_BOUND in said(world, name) for name in world.stack.names)
@@ -54,7 +61,7 @@ def test_a_holder_cut_off_lets_go_before_another_takes_over(world: LoopbackWorld
     until(world, lambda: world.status(heir)[alone] == "silent")
     world.heal()
     until(world, lambda: sorted(world.status(heir).values()) == ["holder", "ready", "ready"])
-    assert answering(world) == heir
+    assert holder(world) == heir
     assert world.client.ledger.double_ms == 0
 
 

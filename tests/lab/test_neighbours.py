@@ -26,5 +26,5 @@ def test_what_a_machine_believes_is_read_and_written() -> None:
                 assert table.mac_of(address) == WRONG
         assert table.mac_of("10.77.0.99") == ""
         table.close()
-        with pytest.raises(OSError, match="no interface"):
+        with pytest.raises(OSError, match=r"no interface|No such device"):
             NeighbourTable(world.machine("client"), "eth9")

@@ -7,19 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from picluster.lights.boards import BOARDS, Wiring
 from picluster.lights.button import STAGES
-from picluster.lights.header import PHYSICAL, drawing
+from picluster.lights.header import PHYSICAL
 from picluster.lights.state_colours import IDENTIFYING, LIGHTS, LOST, NO_AGENT, SERVICE_DOWN, Light
 
 PAGE = (Path(__file__).parents[2] / "docs/guides/lights.md").read_text(encoding="utf-8")
 LOOKS = {state.value: light for state, light in LIGHTS.items()}
 LOOKS |= {"service down": SERVICE_DOWN, "identify": IDENTIFYING, "no agent": NO_AGENT, "gone, on a panel": LOST}
-
-
-def test_the_example_of_a_drawing_is_what_the_program_draws() -> None:
-    header = drawing(Wiring("traffic-light", BOARDS["traffic-light"].lamps))
-    assert "\n".join(f"    {line}" for line in ["traffic-light", *header]) in PAGE
 
 
 def test_every_pin_that_is_named_with_its_place_has_that_place() -> None:

@@ -5,10 +5,9 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from picluster.cards.system.fat import BootFat
 from picluster.cli.systems import refusal
 from picluster.cli.verbs import VERBS
-from tests.images_made import TRIXIE, file_system_errors, make_image
+from tests.images_made import TRIXIE, Mtools, file_system_errors, make_image
 
 
 @dataclass
@@ -54,7 +53,7 @@ def check_cards(system):
     for words in ("✓", "Raspberry Pi Imager", '"Use custom"', "home-pi2.img contains secrets"):
         assert words in said
     made = system.desk / "home-pi2.img"
-    assert b"hostname: pi2\n" in BootFat(made, 8 << 20).read("user-data")
+    assert b"hostname: pi2\n" in Mtools(made, 8 << 20).read("user-data")
     assert file_system_errors(made, 8 << 20, 34 << 20) == ""
     assert not made.stat().st_mode & 0o007
     assert "is the card of pi2" in system.picluster("image", "verify", "pi2", made.name)

@@ -6,10 +6,12 @@ from ipaddress import IPv4Address, IPv4Interface
 from picluster.controller.commands.new import Around, addressed
 from picluster.controller.setup.draft import Draft
 from picluster.core.model.local_network import Uplink
+from picluster.discovery.system.local_network import occupied
 from picluster.provision.ssh.login_errors import no_answer
 from picluster.provision.ssh.transport import Patience
 from picluster.provision.ssh.user_config import Route
 from tests.discovery.system.surroundings_scene import BOX, OWN, PLACES, switch_with_boards
+from tests.patience import until
 from tests.support.isolation import isolated
 
 
@@ -24,6 +26,7 @@ def remark():
 def test_an_address_is_called_free_only_where_the_router_can_be_seen():
     assert remark() == "not checked whether it is in use"
     with switch_with_boards():
+        until(lambda: occupied("eth9", [IPv4Address(PLACES[BOX])], 0)[0], "the new switch passes frames on")
         assert remark() == "nobody had it when this was written"
 
 

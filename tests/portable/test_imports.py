@@ -18,7 +18,7 @@ FILES = {
     for path in PACKAGE.rglob("*.py")
 }
 LACKING = {"darwin": set(), "win32": {"fcntl", "grp", "pty", "pwd", "readline", "resource", "syslog", "termios", "tty"}}
-PARTS = ("inventory", "install", "checks", "evidence", "panel")
+PARTS = ("inventory", "install", "checks", "evidence")
 """The parts of features that the controller loads by name."""
 
 
@@ -67,5 +67,7 @@ def test_the_controller_imports_nothing_that_needs_linux(platform):
 
 
 def test_the_agent_would_be_noticed():
-    assert "picluster.agent.system.control > fcntl" in forbidden_imports(["picluster.agent.system.control"], "win32")
+    assert "picluster.core.system.request_socket > fcntl" in forbidden_imports(
+        ["picluster.core.system.request_socket"], "win32"
+    )
     assert any("agent.entry" in chain for chain in forbidden_imports([module_of("agent")], "win32"))

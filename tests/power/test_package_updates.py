@@ -1,5 +1,7 @@
 """The node's part of `system-update`, with real apt and dpkg in a directory."""
 
+import os
+import re
 import shutil
 import subprocess
 
@@ -42,8 +44,8 @@ class Pi:
         subprocess.run(["dpkg-deb", "--build", tree.parent, package], check=True, capture_output=True)
         return package
 
-    def has(self, *names):
-        packages = [self.pack("installed", name, "1") for name in names]
+    def has(self, *names, version="1"):
+        packages = [self.pack("installed", name, version) for name in names]
         subprocess.run(["dpkg", *self.dpkg, "--install", *packages], check=True, capture_output=True)
 
     def gets(self, *suites):
@@ -83,6 +85,65 @@ def test_updates_are_listed_counted_and_installed_and_no_package_is_removed(pi):
     assert pi.ask("install") == Updates(held_back=("greedy",), reboot="a package asks for it")
     assert pi.count.read_text() == "0\n"
     assert not (pi.root / "var/lib/picluster/incoming").exists(), "`reset` would remove the new kernel"
+
+
+def test_fixes_from_the_archive_of_raspberry_pi_count_as_security_updates(pi):
+    versions = {
+        "libssl3t64": ("3.5.4-1~deb13u1+rpt1", "3.5.6-1~deb13u1+rpt1", True),
+        "libc-bin": ("2.41-12+rpt1", "2.41-12+rpt1+deb13u1", True),
+        "linux-image-rpi-v8": ("1:6.12.47-1+rpt1", "1:6.12.62-1+rpt1", True),
+        "raspberrypi-kernel": ("1:1.20230317-1", "1:1.20230405-1", True),
+        "libavutil57": ("8:5.1.6-0+deb12u1+rpt2", "8:5.1.6-0+deb12u1+rpt3", False),
+        "libcamera": ("0.5.1+rpt20250722-1", "0.5.2+rpt20250903-1", False),
+        "tzdata": ("2025b-4", "2025b-4+deb13u1", False),
+    }
+    for name, (old, new, _) in versions.items():
+        pi.has(name, version=old)
+        pi.pack("stable", name, new)
+    pi.gets("stable")
+    found = {package.name: (package.old, package.new, package.security) for package in pi.ask("list").packages}
+    assert (found, pi.count.read_text()) == (versions, "4\n")
+
+
+def test_old_kernels_are_removed_but_not_the_running_one_and_no_other_package(pi):
+    kernels = [f"linux-{kind}-6.12.{number}+rpt-rpi-v8" for number in (4, 47, 75) for kind in ("image", "headers")]
+    pi.has(*kernels, "needless")
+    newest = pi.pack("installed", "linux-image-rpi-v8", "1", f"Depends: {', '.join(kernels[-2:])}\n")
+    subprocess.run(["dpkg", *pi.dpkg, "--install", newest], check=True, capture_output=True)
+    subprocess.run(["apt-mark", "auto", *kernels, "needless"], env=os.environ | pi.environment, check=True)
+    (pi.root / "proc/sys/kernel").mkdir(parents=True)
+    (pi.root / "proc/sys/kernel/osrelease").write_text("6.12.47+rpt-rpi-v8\n")
+    pi.ask("clean")
+    left = set(re.findall(r"Package: (\S+)", (pi.root / "var/lib/dpkg/status").read_text()))
+    assert left == {*kernels[2:], "linux-image-rpi-v8", "needless"}
+
+
+def test_a_full_boot_partition_is_noticed_before_anything_is_installed(pi):
+    boot = pi.root / "boot/firmware"
+    boot.mkdir(parents=True)
+    pi.has("linux-image-rpi")
+    pi.pack("stable", "linux-image-rpi", "2")
+    pi.gets("stable")
+    pi.ask("list")
+    subprocess.run(["mount", "--types=tmpfs", "--options=size=8000000", "boot", boot], check=True)
+    try:
+        for name, size_mb in (("kernel8.img", 1), ("initramfs8", 2), ("holiday.jpg", 4)):
+            (boot / name).write_bytes(bytes(size_mb * 10**6))
+        with pytest.raises(ProvisionError, match="/boot/firmware has 1 MB free, but the updates need 3 MB"):
+            pi.ask("download")
+        (boot / "holiday.jpg").unlink()
+        assert pi.ask("download").packages
+    finally:
+        subprocess.run(["umount", boot], check=True)
+
+
+def test_updates_that_do_not_fit_on_the_card_are_not_installed(pi):
+    pi.has("huge")
+    pi.pack("stable", "huge", "2", f"Installed-Size: {shutil.disk_usage(pi.root).total // 1_000 + 10**6}\n")
+    pi.gets("stable")
+    pi.ask("list")
+    with pytest.raises(ProvisionError, match=r"/ has \d+ MB free, but the updates need"):
+        pi.ask("download")
 
 
 def test_a_failed_installation_is_reported_and_completed_by_the_next_run(pi):

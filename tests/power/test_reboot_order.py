@@ -8,7 +8,7 @@ from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.power import Plug, PlugKind
 from picluster.errors import AccessError
 from picluster.power.reboot_order import why_not_dark
-from picluster.power.rolling import BOOT_ID
+from picluster.power.reboots import BOOT_ID
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 from tests.controller.shells import Answering, Heard, Status, inventory_of

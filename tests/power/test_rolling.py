@@ -7,11 +7,12 @@ from collections.abc import Sequence
 
 import pytest
 
+from picluster.agent.clients.cluster import Cluster, in_order, silent_s
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import AccessError, TrustError
 from picluster.inventory import load
 from picluster.power.reboot_order import reboot_all, reboot_rolling, shut_down
-from picluster.power.rolling import BOOT_ID, Rolling, in_order, silent_s
+from picluster.power.reboots import BETWEEN_CALLS_S, BOOT_ID
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.progress import Kind
 from picluster.provision.nodes.shell import Shell
@@ -71,8 +72,8 @@ class Stack:
             return 0, ()
         return self.status.of(name)
 
-    def rolling(self, pool: NodePool) -> Rolling:
-        return Rolling(pool, self.inventory, self.pause)
+    def rolling(self, pool: NodePool) -> Cluster:
+        return Cluster(pool, self.inventory, self.pause)
 
 
 @pytest.fixture
@@ -94,7 +95,7 @@ def test_a_holder_that_does_not_vote_goes_after_the_voters():
 
 def test_all_are_rebooted_one_after_the_other(stack: Stack) -> None:
     with stack.pool() as pool:
-        outcomes = reboot_rolling(stack.rolling(pool), pool, stack.inventory.nodes, stack.pause)
+        outcomes = reboot_rolling(stack.rolling(pool), stack.inventory.nodes)
     assert stack.order == ["pi4", "pi2", "pi3", "pi1"]
     assert all(outcome.ok for outcome in outcomes.values())
     assert set(stack.boots.values()) == {2}
@@ -103,7 +104,7 @@ def test_all_are_rebooted_one_after_the_other(stack: Stack) -> None:
 def test_where_one_is_not_heard_again_the_rest_is_left_as_it_is(stack: Stack) -> None:
     stack.agent_stays_away.add("pi2")
     with stack.pool() as pool:
-        outcomes = reboot_rolling(Rolling(pool, stack.inventory, stack.pause, 0.0), pool, stack.inventory.nodes, stack.pause)
+        outcomes = reboot_rolling(Cluster(pool, stack.inventory, stack.pause, 0.0), stack.inventory.nodes)
     assert stack.order == ["pi4", "pi2"]
     assert outcomes["pi4"].ok
     assert "does not reach a majority" in str(outcomes["pi2"].failure)
@@ -127,13 +128,17 @@ class LosingAnother(Stack):
         return super()._do(name, line)
 
 
-def test_an_agent_that_starts_slowly_is_waited_for_though_another_voter_is_off(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("picluster.power.rolling.START_S", -1.0)  # as after a call to the voter that is off
-    stack = LosingAnother("pi3")
+def test_an_agent_that_starts_slowly_is_waited_for_though_another_voter_is_off() -> None:
+    stack, pauses = LosingAnother("pi3"), []
     stack.agent_stays_away.add("pi2")
+
+    def pause(seconds):
+        pauses.append(seconds)
+        if sum(pauses) > 20:
+            stack.status.running.add("pi2")
+
     with stack.pool() as pool:
-        rolling = Rolling(pool, stack.inventory, lambda _seconds: stack.status.running.add("pi2"))
-        outcomes = reboot_rolling(rolling, pool, nodes_of("pi2"), stack.pause)
+        outcomes = reboot_rolling(Cluster(pool, stack.inventory, pause, now_s=lambda: sum(pauses)), nodes_of("pi2"))
     assert outcomes["pi2"].ok
 
 
@@ -151,14 +156,14 @@ def test_a_node_is_not_blamed_for_voters_that_are_off(lost: tuple[str, ...], sai
     stack = LosingAnother(*lost)
     stack.agent_stays_away = {"pi2"} if len(lost) == 1 else set()
     with stack.pool() as pool:
-        outcomes = reboot_rolling(Rolling(pool, stack.inventory, stack.pause, 0.0), pool, nodes_of("pi2"), stack.pause)
+        outcomes = reboot_rolling(Cluster(pool, stack.inventory, stack.pause, 0.0), nodes_of("pi2"))
     assert re.fullmatch(said, str(outcomes["pi2"].failure))
 
 
 def test_a_stack_that_is_down_is_mended_one_by_one_too(stack: Stack) -> None:
     stack.status.running.clear()
     with stack.pool() as pool:
-        outcomes = reboot_rolling(stack.rolling(pool), pool, stack.inventory.nodes, stack.pause)
+        outcomes = reboot_rolling(stack.rolling(pool), stack.inventory.nodes)
     assert stack.order == ["pi4", "pi1", "pi2", "pi3"]
     assert all(outcome.ok for outcome in outcomes.values())
 
@@ -166,19 +171,19 @@ def test_a_stack_that_is_down_is_mended_one_by_one_too(stack: Stack) -> None:
 def test_an_address_that_was_dark_before_is_not_waited_for(stack: Stack) -> None:
     stack.status.holder = None
     with stack.pool() as pool:
-        outcomes = reboot_rolling(Rolling(pool, stack.inventory, forbid_pause), pool, stack.inventory.nodes, stack.pause)
+        outcomes = reboot_rolling(Cluster(pool, stack.inventory, forbid_pause), stack.inventory.nodes)
     assert all(outcome.ok for outcome in outcomes.values())
 
 
-def forbid_pause(_seconds: float) -> None:
-    raise AssertionError("nothing is waited for")
+def forbid_pause(seconds: float) -> None:
+    assert seconds == BETWEEN_CALLS_S, "only the boot is waited for"
 
 
 def test_no_voter_goes_where_a_majority_needs_it(stack: Stack) -> None:
     stack.off.add("pi3")
     stack.status.running.discard("pi3")
     with stack.pool() as pool:
-        outcomes = reboot_rolling(stack.rolling(pool), pool, nodes_of("pi1", "pi2"), stack.pause)
+        outcomes = reboot_rolling(stack.rolling(pool), nodes_of("pi1", "pi2"))
     assert stack.order == []
     assert "bring back pi3 first" in str(outcomes["pi2"].failure)
 
@@ -186,7 +191,7 @@ def test_no_voter_goes_where_a_majority_needs_it(stack: Stack) -> None:
 def test_a_stack_of_two_that_cannot_spare_any_is_rebooted_all_the_same() -> None:
     stack = Stack(inventory_of("pi1", "pi2"), holder="pi2")
     with stack.pool() as pool:
-        outcomes = reboot_rolling(stack.rolling(pool), pool, stack.inventory.nodes, stack.pause)
+        outcomes = reboot_rolling(stack.rolling(pool), stack.inventory.nodes)
     assert stack.order == ["pi1", "pi2"]
     assert all(outcome.ok for outcome in outcomes.values())
 
@@ -195,7 +200,7 @@ def test_a_machine_that_boots_is_called_until_it_answers(stack: Stack) -> None:
     with stack.pool() as pool:
         pool.each(nodes_of("pi1"), lambda _node, _shell: None, 60.0)
         stack.away = 3
-        outcomes = reboot_all(pool, nodes_of("pi1"), stack.pause)
+        outcomes = reboot_all(stack.rolling(pool), nodes_of("pi1"))
     assert outcomes["pi1"].ok
     assert stack.away == 0
 
@@ -203,13 +208,13 @@ def test_a_machine_that_boots_is_called_until_it_answers(stack: Stack) -> None:
 def test_a_machine_that_comes_back_with_another_host_key_is_not_called_again(stack: Stack) -> None:
     stack.stranger.add("pi1")
     with stack.pool() as pool:
-        outcome = reboot_all(pool, nodes_of("pi1"), stack.pause)["pi1"]
+        outcome = reboot_all(stack.rolling(pool), nodes_of("pi1"))["pi1"]
     assert isinstance(outcome.failure, TrustError)
 
 
 def test_whoever_holds_an_address_is_shut_down_last(stack: Stack) -> None:
     with stack.pool() as pool:
-        outcomes = shut_down(pool, stack.inventory, stack.inventory.nodes, ["pi1"], stack.pause)
+        outcomes = shut_down(stack.rolling(pool), stack.inventory.nodes)
     assert [outcome.ok for outcome in outcomes.values()] == [True] * 4
     assert stack.order[0] == "pi4"
     assert stack.order[-1] == "pi1"
@@ -250,6 +255,6 @@ address = "web"
     stack = Stack(load(text, "home.toml"), "pi1")
     stack.status.maintained.update(maintained)
     with stack.pool() as pool:
-        outcomes = reboot_rolling(stack.rolling(pool), pool, stack.inventory.nodes, stack.pause)
+        outcomes = reboot_rolling(stack.rolling(pool), stack.inventory.nodes)
     assert stack.order == ["pi2", "pi3", *(["pi1"] if goes else [])]
     assert goes or "picluster maintenance off" in str(outcomes["pi1"].failure)

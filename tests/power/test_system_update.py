@@ -6,12 +6,13 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.agent.clients.cluster import Cluster
 from picluster.core.model.serialization import plain
 from picluster.core.model.snapshot import NodeState
 from picluster.core.model.status import read_status
 from picluster.power.commands.system_update import carry_out, result_lines, result_of, words_of
 from picluster.power.package_updates import Package, Updates
-from picluster.power.rolling import BOOT_ID
+from picluster.power.reboots import BOOT_ID
 from picluster.power.system_update import SystemUpdate
 from picluster.provision.nodes.pool import NodePool
 from tests.controller.shells import Answering, Heard, Status, inventory_of
@@ -52,12 +53,12 @@ class Pis:
             self.standby.discard(name)
         if not (requests := [word for word in shlex.split(line) if word.startswith('{"do"')]):
             return 0, []
-        deed = json.loads(requests[0])["do"]
-        if deed == "standby":
+        operation = json.loads(requests[0])["do"]
+        if operation == "standby":
             self.log.append(f"{name} stands by")
             self.standby.add(name)
             self.status.holder = self.status.holder if self.status.holder != name else self._others(name)[0]
-        elif deed == "active":
+        elif operation == "active":
             self.standby.discard(name)
         cluster = read_status(json.loads(self.status.of(name)[1][0])["status"]).cluster
         nodes = [replace(node, state=NodeState.STANDBY) if node.name in self.standby else node for node in cluster.nodes]
@@ -70,7 +71,7 @@ class Pis:
 
     def update(self, own="", *, may_reboot=True):
         with NodePool(self.open, Heard().prompts()) as pool:
-            update = SystemUpdate(pool, INVENTORY, "me", lambda _seconds: None)
+            update = SystemUpdate(Cluster(pool, INVENTORY, lambda _seconds: None), "me")
             results = {name: result_of(INVENTORY, found, update) for name, found in update.survey(INVENTORY.nodes).items()}
             carry_out(update, INVENTORY.nodes, results, own, may_reboot=may_reboot)
         return results
@@ -83,7 +84,9 @@ def pis():
 
 def test_the_holder_goes_last_and_each_installs_on_standby(pis):
     results = pis.update()
-    assert pis.log == [f"{name} {deed}" for name in ("pi2", "pi3", "pi1") for deed in ("stands by", "installs", "reboots")]
+    assert pis.log == [
+        f"{name} {operation}" for name in ("pi2", "pi3", "pi1") for operation in ("stands by", "installs", "reboots")
+    ]
     assert all(result.is_current for result in results.values())
     assert not pis.standby
 

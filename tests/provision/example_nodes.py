@@ -211,7 +211,7 @@ def plan(name: str, facts: Facts, inventory: Inventory = CLUSTER, material: Mate
     return plan_for(inventory, node(name, inventory), material, facts, now_s=NOW_S)
 
 
-def obey(facts: Facts, steps: Iterable[Step]) -> Facts:
+def apply_steps(facts: Facts, steps: Iterable[Step]) -> Facts:
     """The facts afterwards, as a node would tell them."""
     for step in steps:
         facts = _DEEDS[step.do](facts, encoded(step))

@@ -19,21 +19,20 @@ def named(number: int) -> NodePlan:
 def test_nodes_that_are_alike_are_told_once() -> None:
     plan = Plan((named(1), NodePlan("pi4"), named(2), NodePlan("pi5", problem="its disk is too full"), named(3)))
     assert told(plan) == [
-        "You will notice:",
-        "  pi1, pi2, pi3: a reboot is needed",
-        "",
         "pi1, pi2, pi3: the same 2 changes",
-        "  system  host name                   is raspberrypi",
-        "  system  /boot/firmware/cmdline.txt  lacks x (needs a reboot)",
+        "  system  host name, 1 file",
         "pi4: nothing to do",
         "pi5: cannot be changed: its disk is too full",
         "pi1, pi2, pi3: note: apt is busy there",
-        "6 changes on 3 of 5 nodes; a reboot of pi1, pi2, pi3; 1 node cannot be changed",
+        "6 changes on 3 of 5 nodes; a reboot of pi1, pi2, pi3; 1 node cannot be changed; --diff shows each change",
+        "",
+        "You will notice:",
+        "  pi1, pi2, pi3: a reboot is needed",
     ]
 
 
 def test_differences_are_told_with_whom_they_are_of() -> None:
-    assert told(Plan((named(1), named(2))), diff=True)[3:] == [
+    assert told(Plan((named(1), named(2))), diff=True)[:-3] == [
         "pi1, pi2: the same 2 changes",
         "  system  host name                   is raspberrypi",
         "      pi1:",
@@ -59,25 +58,36 @@ def test_one_change_on_one_node() -> None:
     ]
 
 
-def test_what_all_nodes_get_is_named_once_and_what_people_will_notice_is_on_top() -> None:
+def test_what_all_nodes_get_is_named_once_and_what_people_will_notice_comes_last() -> None:
     ssh = Change("ssh", "/etc/ssh/x.conf", "missing", (STEP,), meaning="log in with `picluster ssh NODE`")
     disk = Change("volumes", "disk A1", "is not ours", (STEP,), meaning="everything on it is erased")
     assert told(Plan((NodePlan("pi1", (NAME, ssh)), NodePlan("pi2", (disk, NAME, ssh))))) == [
+        "pi1, pi2: the same 2 changes",
+        "  system  host name",
+        "  ssh     1 file",
+        "pi2: 1 more change",
+        "  volumes  disk A1",
+        "5 changes on 2 of 2 nodes; --diff shows each change",
+        "",
         "You will notice:",
         "  pi1, pi2: log in with `picluster ssh pi1`",
         "  pi2: everything on it is erased (disk A1)",
-        "",
-        "pi1, pi2: the same 2 changes",
-        "  system  host name        is raspberrypi",
-        "  ssh     /etc/ssh/x.conf  missing",
-        "pi2: 1 more change",
-        "  volumes  disk A1  is not ours",
-        "5 changes on 2 of 2 nodes",
     ]
 
 
-def test_a_plan_that_is_longer_than_a_screen_points_to_its_top() -> None:
-    assert told(Plan((NodePlan("pi1", (BOOT, *[NAME] * 30)),)))[-1].endswith("what you will notice is at the top")
+def test_a_large_plan_names_the_services_and_counts_their_files() -> None:
+    files = [Change("services", f"/etc/app/{number}", "missing", (STEP,)) for number in range(60)]
+    settings = [Change("system", f"setting {number}", "differs", (STEP,)) for number in range(6)]
+    restart = Change("services", "photos", "runs with the old files", (STEP,))
+    assert told(Plan((NodePlan("pi1", (*settings, *files, restart)),), ("notes stops, and is removed",)))[1:] == [
+        "  system    setting 0, setting 1, setting 2, setting 3, 2 more",
+        "  services  60 files",
+        "  services  photos  runs with the old files",
+        "67 changes on 1 of 1 node; --diff shows each change",
+        "",
+        "You will notice:",
+        "  notes stops, and is removed",
+    ]
 
 
 def test_nothing_to_do_is_one_line() -> None:
@@ -86,7 +96,7 @@ def test_nothing_to_do_is_one_line() -> None:
 
 def test_a_long_name_pushes_its_reason_to_the_right() -> None:
     change = Change("packages", "packages " + "x" * 60, "missing", (STEP,))
-    assert told(Plan((NodePlan("pi1", (change, NAME)),)))[1:3] == [
+    assert told(Plan((NodePlan("pi1", (change, NAME)),)), diff=True)[1:3] == [
         f"  packages  packages {'x' * 60}  missing",
         f"  system    {'host name':<48}  is raspberrypi",
     ]

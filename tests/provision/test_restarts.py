@@ -13,7 +13,7 @@ from picluster.provision.plan import Change
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.restarts import Effect, Service
 from picluster.provision.steps import ChangeUnit, Run, encoded
-from tests.provision.example_nodes import RUNS, a_file, obey
+from tests.provision.example_nodes import RUNS, a_file, apply_steps
 
 UNIT_FILE = TextFile("agent", "/etc/unit", b"unit 2\n")
 SETTINGS = TextFile("agent", "/etc/settings", b"settings 2\n")
@@ -38,7 +38,7 @@ def test_it_is_restarted_or_reloaded_by_what_has_changed() -> None:
 
 
 def test_a_restart_settles_the_reload_too() -> None:
-    assert changes(obey(OLD, [step for change in changes(OLD) for step in change.steps])) == ()
+    assert changes(apply_steps(OLD, [step for change in changes(OLD) for step in change.steps])) == ()
 
 
 @pytest.mark.parametrize(
@@ -81,17 +81,17 @@ def test_a_handler_that_was_cut_off_is_found_missing() -> None:
     """After each number of steps, the next comparison brings all to its end: and the service has had what is there."""
     whole = [step for change in changes(OLD) for step in change.steps]
     for done in range(len(whole) + 1):
-        then = obey(OLD, whole[:done])
+        then = apply_steps(OLD, whole[:done])
         rest = [step for change in changes(then) for step in change.steps]
         order = [encoded(step).get("path") or encoded(step).get("state") for step in [*whole[:done], *rest]]
         assert "restarted" in order
         assert order.index("/etc/unit") < len(order) - 1 - order[::-1].index("restarted")
-        assert changes(obey(then, rest)) == ()
+        assert changes(apply_steps(then, rest)) == ()
 
 
 def test_what_it_lived_by_at_last_counts_even_where_no_file_changes_now() -> None:
     """Such as when a newer recipe has it live by one file more."""
-    settled = obey(OLD, [step for change in changes(OLD) for step in change.steps])
+    settled = apply_steps(OLD, [step for change in changes(OLD) for step in change.steps])
     more = TextFile("agent", "/etc/more", b"more\n")
     wider = replace(SERVICE, restart_for=(UNIT_FILE, more))
     there = replace(settled, files={**settled.files, "/etc/more": a_file("more\n")})
@@ -101,12 +101,12 @@ def test_what_it_lived_by_at_last_counts_even_where_no_file_changes_now() -> Non
 
 def test_a_change_that_is_taken_back_by_hand_is_not_believed() -> None:
     """Somebody edits our file and restarts the service; the stamp still says that all is well."""
-    settled = obey(OLD, [step for change in changes(OLD) for step in change.steps])
+    settled = apply_steps(OLD, [step for change in changes(OLD) for step in change.steps])
     edited = replace(settled, files={**settled.files, "/etc/unit": a_file("mine\n")})
     assert states(edited) == ["restarted"]
     whole = [step for change in changes(edited) for step in change.steps]
     file_written = next(index for index, step in enumerate(whole) if step.do == "write") + 1
-    assert states(obey(edited, whole[:file_written])) == ["restarted"]
+    assert states(apply_steps(edited, whole[:file_written])) == ["restarted"]
 
 
 def test_an_effect_takes_place_once_for_all_that_it_lives_by() -> None:

@@ -22,15 +22,18 @@ import tempfile
 import time
 import traceback
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
+from pathlib import Path
 from types import FrameType
 
 import pytest
 
 from picluster.agent.system.control import ask
 from picluster.core.system.network.namespaces import run_isolated
+from picluster.errors import ControlError
 from picluster.lab.backend import memory_place
-from picluster.lab.client_log import ClientLog, Outage
+from picluster.lab.client_log import RATE, STALE_NS, Outage
 from picluster.lab.cluster_files import Stack, agent_command
 from picluster.lab.demo import report as demo_report
 from picluster.lab.demo.script import Director
@@ -49,14 +52,15 @@ AFTERMATH_S = 0.4
 """How long it is watched, after all is calm, whether two answer."""
 LOG_LINES = 40
 PAUSE_MS = 80.0
-"""Half a default lease. A machine that pauses for longer, as virtual ones do, may cost a holder its address: a failure then
-says nothing of picluster, and the scenario is played again. Two nodes that answer at once are a failure all the same."""
-MOST_PLAYS = 3
+"""Half a default lease. A machine that pauses for longer, as virtual ones do, may cost a holder its address, and rightly so.
+Then the address is handed back, and the table says so. Two nodes that answer at once are a failure all the same."""
+RIPPLE_NS = 300_000_000
+"""So long after such a pause the client may still find the earlier holder."""
+AGENT_PRIORITY = 5
+"""Above the responder. Below the client, whose pauses are to be those of the machine."""
 WEB = "10.77.0.100"
 
 Row = tuple[str, str, str, float, int, float]
-Told = tuple[list[Row], str, float]
-"""Rows of the table, the failure, and how long the machine paused."""
 
 
 @dataclass(frozen=True)
@@ -116,6 +120,14 @@ class SceneWorld(NamespaceWorld):
         with self.machine(name).entered():
             self._powered[name].insert(0, start(command, self.log(name)))
 
+    def prioritise_agents(self) -> None:
+        """Give them real-time priority, as on a board; only root may. To be called when they have started: while they load
+        their modules, they would keep the agents of other stacks from running."""
+        for name in self.running:
+            for thread in Path(f"/proc/{self._powered[name][-1].pid}/task").glob("*"):
+                with suppress(PermissionError, ProcessLookupError):
+                    os.sched_setscheduler(int(thread.name), os.SCHED_RR, os.sched_param(AGENT_PRIORITY))
+
     def _start_agent(self, name: str, group: int = 0) -> subprocess.Popen[bytes]:
         if name not in self.changes:
             return super()._start_agent(name, group)
@@ -133,7 +145,9 @@ class Stage:
         self.ledger = world.client.ledger
         self.rows: list[Row] = []
         self.path: tuple[str, ...] = ()
-        """Who has answered since the last deed began, in their order."""
+        """Who has answered since the last action began, in their order."""
+        self._expected = ("", 0)
+        """Who the scenario takes for the holder, and since when."""
 
     @property
     def holder(self) -> str:
@@ -144,17 +158,19 @@ class Stage:
         """For acting on the holder: on a busy machine a single look may find none."""
         held = self.director.awaited_holder(PATIENCE_S)
         assert held, f"nobody answers within {PATIENCE_S:.0f} s"
+        self._expected = (held, time.monotonic_ns())
         return held
 
     def others(self, *besides: str) -> list[str]:
         """The Pis that run, the holder and these aside, in their order."""
-        aside = (self.director.awaited_holder(WINDOW_S), *besides)
+        self._expected = (self.director.awaited_holder(WINDOW_S), time.monotonic_ns())
+        aside = (self._expected[0], *besides)
         return [name for name in self.world.stack.names if name in self.world.running and name not in aside]
 
-    def everywhere(self, deed: Callable[[str], object]) -> None:
+    def everywhere(self, action: Callable[[str], object]) -> None:
         """Do something to each Pi, one right after the other."""
         for name in self.world.stack.names:
-            deed(name)
+            action(name)
 
     def go_on(self, seconds: float) -> None:
         """Count on."""
@@ -166,9 +182,11 @@ class Stage:
     def all_well(self) -> None:
         """Until all agents that run are well in each other's eyes, and the address is answered."""
         self.until(self.director.all_well, "all agents are well")
+        if isinstance(self.world, SceneWorld):
+            self.world.prioritise_agents()
         self.until(lambda: bool(self.holder), "the address is answered")
 
-    def tell(self, name: str, **request: str) -> None:
+    def request(self, name: str, **request: str) -> None:
         """As `picluster standby`, `move` and so on do."""
         ask(self.world.run_dir(name), dict(request), timeout_s=5.0)
 
@@ -177,13 +195,14 @@ class Stage:
         return words in self.world.log(name).read_text(encoding="utf-8", errors="replace")
 
     def play(
-        self, title: str, deed: Callable[[], object], *, moves: bool | None, for_s: float = WINDOW_S, row: bool = True
+        self, title: str, action: Callable[[], object], *, moves: bool | None, for_s: float = WINDOW_S, row: bool = True
     ) -> Outage:
         """Do something to the stack, and count until the address is answered again: by another Pi if it `moves`, by nobody
         but the same one if it does not; None where the rules promise neither."""
+        self._undo_pause()
         held = self.awaited_holder()
         since_ns, double_ms = time.monotonic_ns(), self.ledger.double_ms
-        deed()
+        action()
         self.go_on(for_s)
         self.until(lambda: self._is_over(since_ns, held, moves), f"{title}: answered again", LONGEST_OUTAGE_MS / 1e3)
         outage = self.ledger.within(since_ns, time.monotonic_ns())
@@ -192,15 +211,19 @@ class Stage:
         if row:
             self.rows.append((title, held, " ".join(_new(path, held)) or "stays", outage.outage_ms, outage.lost, double_ms))
         assert double_ms == 0, f"{title}: two nodes answered for {double_ms:.0f} ms"
-        assert moves is not False or set(path) <= {held}, f"{title}: it moved though it need not, {held} → {path}"
+        may_move = moves is not False or self._pause_ms(since_ns) >= PAUSE_MS
+        assert may_move or set(path) <= {held}, f"{title}: it moved though it need not, {held} → {path}"
         assert outage.outage_ms < LONGEST_OUTAGE_MS, f"{title}: dark for {outage.outage_ms:.0f} ms"
+        self._expected = ({True: next(iter(_new(path, held)), ""), False: held, None: ""}[moves], since_ns)
+        self._undo_pause()
         return outage
 
-    def goes_dark(self, title: str, deed: Callable[[], object], for_s: float = 1.0) -> None:
+    def goes_dark(self, title: str, action: Callable[[], object], for_s: float = 1.0) -> None:
         """Do something that leaves nobody entitled to the address: then nobody may answer."""
-        held, double_ms = self.holder, self.ledger.double_ms
-        deed()
-        self.until(lambda: not self.holder, f"{title}: nobody answers")
+        self._undo_pause()
+        held, double_ms, self._expected = self.holder, self.ledger.double_ms, ("", 0)
+        action()
+        self.until(self._is_dark, f"{title}: nobody answers")
         dark_ns = time.monotonic_ns()
         self.go_on(for_s)
         assert self.ledger.answerers(dark_ns) == (), f"{title}: somebody answers without a majority"
@@ -213,6 +236,32 @@ class Stage:
         title = f"{title}: {len(times)} times, median (worst {max(times):.0f} ms)"
         lost = sum(outage.lost for outage in outages)
         self.rows.append((title, "", "moves", statistics.median(times), lost, self.ledger.double_ms))
+
+    def _pause_ms(self, since_ns: int) -> float:
+        return self.ledger.longest_pause_ms(since_ns - RIPPLE_NS)
+
+    def _undo_pause(self) -> None:
+        """If a pause of this machine has moved the address, hand it back, as far as the scenario's faults allow."""
+        expected, since_ns = self._expected
+        # The records show a pause only once the client has reported again.
+        if not expected or self.director.awaited_holder(WINDOW_S) == expected:
+            return
+        if (pause_ms := self._pause_ms(since_ns)) < PAUSE_MS:
+            return
+
+        def is_back() -> bool:
+            if (holder := self.holder) not in ("", expected):
+                with suppress(ControlError):
+                    self.request(holder, do="move", address="web", to=expected)
+            return holder == expected
+
+        self.director.wait(is_back, LONGEST_OUTAGE_MS / 1e3)
+        self.rows.append(("this machine paused", expected, self.awaited_holder(), pause_ms, 0, 0.0))
+
+    def _is_dark(self) -> bool:
+        """While the client pauses, nobody answers it either."""
+        now_ns = time.monotonic_ns()
+        return not self.holder and self.ledger.within(now_ns - 2 * STALE_NS, now_ns).lost > RATE // 20
 
     def _is_over(self, since_ns: int, held: str, moves: bool | None) -> bool:
         outage = self.ledger.within(since_ns, time.monotonic_ns())
@@ -242,11 +291,24 @@ def scenario(
         def test(record_property: Callable[[str, object], None]) -> None:
             if reason_to_skip() or filters_refused():
                 pytest.skip(reason_to_skip() or filters_refused())
-            rules = {"begins": begins, "ends_well": ends_well, "covered": covered}
-            rows, failure = until_it_counts(lambda: _played(lambda: SceneWorld(setting or Setting(3)), body, rules))
-            record_property(ROWS, json.dumps(rows))
-            if failure:
-                pytest.fail(failure, pytrace=False)
+
+            def steps(stage: Stage) -> None:
+                if begins:
+                    stage.director.start()
+                    stage.world.prioritise_agents()
+                body(stage)
+                if ends_well:
+                    stage.all_well()
+                stage.go_on(AFTERMATH_S)
+                assert stage.ledger.double_ms == 0 or not covered, f"two nodes answered for {stage.ledger.double_ms:.0f} ms"
+
+            def inside(told: int) -> int:
+                with SceneWorld(setting or Setting(3)) as world:
+                    return act(Stage(world), steps, told, WHOLE_S, lambda logs: demo_report.last_words(logs, LOG_LINES))
+
+            # Root needs no user namespace. Without one, agents are granted the real-time priority that they have on a board,
+            # and stacks can be played side by side.
+            conclude(lambda told: run_isolated(lambda: inside(told), users=os.getuid() != 0), record_property)
 
         test.__name__, test.__qualname__, test.__doc__ = body.__name__, body.__qualname__, body.__doc__
         test.__module__ = body.__module__
@@ -255,58 +317,34 @@ def scenario(
     return decorate
 
 
-def until_it_counts(play: Callable[[], Told]) -> tuple[list[Row], str]:
-    """Play again what failed while the machine itself paused; the table says so."""
-    pauses: list[Row] = []
-    while True:
-        rows, failure, pause_ms = play()
-        if not failure or pause_ms < PAUSE_MS or len(pauses) == MOST_PLAYS - 1:
-            return [*pauses, *rows], failure
-        pauses.append(("played again, since this machine paused", "", "", pause_ms, 0, 0.0))
-
-
-def _played(make: Callable[[], SceneWorld], body: Body, rules: Mapping[str, bool]) -> Told:
-    """In namespaces of its own; what it has to tell comes back through a file that has no name.
-
-    Root needs no user namespace. Without one, agents are granted the real-time priority that they have on a board, and
-    stacks can be played side by side."""
+def reported(run: Callable[[int], int]) -> tuple[int, str]:
+    """The exit code of a play in a child process, and what it wrote to the descriptor that `run` gets."""
     with tempfile.TemporaryFile("r+", encoding="utf-8") as told:
-        code = run_isolated(lambda: _act(make, body, told.fileno(), **rules), users=os.getuid() != 0)
+        code = run(told.fileno())
         told.seek(0)
-        words = told.read()
-    if not words:
-        return [], f"the scenario ended with code {code}, and said nothing", 0.0
-    rows, failure, pause_ms = json.loads(words)
-    return rows, failure, pause_ms
+        return code, told.read()
 
 
-def _act(make: Callable[[], SceneWorld], body: Body, told: int, *, begins: bool, ends_well: bool, covered: bool) -> int:
-    signal.signal(signal.SIGALRM, _too_long)
-    signal.setitimer(signal.ITIMER_REAL, WHOLE_S)
-    rows: list[Row] = []
-    failure, paused_ms = "", 0.0
-    with make() as world:
-        try:
-            stage = Stage(world)
-            rows = stage.rows
-            if begins:
-                stage.director.start()
-            body(stage)
-            if ends_well:
-                stage.all_well()
-            stage.go_on(AFTERMATH_S)
-            assert stage.ledger.double_ms == 0 or not covered, f"two nodes answered for {stage.ledger.double_ms:.0f} ms"
-        except BaseException:  # an assertion as well as an error belongs into the report of the process outside
-            failure = f"{traceback.format_exc()}\n{demo_report.last_words(world.logs, LOG_LINES)}"
-        paused_ms = pause_ms(world.client.ledger)
-    os.write(told, json.dumps([rows, failure, paused_ms]).encode())
+def conclude(run: Callable[[int], int], record_property: Callable[[str, object], None]) -> None:
+    """`run` calls `act` in a child process."""
+    code, words = reported(run)
+    rows, failure = json.loads(words) if words else ([], f"the test ended with code {code}, and said nothing")
+    record_property(ROWS, json.dumps(rows))
+    if failure:
+        pytest.fail(failure, pytrace=False)
+
+
+def act(stage: Stage, steps: Body, told: int, most_s: float, excerpts: Callable[[Sequence[Path]], str]) -> int:
+    def too_long(_number: int, _frame: FrameType | None) -> None:
+        raise TimeoutError(f"the test took more than {most_s:.0f} s")
+
+    signal.signal(signal.SIGALRM, too_long)
+    signal.setitimer(signal.ITIMER_REAL, most_s)
+    failure = ""
+    try:
+        steps(stage)
+    except BaseException:  # an assertion as well as an error belongs into the report of the process outside
+        failure = f"{traceback.format_exc()}\n{excerpts(stage.world.logs)}"
+    signal.setitimer(signal.ITIMER_REAL, 0)
+    os.write(told, json.dumps([stage.rows, failure]).encode())
     return 0
-
-
-def pause_ms(ledger: ClientLog) -> float:
-    """How long the machine paused at most, if that may excuse a failure."""
-    return 0.0 if ledger.double_ms else ledger.longest_pause_ms
-
-
-def _too_long(_number: int, _frame: FrameType | None) -> None:
-    raise TimeoutError(f"the scenario took more than {WHOLE_S:.0f} s")

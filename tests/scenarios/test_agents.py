@@ -114,7 +114,7 @@ def test_agents_are_stopped_one_after_the_other(stage: Stage) -> None:
 
 @scenario()
 def test_the_holder_goes_on_standby_again_and_again(stage: Stage) -> None:
-    by_turns(stage, "the holder goes on standby", partial(stage.tell, do="standby"), partial(stage.tell, do="active"))
+    by_turns(stage, "the holder goes on standby", partial(stage.request, do="standby"), partial(stage.request, do="active"))
 
 
 @scenario()
@@ -123,9 +123,10 @@ def test_the_address_is_moved_by_hand_and_goes_where_it_is_told(stage: Stage) ->
     for _ in range(TIMES):
         stage.all_well()
         held, target = stage.awaited_holder(), stage.others()[-1]
-        move = partial(stage.tell, held, do="move", address="web", to=target)
+        move = partial(stage.request, held, do="move", address="web", to=target)
         outages.append(stage.play("move", move, moves=True, for_s=0.5, row=False))
-        assert stage.path[:2] == (held, target)
+        # A quick handover is over before the holder has answered another request.
+        assert next(name for name in stage.path if name != held) == target
     stage.summary("moved by hand", outages)
 
 

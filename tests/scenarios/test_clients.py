@@ -7,8 +7,10 @@ minute, unless somebody tells it better. And a TCP client that only listens woul
 from __future__ import annotations
 
 import socket
+import subprocess
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import dataclass
 
 import pytest
@@ -143,7 +145,10 @@ def test_a_takeover_corrects_the_clients_at_once(stage: Stage) -> None:
     held, (first, second) = stage.awaited_holder(), stage.others()
     mislead(stage, clients, held, second)
     stage.play(
-        "the address is moved by hand", lambda: stage.tell(held, do="move", address="web", to=first), moves=True, for_s=0.1
+        "the address is moved by hand",
+        lambda: stage.request(held, do="move", address="web", to=first),
+        moves=True,
+        for_s=0.1,
     )
     began = time.monotonic()
     for client in clients:
@@ -165,3 +170,25 @@ def test_a_client_that_only_listens_learns_that_its_holder_has_lost_its_power(st
         stage.play("power cut of a holder with a silent TCP client", lambda: stage.world.cut(held), moves=True)
         with pytest.raises(ConnectionResetError):
             client.recv(1)
+
+
+@pytest.mark.needs("nft")
+@scenario()
+def test_a_new_client_that_only_listens_learns_of_a_move_without_a_reset_from_the_old_holder(stage: Stage) -> None:
+    """Raspberry Pi's kernels cannot send that reset. Here it is dropped."""
+    held, successor = stage.awaited_holder(), stage.others()[0]
+    with stage.world.machine(held).entered():
+        service = socket.create_server(("", 1883))
+        no_resets = "table inet pi { chain out { type filter hook output priority 0; tcp flags & rst == rst drop; }; }"
+        subprocess.run(["nft", no_resets], check=True)
+    with service, ExitStack() as last:
+        clients = []
+
+        def connect_and_move() -> None:
+            with stage.world.machine(CLIENT).entered():
+                clients.append(last.enter_context(socket.create_connection((WEB, 1883), PATIENCE_S)))
+            stage.request(held, do="move", address="web", to=successor)
+
+        stage.play("a move just after a silent TCP client has connected", connect_and_move, moves=True)
+        with pytest.raises(ConnectionResetError):
+            clients[0].recv(1)

@@ -91,7 +91,7 @@ def test_the_interface_is_gone_and_back(stage: Stage) -> None:
     stage.play("it is back", lambda: stage.world.replug(held), moves=False)
     stage.all_well()
     taken = stage.awaited_holder()
-    stage.play("and can be handed the address", lambda: stage.tell(taken, do="move", address="web", to=held), moves=True)
+    stage.play("and can be handed the address", lambda: stage.request(taken, do="move", address="web", to=held), moves=True)
     assert stage.holder == held
 
 

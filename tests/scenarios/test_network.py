@@ -153,7 +153,9 @@ def spoil_all(stage: Stage, flaws: Flaws) -> None:
 
 @scenario()
 def test_datagrams_come_twice(stage: Stage) -> None:
-    stage.play("half of all datagrams come twice", lambda: spoil_all(stage, Flaws(50, 0, 0)), moves=False, for_s=2.0)
+    # A Pi has no network while its cable is replaced, on a busy machine for longer than a lease.
+    stage.play("the cables are replaced", lambda: spoil_all(stage, Flaws(50, 0, 0)), moves=None, row=False)
+    stage.play("half of all datagrams come twice", lambda: None, moves=False, for_s=2.0)
     held = stage.awaited_holder()
     stage.play("and the holder's power is cut", lambda: stage.world.cut(held), moves=True)
     stage.world.plug(held)

@@ -1,26 +1,44 @@
-"""A scenario that failed while the machine itself paused is played again; any other failure stands."""
+"""A pause of the machine itself may move the address. Nothing else may, where a scenario says that it stays."""
 
-from __future__ import annotations
+import os
+import signal
+import time
 
 import pytest
 
-from tests.scenarios.stage import PAUSE_MS, Told, until_it_counts
-
-PAUSED, RAN = PAUSE_MS + 1, PAUSE_MS - 1
+from tests.scenarios.stage import scenario
 
 
-@pytest.mark.parametrize(
-    ("plays", "failure", "count"),
-    [
-        ([([], "", PAUSED)], "", 1),
-        ([([], "dark", RAN)], "dark", 1),
-        ([([], "dark", PAUSED), ([], "", RAN)], "", 2),
-        ([([], "dark", PAUSED), ([], "still dark", RAN)], "still dark", 2),
-        ([([], "dark", PAUSED)] * 3, "dark", 3),
-    ],
-)
-def test_a_failure_counts_unless_the_machine_paused(plays: list[Told], failure: str, count: int) -> None:
-    left = list(plays)
-    rows, found = until_it_counts(lambda: left.pop(0))
-    assert (found, left) == (failure, [])
-    assert len(rows) == count - 1
+def move(stage):
+    stage.request(stage.holder, do="move", address="web", to=stage.others()[0])
+
+
+def pause(stage):
+    """The holder and the client stand still, until the others have taken over."""
+    held, client = stage.director.awaited_holder(), stage.world.client.process.pid
+    os.kill(client, signal.SIGSTOP)
+    stage.world.freeze(held)
+    time.sleep(0.5)
+    os.kill(client, signal.SIGCONT)
+    stage.until(lambda: stage.holder not in ("", held), "another Pi answers")
+    stage.world.thaw(held)
+
+
+@scenario()
+def test_an_address_that_a_pause_has_moved_is_handed_back(stage):
+    held = stage.awaited_holder()
+    stage.play("a pause within a step", lambda: pause(stage), moves=False, row=False)
+    assert stage.path[0] != held or len(stage.path) > 1
+    assert stage.awaited_holder() == held
+    pause(stage)
+    stage.play("power cut, after a pause between two steps", lambda: stage.world.cut(held), moves=True, row=False)
+    stage.world.plug(held)
+    assert [row[:3] for row in stage.rows].count(("this machine paused", held, held)) >= 2
+    stage.rows.clear()
+
+
+@scenario()
+def test_any_other_move_is_a_failure(stage):
+    stage.ledger.longest_pause_ms = lambda _since_ns: 0.0
+    with pytest.raises(AssertionError, match="moved though it need not"):
+        stage.play("moved by hand", lambda: move(stage), moves=False, row=False)

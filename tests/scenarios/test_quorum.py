@@ -72,7 +72,7 @@ def test_two_addresses_live_apart_and_meet_on_the_last_that_is_fit(stage: Stage)
     web, db = stage.awaited_holder(), answerer(stage, DB)
     if web == db:  # who is ready first may take both: docs/concepts/failover.md
         db = next(name for name in ("pi1", "pi2", "pi3") if name != web)
-        stage.tell(web, do="move", address="db", to=db)
+        stage.request(web, do="move", address="db", to=db)
         stage.until(lambda: answerer(stage, DB) == db, f"{db} answers for db")
     stage.play("two addresses: the other one's holder is cut", lambda: stage.world.cut(db), moves=False)
     assert answerer(stage, DB) not in ("", db)

@@ -2,9 +2,13 @@
 
 from dataclasses import replace
 
+import pytest
+
+from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.services import Run, Service, ServiceState
 from picluster.core.model.snapshot import ServiceNodeView, ServiceView
-from picluster.services.answering import program_lines, until_all_answer
+from picluster.services.answering import JOINING_S, until_all_answer
+from picluster.services.program_log import program_lines
 from tests.dashboard.example import SCENES
 
 HOME = Service("home", "home.service", Run.ONCE, "web")
@@ -42,6 +46,21 @@ def test_a_service_that_starts_nowhere_is_told_unless_a_user_stopped_it():
     assert waited((1, STOPPED, STOPPED), stopped=True) == []
 
 
+@pytest.mark.parametrize(("reports_s", "waited_s"), [(0, 0), (3, 3), (1_000, JOINING_S)])
+def test_a_node_whose_executor_has_not_reported_yet_is_waited_for(reports_s, waited_s):
+    def snapshot():
+        absent = ServiceNodeView("pi2", ServiceState.MISSING, 0, reasons=(Reason(Code.NO_EXECUTOR),))
+        nodes = (
+            ServiceNodeView("pi1", RUNNING, 1),
+            absent if sum(pauses) < reports_s else ServiceNodeView("pi2", STOPPED, 1),
+        )
+        return replace(SCENES["services"], services=(ServiceView("home", HOME.unit, HOME.run, "web", nodes),))
+
+    pauses = []
+    assert until_all_answer([HOME], snapshot, str, pauses.append, lambda: sum(pauses)) == []
+    assert waited_s <= sum(pauses) < waited_s + 1
+
+
 def test_services_behind_a_failed_one_are_not_waited_for_wherever_they_stand():
     app, migrate = replace(HOME, name="app", after=("migrate",)), replace(HOME, name="migrate", start_s=1_800)
     states = {"app": STARTING, "migrate": FAILED}
@@ -61,3 +80,4 @@ def test_the_programs_own_lines_are_shown_once():
     assert program_lines(run * 3) == ["Traceback: ", "no such table"]
     assert program_lines([*run, "1.8 conmon[9]: conmon 0f21 <nwarn>: Failed"]) == program_lines(run)
     assert program_lines(run[-1:]) == ["Failed."]
+    assert program_lines(run[-1:], only_own=True) == []

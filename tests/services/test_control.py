@@ -6,13 +6,14 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.agent.clients.cluster import Cluster
 from picluster.core.model.serialization import plain
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import QuorumView, ServiceNodeView
 from picluster.errors import AccessError, ControlError
 from picluster.provision.nodes.pool import NodePool
-from picluster.services.control import Remote, change, places, view_of
-from tests.controller.shells import Answering, Heard, nodes_of
+from picluster.services.control import change, places, view_of
+from tests.controller.shells import Answering, Heard, agents_of, inventory_of
 from tests.dashboard.example import SCENES
 
 SCENE = SCENES["services"]
@@ -39,9 +40,9 @@ class Pretended:
         self.asked.append((node, request["do"], request["service"]))
 
 
-def changed(deed, *seen):
+def changed(action, *seen):
     cluster = Pretended(*seen)
-    return cluster, change(cluster, deed, "home", pause=lambda _s: None)
+    return cluster, change(agents_of(cluster), action, "home")
 
 
 def test_a_stop_is_done_when_the_service_has_ended_everywhere():
@@ -67,8 +68,8 @@ def test_a_service_that_runs_everywhere_has_started_when_it_runs_on_all_nodes_th
 
 def test_several_nodes_restart_one_after_the_other_until_one_fails():
     both = home(RUNNING, RUNNING, RUNNING, run=Run.EVERYWHERE, address=None)
-    starting = home(ServiceState.STARTING, RUNNING, RUNNING)
-    cluster, view = changed("restart", both, both, starting, both, both, home(RUNNING, FAILED, RUNNING))
+    starting, starting_next = home(ServiceState.STARTING, RUNNING, RUNNING), home(RUNNING, ServiceState.STARTING, RUNNING)
+    cluster, view = changed("restart", both, both, starting, both, both, starting_next, home(RUNNING, FAILED, RUNNING))
     assert [node for node, _, _ in cluster.asked] == ["pi1", "pi2"]
     assert view.runs_on == ("pi1", "pi3")
 
@@ -108,7 +109,7 @@ class SlowProgram:
 
 def test_the_address_always_leads_to_a_node_on_which_a_slow_program_answers():
     program = SlowProgram()
-    view = change(program, "restart", "home", program.pause)
+    view = change(agents_of(program, program.pause, lambda: program.now_s), "restart", "home")
     assert (view.runs_on, min(program.asked_s.values())) == (("pi1", "pi2", "pi3"), 0)
     assert (program.unanswered_s, program.fewest, program.moves) == (0, 2, 1)
 
@@ -119,10 +120,10 @@ def test_what_has_failed_is_restarted_where_it_failed():
     assert places(view) == ("pi2",)
 
 
-@pytest.mark.parametrize("deed", ["restart", "start"])
-def test_a_service_that_has_failed_on_all_nodes_is_restarted_on_its_holder_too(deed):
-    before = [home(FAILED, FAILED)] * (2 if deed == "start" else 1)
-    cluster, view = changed(deed, *before, home(STOPPED, ServiceState.STARTING), home(STOPPED, RUNNING))
+@pytest.mark.parametrize("action", ["restart", "start"])
+def test_a_service_that_has_failed_on_all_nodes_is_restarted_on_its_holder_too(action):
+    before = [home(FAILED, FAILED)] * (2 if action == "start" else 1)
+    cluster, view = changed(action, *before, home(STOPPED, ServiceState.STARTING), home(STOPPED, RUNNING))
     assert [node for node, do, _ in cluster.asked if do == "restart-service"] == ["pi1", "pi2"]
     assert view.runs_on == ("pi2",)
 
@@ -157,9 +158,9 @@ def test_the_agent_that_hears_most_is_asked():
         return shells.setdefault(node.name, Answering(program=program))
 
     with NodePool(enter, Heard().prompts()) as pool:
-        remote = Remote(pool, nodes_of("pi4", "pi1", "pi2", "pi3"))
+        remote = Cluster(pool, inventory_of("pi4", "pi1", "pi2", "pi3"))
         assert remote.snapshot() == SCENE
         remote.ask(None, {"do": "stop-service", "service": "home"})
         assert "stop-service" in shells["pi2"].commands[-1]
         with pytest.raises(ControlError, match="no agent answers: pi3: no route"):
-            Remote(pool, nodes_of("pi3"))
+            Cluster(pool, inventory_of("pi3")).snapshot()

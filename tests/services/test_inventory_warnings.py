@@ -5,10 +5,6 @@ import re
 import pytest
 
 from picluster.cli.main import main
-from picluster.core.model.messages import Envelope, Services
-from picluster.core.model.services import ServiceReport, ServiceState
-from picluster.failover.wire.body import read_body, write_body
-from picluster.failover.wire.seal import LONGEST_BODY
 from picluster.inventory import load
 from picluster.inventory.loader import warnings_of
 from tests.services.compose.folder import HOME
@@ -53,18 +49,6 @@ def test_working_settings_get_no_warning(more):
 
 def test_a_backup_to_nothing_is_no_backup():
     assert load(f'{APP}[backup]\nto = ""', "home.toml").backup is None
-
-
-def test_the_stated_number_of_services_fits_into_a_report():
-    names = [f"some-service-{number:03}" for number in range(60)]
-    text = HOME + ADDRESSES + "".join(f'[services.{name}]\nimage = "app:1"\naddress = "app"\n' for name in names)
-    [warning] = warnings_of(text, "home.toml")
-    fit = int(re.search(r"may run 60 services and can report (\d+)", warning.wrong)[1])
-    reports = tuple(ServiceReport(name, ServiceState.RUNNING) for name in names)
-    envelope = Envelope(
-        sender="a" * 32, receiver="b" * 32, incarnation=1, sequence=1, echo=0, message=Services(reports, ("app",))
-    )
-    assert len(read_body(write_body(envelope, LONGEST_BODY)).message.reports) == fit
 
 
 def test_check_prints_warnings_and_succeeds(tmp_path, capsys):

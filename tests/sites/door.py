@@ -49,7 +49,7 @@ class Node:
         self.over = threading.Event()
         self._serve_pages()
         listener = listen(AGENT_PORT, NODES[name])
-        self._agent = threading.Thread(target=serve, args=(listener, self._word_for, None, bytes, self.over.is_set))
+        self._agent = threading.Thread(target=serve, args=(listener, self._word_for, None, bytes, self.over.wait))
         self._agent.start()
 
     def _serve_pages(self):
@@ -175,7 +175,7 @@ class Door:
         """The nodes that answer."""
         return {self.ask("photos.home")[1].partition(" ")[0] for _ in range(times)}
 
-    def tell(self, order):
+    def command(self, order):
         """Say something to its socket."""
         with socket.socket(socket.AF_UNIX) as link:
             link.connect(f"{self.directory}/admin.sock")
@@ -226,7 +226,7 @@ def known_names():
     over = threading.Event()
     known = {f"{name}.picluster": ip_address(place) for name, place in NODES.items()}
     listener = listen(0, "127.0.0.1")
-    arguments = (listener, str, names_socket(NAMES_PORT), lambda query: answer(query, known.get), over.is_set)
+    arguments = (listener, str, names_socket(NAMES_PORT), lambda query: answer(query, known.get), over.wait)
     thread = threading.Thread(target=serve, args=arguments)
     thread.start()
     try:

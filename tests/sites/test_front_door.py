@@ -11,6 +11,8 @@ from ipaddress import ip_address
 
 import pytest
 
+from picluster.controller.commands.up import reach
+from picluster.core.model.inventory import FloatingAddress
 from picluster.sites.readiness import BUSY, LEAVING, READY
 from picluster.sites.system.front_door_drain import drain
 from tests.sites.door import FLOATING, Door, known_names, nodes
@@ -100,14 +102,15 @@ def test_requests_end_before_their_address_moves_and_new_ones_wait(tmp_path):
         assert {status for status, _ in answers} == {200}
         assert door.ask("photos.home", most_s=0.8, at=FLOATING)[0] == 0, "whoever has the address next answers that"
         assert door.ask("photos.home")[0] == 200, "other addresses go on"
-        door.until(lambda: door.ask("photos.home", at=FLOATING)[0] == 200, "the address may return")
+        assert reach(FloatingAddress("web", ip_address(FLOATING), "eth0", ()), door.port), "up waits for the address"
+        assert door.ask("photos.home", at=FLOATING)[0] == 200
 
 
 def test_where_the_address_is_not_nothing_happens(tmp_path):
     with nodes(), Door(tmp_path).open() as door:
-        [before] = re.findall(r"^Pid: .*", door.tell("show info"), re.MULTILINE)
+        [before] = re.findall(r"^Pid: .*", door.command("show info"), re.MULTILINE)
         drain(ip_address("192.0.2.50"), *(tmp_path / name for name in ("master.sock", "admin.sock", "servers")))
-        assert before in door.tell("show info"), "the same process answers"
+        assert before in door.command("show info"), "the same process answers"
 
 
 def test_a_wrong_configuration_is_not_read(tmp_path):
@@ -152,10 +155,12 @@ port = 8123
     with nodes(), Door(tmp_path, home, {"192.168.1.54:8123": "127.0.0.54:8123"}).open() as door:
         with served(place):
             door.until(lambda: door.ask("ha.home")[0] == 200, "it answers")
-            door.until(lambda: re.search("^ha.home,home,.*,UP,", door.tell("show stat"), re.MULTILINE), "a check has passed")
+            door.until(
+                lambda: re.search("^ha.home,home,.*,UP,", door.command("show stat"), re.MULTILINE), "a check has passed"
+            )
         visitor = threading.Thread(target=lambda: answers.append(door.ask("ha.home")[0]))
         visitor.start()
-        door.until(lambda: "ha.home,BACKEND,0,0,1," in door.tell("show stat"), "HAProxy has the request")
+        door.until(lambda: "ha.home,BACKEND,0,0,1," in door.command("show stat"), "HAProxy has the request")
         with served(place):
             visitor.join()
     assert answers == [200]

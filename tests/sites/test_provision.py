@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from picluster.inventory import load
 from picluster.provision.steps import encoded
-from tests.provision.example_nodes import BOOKWORM, MATERIAL, obey, plan
+from tests.provision.example_nodes import BOOKWORM, MATERIAL, apply_steps, plan
 from tests.services.install.test_desired_services import settled
 
 CLUSTER = """
@@ -38,21 +38,23 @@ def states(found):
 
 
 def test_a_second_run_has_nothing_to_do_and_a_new_certificate_closes_no_connection():
-    after = obey(BOOKWORM, planned(BOOKWORM, photos=b"one").steps)
+    after = apply_steps(BOOKWORM, planned(BOOKWORM, photos=b"one").steps)
     assert [change.what for change in planned(after, photos=b"one").changes if change.part == "services"] == []
     assert states(planned(after, photos=b"two")) == {"haproxy.service": "reloaded"}
 
 
 def test_a_new_site_restarts_no_service():
-    before = obey(BOOKWORM, planned(BOOKWORM, "").steps)
+    before = apply_steps(BOOKWORM, planned(BOOKWORM, "").steps)
     assert "photos.service" not in states(planned(before))
 
 
 def test_all_of_it_goes_with_the_last_site_wherever_up_was_cut_off():
-    without = settled(obey(BOOKWORM, planned(BOOKWORM, "").steps))
+    without = settled(apply_steps(BOOKWORM, planned(BOOKWORM, "").steps))
     steps = planned(BOOKWORM).steps
     for count in {*range(0, len(steps), 5), len(steps)}:
-        left = settled(obey(obey(BOOKWORM, steps[:count]), planned(obey(BOOKWORM, steps[:count]), "").steps))
+        left = settled(
+            apply_steps(apply_steps(BOOKWORM, steps[:count]), planned(apply_steps(BOOKWORM, steps[:count]), "").steps)
+        )
         assert {path for path in left.files if any(name in path for name in OURS)} == set(), f"cut off after {count}"
         assert left.files.keys() == without.files.keys()
         assert all(left.units[unit].active != "active" for unit in (DRAIN, "haproxy.service") if unit in left.units)

@@ -95,7 +95,6 @@ def test_pi_hole_answers_them_beside_names_of_ones_own():
         ('[sites."a.home"]\nto = "10.0.0.1:80"\nlisten = 81\nhttps = true', 'sites."a.home".https', "plain TCP"),
         ('[sites."a.home"]\nservice = "home"\nlisten = 8123', 'sites."a.home".listen', "home both want port 8123 on pi1"),
         ('[sites."a.home"]\nservice = "photos"\nport = 80', "sites", "photos both want port 80 on pi1"),
-        (f'{PHOTOS}[addresses.more]\naddress = "192.168.1.55"', "sites.address", 'address = "web" or address = "more"'),
         (f'{PHOTOS}[services.proxy]\nunit = "haproxy"\nrun = "everywhere"', "sites", "[services.proxy] uses"),
     ],
 )
@@ -103,6 +102,13 @@ def test_each_mistake_is_named_with_its_mend(text, key, says):
     [(found, words)] = mistakes(f"{text}\n")
     assert found == key
     assert says in words
+
+
+def test_of_several_free_addresses_the_sites_take_the_one_that_new_wrote():
+    text = f'{STACK}{PHOTOS}[addresses.dns]\naddress = "192.168.1.53"\n'
+    assert load(text, "home.toml").setting(Sites).address == "web"
+    with pytest.raises(InventoryError, match='address = "front" or address = "dns"'):
+        load(text.replace("[addresses.web]", "[addresses.front]"), "home.toml")
 
 
 def test_a_site_needs_an_address_without_a_service_that_runs_once():

@@ -109,6 +109,7 @@ def job(
     told_read, told_write = os.pipe()
     orders_read, orders_write = os.pipe()
     fcntl.ioctl(master, termios.TIOCSWINSZ, struct.pack("HHHH", size[1], size[0], 0, 0))
+    running = Job(master, slave, told_read, orders_write)  # first, since it notes the modes that the program changes
     shell = subprocess.Popen(
         [sys.executable, "-c", SHELL, str(told_write), str(orders_read), *command],
         stdin=slave,
@@ -119,7 +120,6 @@ def job(
         cwd=ROOT,
         env={**os.environ, "TERM": "xterm-256color", "PYTHONIOENCODING": "utf-8", **(environment or {})},
     )
-    running = Job(master, slave, told_read, orders_write)
     try:
         running.pid = int(running.hears("pid "))
         yield running

@@ -11,10 +11,15 @@ PROJECT = Path(__file__).parents[2]
 GIT = ("git", "-c", "safe.directory=*", "-C", str(PROJECT))
 
 
-def unpack_release(commit: str, place: Path) -> None:
-    """Writes `picluster` into that directory. Leaves out the running test in an archive or a shallow clone."""
+def need_history(commit: str) -> None:
+    """Leaves out the running test in an archive or a shallow clone."""
     need("git")
     if subprocess.run([*GIT, "cat-file", "-e", commit], capture_output=True, check=False).returncode:
         pytest.skip(NO_HISTORY)
+
+
+def unpack_release(commit: str, place: Path) -> None:
+    """Writes `picluster` into that directory."""
+    need_history(commit)
     packed = subprocess.run([*GIT, "archive", commit, "picluster"], stdout=subprocess.PIPE, check=True).stdout
     subprocess.run(["tar", "-x", "-C", place], input=packed, check=True)

@@ -56,9 +56,9 @@ class ClusterHealth:
 
 def account_of(node: str, cluster: ClusterSnapshot) -> Account:
     """From the cluster as this node's agent sees it."""
-    hears = frozenset(one.name for one in cluster.nodes if one.state not in NOT_HEARD) | {node}
-    holders = {one.name: one.holder for one in cluster.addresses if one.holder}
-    maintained = any(one.name == node and one.maintenance_s is not None for one in cluster.nodes)
+    hears = frozenset(node.name for node in cluster.nodes if node.state not in NOT_HEARD) | {node}
+    holders = {floating.name: floating.holder for floating in cluster.addresses if floating.holder}
+    maintained = any(view.name == node and view.maintenance_s is not None for view in cluster.nodes)
     return Account(node, hears, holders, maintained)
 
 
@@ -69,7 +69,9 @@ def judge(inventory: Inventory, accounts: Mapping[str, Account]) -> ClusterHealt
     heard = {name: _heard_by(configuration, accounts, name) for name in inventory.node_names}
     return ClusterHealth(
         unheard={name: count for name, count in heard.items() if count < needed},
-        holders={one.name: _holder(configuration, accounts, one.name, needed) for one in configuration.addresses},
+        holders={
+            floating.name: _holder(configuration, accounts, floating.name, needed) for floating in configuration.addresses
+        },
         needed=needed,
         accounts=len(accounts),
     )
@@ -77,7 +79,7 @@ def judge(inventory: Inventory, accounts: Mapping[str, Account]) -> ClusterHealt
 
 def sees_all_well(inventory: Inventory, account: Account) -> bool:
     """Whether one agent receives all nodes and knows a holder of every address."""
-    held = all(one.name in account.holders for one in inventory.configuration.addresses)
+    held = all(floating.name in account.holders for floating in inventory.configuration.addresses)
     return held and account.hears.issuperset(inventory.node_names)
 
 

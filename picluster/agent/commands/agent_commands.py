@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Mapping
 from pathlib import Path
+from typing import TYPE_CHECKING
 
+from picluster.agent.requests import GetStatus
 from picluster.core.model.serialization import Plain
 from picluster.core.model.status import AgentStatus, read_status
-from picluster.errors import PiclusterError
+from picluster.errors import ControlError, PiclusterError
 from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory
+
+if TYPE_CHECKING:
+    from picluster.agent.clients.agents import Agents
 
 RUN_DIR = Path("/run/picluster")
 
@@ -45,7 +51,7 @@ def _has_agent(arguments: argparse.Namespace) -> bool:
     return run_dir != RUN_DIR or run_dir.is_dir()
 
 
-def tell_agent(arguments: argparse.Namespace, node: str | None = None, **request: str) -> dict[str, Plain]:
+def request_agent(arguments: argparse.Namespace, node: str | None = None, **request: str) -> dict[str, Plain]:
     """Send a request; returns the answer. `node` is another node of the inventory; None: this machine."""
     if node is not None:
         from picluster.agent.commands.remote_agent import ask_there  # noqa: PLC0415
@@ -61,4 +67,17 @@ def tell_agent(arguments: argparse.Namespace, node: str | None = None, **request
 
 def agent_status(arguments: argparse.Namespace) -> AgentStatus:
     """The status of this machine's agent. Raises ControlError if none answers."""
-    return read_status(tell_agent(arguments, do="status").get("status"))
+    return read_status(request_agent(arguments, **GetStatus()).get("status"))
+
+
+def own_agent(arguments: argparse.Namespace) -> Agents:
+    """The cluster through the agent of this machine, which takes no requests for other nodes."""
+    from picluster.agent.clients.agents import Agents  # noqa: PLC0415  the help does not need it
+
+    def send(node: str | None, request: Mapping[str, str]) -> dict[str, Plain]:
+        if node is not None and node != (own := agent_status(arguments).node):
+            what = f"{request.get('service', 'it')} runs on {node}, and this is {own}"
+            raise ControlError(f"{what}: say it there, or on the machine that has the inventory")
+        return request_agent(arguments, **request)
+
+    return Agents(send)

@@ -121,6 +121,6 @@ def complete(seen: ClusterSnapshot) -> bool:
     there = {node.name for node in seen.nodes if node.state not in AWAY and is_after_0_1(node.version)}
     candidates = {floating.name: floating.candidates for floating in seen.addresses}
     return all(
-        there.intersection(candidates.get(service.address or "", there)) <= {one.node for one in service.nodes}
+        there.intersection(candidates.get(service.address or "", there)) <= {node.node for node in service.nodes}
         for service in seen.services
     )

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from picluster.agent.configuration import read_place
-from picluster.core.console.dialogue import tell, typed
+from picluster.core.console.dialogue import show_message, typed
 from picluster.core.model.inventory import Inventory
 from picluster.errors import AccessError, InventoryError, PiclusterError
 
@@ -39,7 +39,7 @@ def own_node(inventory: Inventory, agent: Path = AGENT, serial_file: Path = SERI
     serial = _serial(serial_file)
     floats = [floating.address for floating in inventory.configuration.addresses]
     try:
-        addresses = {address for one in own_interfaces((), floats) for address in one.addresses}
+        addresses = {address for interface in own_interfaces((), floats) for address in interface.addresses}
     except OSError:
         addresses = set()
     for node in inventory.nodes:
@@ -55,17 +55,17 @@ def _serial(file: Path) -> str:
         return ""
 
 
-def own_agreed(inventory: Inventory, nodes: Iterable[str], arguments: argparse.Namespace, deed: str) -> bool:
+def own_agreed(inventory: Inventory, nodes: Iterable[str], arguments: argparse.Namespace, action: str) -> bool:
     """Whether the action, such as `reboot`, may affect all of these nodes: this machine is none of them, or the user
     confirms it by name. Raises PiclusterError without a terminal."""
     own = own_node(inventory)
     if not own or own not in nodes or arguments.own_machine == own:
         return True
-    what, deed = f"{own} is this machine.", deed.replace("shutdown", "shut down")
+    what, action = f"{own} is this machine.", action.replace("shutdown", "shut down")
     try:
-        agreed = typed(f"{what} Type {own} to {deed} it too: ", secret=False) == own
+        agreed = typed(f"{what} Type {own} to {action} it too: ", secret=False) == own
     except AccessError as error:
-        raise PiclusterError(f"{what} Leave it out, or add --own-machine {own} to {deed} it too") from error
+        raise PiclusterError(f"{what} Leave it out, or add --own-machine {own} to {action} it too") from error
     if not agreed:
-        tell(f"{own} was not confirmed")
+        show_message(f"{own} was not confirmed")
     return agreed

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import argparse
 
-from picluster.agent.commands.agent_commands import add_run_dir, tell_agent
+from picluster.agent.commands.agent_commands import add_run_dir, request_agent
+from picluster.agent.requests import Reload
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -16,6 +17,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    tell_agent(arguments, do="reload")
+    request_agent(arguments, **Reload())
     print("reloaded")
     return 0

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, TypeVar
 
+from picluster.agent.requests import FollowEvents, GetOwnNode, GetStatus
 from picluster.core.model.serialization import rebuilt
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.model.status import read_status
@@ -55,7 +56,7 @@ class AgentClient:
                 return view
             events, view = self._events, None
             with suppress(ControlError):
-                view = understood(NodeView, self.ask({"do": "self"}).get("node"))
+                view = understood(NodeView, self.ask(GetOwnNode()).get("node"))
             self._view = (view, events, time.monotonic() + KEPT_S)
             return view
 
@@ -64,7 +65,7 @@ class AgentClient:
         with self._asking:
             if self._picture is None or self._picture[1] != self._events or time.monotonic() >= self._picture[2]:
                 events = self._events
-                seen = read_status(self.ask({"do": "status"}).get("status")).cluster
+                seen = read_status(self.ask(GetStatus()).get("status")).cluster
                 self._picture = (seen, events, time.monotonic() + KEPT_S)
             return self._picture[0]
 
@@ -77,7 +78,7 @@ class AgentClient:
             self._noticed.events = self._events
             return self._events != noticed
 
-    def rest(self, time_s: float) -> None:
+    def rest(self, time_s: float | None = None) -> None:
         """Sleep for so long, or until the companion stops."""
         self._ended.wait(time_s)
 
@@ -95,7 +96,7 @@ class AgentClient:
         """Receive the agent's events, and reconnect whenever the agent restarts."""
         while not self.ended:
             with suppress(ControlError):
-                for said in self._follow({"do": "events", "past": "yes", "services": "yes"}):
+                for said in self._follow(FollowEvents(past=True, services=True)):
                     for hear in self.hearers:
                         hear(said)
                     self.notify()  # the first message only confirms the request; that the agent answers counts as an event

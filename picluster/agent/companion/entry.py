@@ -2,44 +2,41 @@
 
 from __future__ import annotations
 
-import select
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.companion.event_history import History
-from picluster.agent.companion.sensor_reporter import feel
-from picluster.agent.companion.workers import QUIET_S, Part, Worker, begin, end
-from picluster.agent.configuration import Place, digest_of, read_place
-from picluster.agent.system.control import ask, follow
+from picluster.agent.companion.sensor_reporter import report_sensors
+from picluster.agent.companion.workers import Part, Worker, begin, end
+from picluster.agent.configuration import Place
+from picluster.agent.system.beside_agent import client_of, read_settled, reloading
 from picluster.agent.system.history_file import HistoryFile
 from picluster.agent.system.sensors import Sensors
 from picluster.agent.system.sensors.calls import is_synchronised
 from picluster.core.model.vitals import Vitals
 from picluster.core.signal_orders import Order
-from picluster.core.system.signals import Signals
+from picluster.core.system.daemon import Daemon
 from picluster.failover.system.boot_state import this_boot
 from picluster.features import parts
 
 Look = Callable[[], Vitals]
-LOOK_S = 10.0
-"""Interval at which the configuration file and the inventory are checked for changes."""
 
 
 def run_companion(path: Path, history: Path | None = None) -> None:
     """Run until a signal asks to stop. `path` is the agent's configuration file. It names the cluster's key, too, which is
     not read here, since browsers connect to this process. Events are stored in the directory `history`, if it exists.
     Raises InventoryError where the configuration or the inventory cannot be read."""
-    signals = Signals()
-    while Order.STOP not in work(path, signals, history):
+    daemon = Daemon()
+    while work(path, daemon, history) is Order.RELOAD:
         pass
 
 
-def work(path: Path, signals: Signals, history: Path | None = None, look_s: float = LOOK_S) -> Sequence[Order]:
+def work(path: Path, daemon: Daemon, history: Path | None = None) -> Order:
     """Run all parts until there is a signal or the files change; the caller then starts them anew with the new files."""
-    place, lived = settled(path)
-    watch = AgentClient(partial(ask, place.run_dir), partial(follow, place.run_dir, timeout_s=QUIET_S))
+    place, digest = read_settled(path)
+    watch = client_of(place)
     kept = opened(history)
     threads_wanted = [*wanted(place, watch, kept.seeing if kept else lambda sensors: sensors)]
     if kept is not None:
@@ -47,23 +44,12 @@ def work(path: Path, signals: Signals, history: Path | None = None, look_s: floa
         threads_wanted.append(Part("history", partial(kept.work, watch)))
     begin((Part("agent", watch.listen),), watch)  # not joined: it has nothing to clean up, and still receives last events
     threads = begin(threads_wanted, watch)
-    while not select.select([signals], [], [], look_s)[0] and digest_of(path, place.inventory_file) == lived:
-        pass
-    orders = signals.given()
+    with reloading(daemon, path, place, digest):
+        order = daemon.run()
     if kept is not None:
-        kept.awaits_goodbye = Order.STOP in orders
+        kept.awaits_goodbye = order is Order.STOP
     end(threads, watch)
-    return *orders, *signals.given()
-
-
-def settled(path: Path) -> tuple[Place, str]:
-    """The content of the files, and the digest of this same content. The files are read again after the digest: a change
-    between the two reads that is reverted later would otherwise stay in use, and no comparison of digests would show it."""
-    while True:
-        place = read_place(path)
-        digest = digest_of(path, place.inventory_file)
-        if read_place(path) == place:
-            return place, digest
+    return order
 
 
 def wanted(place: Place, watch: AgentClient, seeing: Callable[[Look], Look] = lambda sensors: sensors) -> Iterator[Part]:
@@ -71,7 +57,7 @@ def wanted(place: Place, watch: AgentClient, seeing: Callable[[Look], Look] = la
     `seeing` wraps the function that reads the sensors."""
     addresses = place.inventory.configuration.addresses
     interfaces = sorted({place.inventory.interface(place.node.name, floating) for floating in addresses})
-    yield Part("sensors", partial(feel, seeing(Sensors(interfaces).read), watch))
+    yield Part("sensors", partial(report_sensors, seeing(Sensors(interfaces).read), watch))
     for worker in parts("worker", Worker):
         yield from worker.threads(place, watch)
 

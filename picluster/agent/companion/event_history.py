@@ -115,10 +115,10 @@ class History:
         """Takes a message from the agent: one event, or the list of its past events. Those of an agent of 0.1.0 have no
         time, and are ignored."""
         past = said.get("past")
-        for one in past if isinstance(past, list) else [said]:
-            if isinstance(one, dict) and isinstance(at_us := one.get("uptime_us"), int) and at_us > self._heard_us:
+        for item in past if isinstance(past, list) else [said]:
+            if isinstance(item, dict) and isinstance(at_us := item.get("uptime_us"), int) and at_us > self._heard_us:
                 self._heard_us = at_us
-                self._note(at_us, one.get("event"))
+                self._note(at_us, item.get("event"))
 
     def seeing(self, sensors: Callable[[], Vitals]) -> Callable[[], Vitals]:
         """Wraps the function that reads the sensors, to record undervoltage."""

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 from contextlib import suppress
 
 from picluster.agent.companion.agent_client import AgentClient
-from picluster.core.model.serialization import plain
+from picluster.agent.requests import SensorReadings
 from picluster.core.model.vitals import Vitals
 from picluster.errors import ControlError
 
@@ -15,10 +14,10 @@ PERIOD_S = 5.0
 """Interval between reports. The agent drops readings that are older than half a minute."""
 
 
-def feel(sensors: Callable[[], Vitals], watch: AgentClient, period_s: float = PERIOD_S) -> None:
+def report_sensors(sensors: Callable[[], Vitals], watch: AgentClient, period_s: float = PERIOD_S) -> None:
     """Report until the companion stops. If no agent answers, that reading is dropped."""
     while not watch.ended:
-        vitals = json.dumps(plain(sensors()))
+        vitals = sensors()
         with suppress(ControlError):
-            watch.ask({"do": "feel", "vitals": vitals})
+            watch.ask(SensorReadings(vitals))
         watch.rest(period_s)

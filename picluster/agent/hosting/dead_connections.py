@@ -57,16 +57,23 @@ class DeadConnections:
         if now_ns < self._look_ns:
             return
         self._look_ns = now_ns + LOOK_NS
-        held = [self._placement.floating(one.address) for one in self._member.held(now_ns)]
+        held = [self._placement.floating(lease.address) for lease in self._member.held(now_ns)]
         if not held:
             return
         if repeats := now_ns >= self._repeat_ns:
             self._repeat_ns = now_ns + REPEAT_NS
+        self._share(now_ns, held, whole=repeats)
+
+    def hand_over(self, now_ns: int, floating: FloatingAddress) -> None:
+        """A last look before the address is released: Raspberry Pi's kernels cannot reset its connections."""
+        self._share(now_ns, [floating], whole=False)
+
+    def _share(self, now_ns: int, held: Sequence[FloatingAddress], *, whole: bool) -> None:
         found = self._clients.connected(held)
         for floating in held:
             known, clients = self._known.get(floating.name, {}), list(found[floating.name])[:MOST_KEPT]
             if known or clients:
-                self._tell(now_ns, floating, clients, known, whole=repeats)
+                self._emit(now_ns, floating, clients, known, whole=whole)
                 self._note(now_ns, floating.name, clients)
 
     def learn(self, now_ns: int, told: Connected) -> None:
@@ -90,7 +97,7 @@ class DeadConnections:
         if rest := clients[:-AT_ONCE]:
             heapq.heappush(self._rounds, (now_ns + PAUSE_NS, address, rest))
 
-    def _tell(
+    def _emit(
         self, now_ns: int, floating: FloatingAddress, clients: list[TcpClient], known: Collection[TcpClient], *, whole: bool
     ) -> None:
         """An empty list is sent too, so that successors forget the connections that have ended."""

@@ -1,9 +1,11 @@
-"""What this node knows of its services' data, for dashboards: the replicator reports volumes, the companion backups."""
+"""What this node knows of its services' data, for dashboards: the replicator reports volumes, the companion backups
+and memory."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 
 from picluster.core.model.messages import DataReport, DataReports
 from picluster.core.model.services import Service
@@ -14,6 +16,7 @@ __all__ = ["LocalData"]
 VOLUME_KEPT_NS = 15 * NS_PER_S
 """The replicator reports every few seconds while a volume is in use."""
 BACKUP_KEPT_NS = 120 * NS_PER_S
+MEMORY_KEPT_NS = 90 * NS_PER_S
 MOST = 1 << 31
 
 
@@ -23,6 +26,13 @@ class LocalData:
         """By volume: the time of the report, the fill in percent, and the age of the oldest current copy."""
         self._backups: dict[str, tuple[int, int | None, int | None]] = {}
         """By service: the time of the report, and the ages of the last backup and of a failure since then."""
+        self._memory: tuple[int, int | None, dict[str, int]] = 0, None, {}
+        """The time of the report, the free MB, and those that each service uses."""
+
+    def receive_memory(self, now_ns: int, free_mb: int, used_mb: Iterable[str]) -> None:
+        """`used_mb` are words such as `immich-db=120`. Raises ValueError for an invalid one."""
+        used = dict(word.partition("=")[::2] for word in used_mb)
+        self._memory = now_ns, free_mb, {service: _number(used, service) or 0 for service in used}
 
     def receive_volume(self, now_ns: int, request: Mapping[str, str]) -> None:
         """Raises ValueError for an invalid request."""
@@ -36,8 +46,10 @@ class LocalData:
     def reports(self, now_ns: int, services: Iterable[Service]) -> DataReports:
         self._volumes = {name: known for name, known in self._volumes.items() if now_ns - known[0] < VOLUME_KEPT_NS}
         self._backups = {name: known for name, known in self._backups.items() if now_ns - known[0] < BACKUP_KEPT_NS}
-        reports = (self._report(now_ns, service) for service in services)
-        return DataReports(tuple(report for report in reports if report != DataReport(report.service)))
+        _, free_mb, used_mb = self._memory if now_ns - self._memory[0] < MEMORY_KEPT_NS else (0, None, {})
+        reports = (replace(self._report(now_ns, service), memory_mb=used_mb.get(service.name)) for service in services)
+        known = tuple(report for report in reports if report != DataReport(report.service))
+        return DataReports(known, free_memory_mb=free_mb)
 
     def _report(self, now_ns: int, service: Service) -> DataReport:
         """Of several volumes, the fullest and the oldest copy count."""

@@ -29,7 +29,9 @@ class Maintenance:
 
     def orders(self, now_ns: int) -> tuple[MaintenanceOrder, ...]:
         """The orders, as they are sent to other nodes now."""
-        return tuple(replace(one, for_s=one.for_s + (now_ns - at_ns) // NS_PER_S) for one, at_ns in self._latest.values())
+        return tuple(
+            replace(order, for_s=order.for_s + (now_ns - at_ns) // NS_PER_S) for order, at_ns in self._latest.values()
+        )
 
     @property
     def known(self) -> bool:

@@ -11,7 +11,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from picluster.core.model.services import NOT_ANSWERING_YET, Service, ServiceReport, ServiceState
+from picluster.core.conditions.reasons import Code, Reason, reason
+from picluster.core.model.services import Service, ServiceReport, ServiceState
 from picluster.core.units import NS_PER_S
 
 __all__ = ["STEADY_S", "Readiness"]
@@ -58,23 +59,23 @@ class Readiness:
         silent_s = (now_ns - (self.found_ns if self.checked_ns is None else self.checked_ns)) / NS_PER_S
         is_silent = check is not None and silent_s >= SILENT_CHECKS * check.every_s + SILENT_S
         if is_silent and self.checked_ns is None:
-            return _with(said, ServiceState.RUNNING, "it is not checked, since the companion does not run")
+            return _with(said, ServiceState.RUNNING, Reason(Code.NOT_CHECKED))
         if is_silent:
-            return _with(said, ServiceState.UNWELL, "its checks have stopped on this node: does the board hang?")
+            return _with(said, ServiceState.UNWELL, Reason(Code.CHECKS_STOPPED))
         if self.problem and (self.passed_ns is not None or check is None or up_s >= service.start_s):
-            return _with(said, ServiceState.UNWELL, self.problem)
+            return _with(said, ServiceState.UNWELL, reason(Code.CHECK_FAILED, self.problem))
         if self.passed_ns is not None and self.answers_since_ns is not None:
             for_s = (now_ns - self.answers_since_ns) // NS_PER_S
             return replace(said, for_s=for_s, passed_s=(now_ns - self.passed_ns) / NS_PER_S)
         if check is not None:
-            return _with(said, ServiceState.STARTING, NOT_ANSWERING_YET)
+            return _with(said, ServiceState.STARTING, Reason(Code.CHECK_PENDING))
         if service.tcp_port is None:
-            return said if up_s >= STEADY_S else _with(said, ServiceState.STARTING, "")
+            return said if up_s >= STEADY_S else _with(said, ServiceState.STARTING, None)
         if up_s < service.start_s:
-            return _with(said, ServiceState.STARTING, f"its port {service.tcp_port} does not answer yet")
-        note = "" if self.checked_ns is None else f"its port {service.tcp_port} does not answer"
-        return _with(said, ServiceState.RUNNING, note)
+            return _with(said, ServiceState.STARTING, reason(Code.PORT_PENDING, service.tcp_port))
+        silent = None if self.checked_ns is None else reason(Code.PORT_SILENT, service.tcp_port)
+        return _with(said, ServiceState.RUNNING, silent)
 
 
-def _with(said: ServiceReport, state: ServiceState, note: str) -> ServiceReport:
-    return replace(said, state=state, note="; ".join(filter(None, (note, said.note))))
+def _with(said: ServiceReport, state: ServiceState, cause: Reason | None) -> ServiceReport:
+    return said.having(state, cause, *said.reasons)

@@ -12,20 +12,19 @@ from picluster.agent.hosting.executor_requests import Requests
 from picluster.agent.hosting.maintenance import Maintenance
 from picluster.agent.hosting.manual_orders import Orders
 from picluster.agent.hosting.readiness import Readiness
+from picluster.core.conditions.reasons import Code, Reason, reason
 from picluster.core.model import messages
 from picluster.core.model.containers import IMAGES
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.executor_messages import DataSent, Drain, Drained, Guard, Leave, Left, Restart, Status, Task
 from picluster.core.model.inventory import Inventory
-from picluster.core.model.services import NEEDED_SIGKILL, Run, Service, ServiceReport, ServiceState, drain_unit
+from picluster.core.model.services import Run, Service, ServiceReport, ServiceState, drain_unit
 from picluster.core.ports import BootRecord, Executor
 from picluster.core.texts.maintenance import told_change
 from picluster.failover.leaving import LONGEST_COPY_NS, LONGEST_END_NS
 
 __all__ = ["LocalServices"]
 
-BY_HAND = "stopped by hand"
-MAINTAINED = "stopped, and in maintenance"
 REMIND_NS = 2_000_000_000
 SLOW_STOP_S = 5
 """How much longer than its `stop_s` a service that leaves the inventory is waited for."""
@@ -71,6 +70,12 @@ class LocalServices:
         """Whether each service was healthy here at the last call of `new_events`; None: it did not run, and should not."""
         self._seen_maintained = False
         self._holding: set[str] = set()
+        self._taken_ns: dict[str, int] = {}
+        """By address that is held here, since when."""
+        self._start_ms: dict[str, int] = {}
+        """By service of these addresses, how much later it first answered."""
+        self._restarted: set[str] = set()
+        """Services whose restart was ordered, until they have stopped."""
         self._heard_ns = 0
         self._remind_ns = 0
 
@@ -78,12 +83,12 @@ class LocalServices:
         """Stop the services that may not run twice and that the newer inventory has no more. Returns whether any of them
         still runs here; repeat the call until none does."""
         staying = {service.name for service in newer.services}
-        parting = [one for one in self._here() if one.run is Run.ONCE and one.name not in staying]
-        if self.maintained or not any(self._executor.runs(one.name) for one in parting):
+        parting = [service for service in self._here() if service.run is Run.ONCE and service.name not in staying]
+        if self.maintained or not any(self._executor.runs(service.name) for service in parting):
             return False
         if not self._parting:
-            self._parting_until_ns = now_ns + (max(one.stop_s for one in parting) + SLOW_STOP_S) * 1_000_000_000
-        self._parting = frozenset(one.name for one in parting)  # a still newer inventory may lack others
+            self._parting_until_ns = now_ns + (max(service.stop_s for service in parting) + SLOW_STOP_S) * 1_000_000_000
+        self._parting = frozenset(service.name for service in parting)  # a still newer inventory may lack others
         return now_ns < self._parting_until_ns
 
     def use_inventory(self, inventory: Inventory) -> None:
@@ -123,6 +128,9 @@ class LocalServices:
         """The address is no longer held."""
         self.news = self.news or (address in self._holding and address in self._accompanied)
         self._holding.discard(address)
+        self._taken_ns.pop(address, None)
+        for service in self._inventory.services_of(address):
+            self._start_ms.pop(service.name, None)
         self.handovers.forget(address)
         self._unanswered.pop(address, None)
         request = self._requests.let_go(address)
@@ -156,7 +164,7 @@ class LocalServices:
 
     def end_requests(self, address: str) -> bool:
         """Let requests to the address end; `drained` reports when that is done. False: nobody here can."""
-        door = next((one for one in self._here() if one.answers_at and one.address == address), None)
+        door = next((service for service in self._here() if service.answers_at and service.address == address), None)
         if door is None:
             return False
         self._draining[address] = number = self._draining.get(address, 0) + 1
@@ -201,7 +209,7 @@ class LocalServices:
     def order(self, service: str, *, stopped: bool) -> None:
         """Stop the service on all nodes, or let it start again. ValueError where no service has that name, and where the
         order cannot be recorded."""
-        names = [one.name for one in self._inventory.services]
+        names = [service.name for service in self._inventory.services]
         if service not in names:
             raise ValueError(f"there is no service {service!r}; there are: {', '.join(names) or 'none'}")
         self._refuse_in_maintenance(service)
@@ -248,16 +256,21 @@ class LocalServices:
 
     def restart(self, service: str) -> None:
         """Restart the service on this node. ValueError where it cannot run here."""
-        if service not in {one.name for one in self._here()}:
+        if service not in {service.name for service in self._here()}:
             raise ValueError(f"no service {service!r} may run here")
         self._refuse_in_maintenance(service)
         if self._orders.stopped(service):
             raise ValueError(f"{service} was stopped by hand; start it: picluster services start {service}")
-        if not self._executor.ask(Restart(service)):
+        if not self._ask_to_restart(service):
             raise ValueError(f"{service} cannot be restarted: no executor answers on this node")
+        self._restarted.add(service)
+
+    def _ask_to_restart(self, service: str) -> bool:
+        """An executor that has just started, or has an older inventory, would ignore a service that it does not know."""
+        return self._executor.ask(Guard(self._guarded(), self.maintained)) and self._executor.ask(Restart(service))
 
     def _refuse_in_maintenance(self, service: str) -> None:
-        [it] = [one for one in self._inventory.services if one.name == service]
+        [it] = [known for known in self._inventory.services if known.name == service]
         floating = self._inventory.configuration.floating(it.address or "")
         candidates = floating.candidate_names if floating else self._inventory.node_names
         maintained = [node for node in candidates if self._maintenance.of(node)]
@@ -285,15 +298,14 @@ class LocalServices:
         for service in self._here():
             wanted = service.name in services and not self._orders.stopped(service.name)
             if wanted and service.run is Run.EVERYWHERE and service.name in ended:
-                self._executor.ask(Guard((self._task(service),)))
-                self._executor.ask(Restart(service.name))
+                self._ask_to_restart(service.name)
 
     # ── state ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def checked(self, now_ns: int, service: str, problem: str, *, passed: bool = True) -> None:
         """Record the result of a check. `problem` is empty while the service counts as healthy, even if the last check has
         not `passed`. ValueError where no such service may run here."""
-        if service not in {one.name for one in self._here()}:
+        if service not in {service.name for service in self._here()}:
             raise ValueError(f"no service {service!r} may run here")
         if service in self._runs and self._runs[service].record(now_ns, problem, passed=passed):
             self.news = True
@@ -310,12 +322,20 @@ class LocalServices:
 
     def about_to_answer(self, now_ns: int) -> list[Service]:
         """The services that run once with an address that is held here, and that start, restart or move."""
-        once = [one for one in self._inventory.services if one.run is Run.ONCE and one.address in self._holding]
+        once = [
+            service for service in self._inventory.services if service.run is Run.ONCE and service.address in self._holding
+        ]
         if not once or self.maintained:
             return []
         states = {report.service: report.state for report in self.reports(now_ns)}
-        changing = (one for one in once if states.get(one.name) in CHANGING and not self._orders.stopped(one.name))
-        return [one for one in changing if one.name not in self._runs or not self._runs[one.name].is_unchecked(now_ns)]
+        changing = (
+            service for service in once if states.get(service.name) in CHANGING and not self._orders.stopped(service.name)
+        )
+        return [
+            service
+            for service in changing
+            if service.name not in self._runs or not self._runs[service.name].is_unchecked(now_ns)
+        ]
 
     @property
     def concern_others(self) -> bool:
@@ -325,7 +345,8 @@ class LocalServices:
     def summary(self, now_ns: int) -> messages.Services:
         """The report for peers."""
         maintenance = self._maintenance.orders(now_ns)
-        return messages.Services(self.reports(now_ns), tuple(self.unable(now_ns)), tuple(self._orders), maintenance)
+        reports = tuple(replace(report, start_ms=self._start_ms.get(report.service)) for report in self.reports(now_ns))
+        return messages.Services(reports, tuple(self.unable(now_ns)), tuple(self._orders), maintenance)
 
     def unable(self, now_ns: int) -> dict[str, str]:
         """The addresses that other nodes should take instead, and why. In maintenance, held addresses stay, and no others
@@ -359,13 +380,20 @@ class LocalServices:
             if any(service.name == name and service.container for service in self._here()):
                 text += ', or options = ["--init"] if it ignores SIGTERM'
             yield Event(EventKind.SERVICE_KILLED, Severity.WARNING, text, addresses.get(name, ""), service=name)
+        self._taken_ns = {address: self._taken_ns.get(address, now_ns) for address in self._holding}
         for report in self.reports(now_ns):
+            if (
+                report.state is ServiceState.RUNNING
+                and (taken_ns := self._taken_ns.get(addresses[report.service])) is not None
+            ):
+                self._start_ms.setdefault(report.service, (now_ns - taken_ns) // 1_000_000)
             well = True if report.state is ServiceState.RUNNING else False if report.state.is_trouble else None
             before, self._seen[report.service] = self._seen.get(report.service), well
             if well is not before and (well is not None or before):
-                yield self._event(report, addresses[report.service])
+                yield self._event(now_ns, report, addresses[report.service])
+                self._restarted.discard(report.service)
 
-    def _event(self, report: ServiceReport, address: str) -> Event:
+    def _event(self, now_ns: int, report: ServiceReport, address: str) -> Event:
         name, state, node = report.service, report.state, self._node
         if state is ServiceState.RUNNING:
             return Event(EventKind.SERVICE_UP, Severity.INFO, f"{name} runs on {node}", address, service=name)
@@ -374,8 +402,26 @@ class LocalServices:
             ServiceState.FAILED: f"{name} has failed on {node}",
         }.get(state, f"{name} does not run on {node} any more")
         severity = Severity.INFO if state in (ServiceState.STOPPING, ServiceState.STOPPED) else Severity.BAD
-        text = f"{told}: {report.note}" if report.note else told
+        why = ("" if state.is_trouble else self._why_stopped(now_ns, report, address)) or report.note
+        text = f"{told}: {why or 'its program has ended, or was restarted'}"
+        if not why or report.because(Code.KEEPS_CRASHING, Code.ENDED):
+            text += f". See its log: picluster services logs {name}"
         return Event(EventKind.SERVICE_DOWN, severity, text, address, reason=state.value, service=name)
+
+    def _why_stopped(self, now_ns: int, report: ServiceReport, address: str) -> str:
+        """Empty unless picluster has stopped it."""
+        name = report.service
+        if self._orders.stopped(name):
+            return str(Reason(Code.STOPPED_BY_HAND))
+        if report.state is ServiceState.MISSING:
+            return ""
+        if any(task.name == name for task in self._once_with(address)) and (
+            address in self._unanswered or address not in self._holding
+        ):
+            return f"its address {address} leaves this node"
+        if now_ns < self._updating_until_ns.get(name, 0):
+            return "it is being updated or restarted"
+        return "its restart was ordered" if name in self._restarted else ""
 
     # ── inside ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -384,11 +430,13 @@ class LocalServices:
 
     def _take_reports(self, now_ns: int, reports: tuple[ServiceReport, ...]) -> None:
         def facts(these: tuple[ServiceReport, ...]) -> list[tuple[str, ServiceState, str]]:
-            return [(one.service, one.state, one.note) for one in these]
+            return [(report.service, report.state, report.note) for report in these]
 
         self.news = self.news or facts(reports) != facts(self._reports)
-        told = {report.service for report in self._reports if NEEDED_SIGKILL in report.note}
-        self._killed += [one.service for one in reports if NEEDED_SIGKILL in one.note and one.service not in told]
+        told = {report.service for report in self._reports if report.because(Code.NEEDED_SIGKILL)}
+        self._killed += [
+            report.service for report in reports if report.because(Code.NEEDED_SIGKILL) and report.service not in told
+        ]
         self._reports = reports
         self._runs = {
             report.service: self._runs.get(report.service) or Readiness(now_ns - report.for_s * 1_000_000_000, now_ns)
@@ -397,19 +445,20 @@ class LocalServices:
         }
 
     def _judged(self, now_ns: int, service: Service, said: ServiceReport | None, *, absent: bool) -> ServiceReport:
-        if away := service.data_elsewhere(self._node):
-            return ServiceReport(service.name, ServiceState.MISSING, note=away)
+        if away := service.data_only_on(self._node):
+            return ServiceReport(service.name, ServiceState.MISSING, reasons=(away,))
         if said is None or absent:
-            return ServiceReport(service.name, ServiceState.MISSING, note="no executor answers on this node")
+            return ServiceReport(service.name, ServiceState.MISSING, reasons=(Reason(Code.NO_EXECUTOR),))
         if said.state is ServiceState.STOPPED and self.maintained and service.address in self._holding:
-            return replace(said, note=MAINTAINED)
+            return said.having(said.state, Reason(Code.MAINTAINED))
         if said.state is ServiceState.STOPPED and self._orders.stopped(service.name):
-            return replace(said, note="; ".join(filter(None, (BY_HAND, said.note))))
+            return said.having(said.state, Reason(Code.STOPPED_BY_HAND), *said.reasons)
         if said.state is not ServiceState.RUNNING:
             return said
-        done = "its work is done" if service.container and service.container.oneshot else ""
-        notes = (done, self.handovers.progress(service.address or ""), said.note)
-        return self._runs[service.name].judged(now_ns, service, replace(said, note="; ".join(filter(None, notes))))
+        done = Reason(Code.WORK_DONE) if service.container and service.container.oneshot else None
+        progress = self.handovers.progress(service.address or "")
+        moving = reason(Code.HANDOVER, progress) if progress else None
+        return self._runs[service.name].judged(now_ns, service, said.having(said.state, done, moving, *said.reasons))
 
     def _is_unready(self, service: Service, report: ServiceReport) -> bool:
         """Whether a service that runs everywhere is better on another node, though it has not failed here. The holder keeps
@@ -427,14 +476,14 @@ class LocalServices:
     def _mine(self) -> set[str]:
         """The addresses that this node may hold."""
         configuration = self._inventory.configuration
-        return {one.name for one in configuration.addresses if one.priority_of(self._node) is not None}
+        return {floating.name for floating in configuration.addresses if floating.priority_of(self._node) is not None}
 
     def _guarded(self) -> tuple[Task, ...]:
         return tuple(self._task(service) for service in self._here() if not service.data_elsewhere(self._node))
 
     def _once_with(self, address: str) -> list[Task]:
-        here = [one for one in self._here() if one.address == address and not one.data_elsewhere(self._node)]
-        return [self._task(one) for one in here if one.run is Run.ONCE and one.name not in self._parting]
+        here = [service for service in self._here() if service.address == address and not service.data_elsewhere(self._node)]
+        return [self._task(service) for service in here if service.run is Run.ONCE and service.name not in self._parting]
 
     def _task(self, service: Service) -> Task:
         once, stopped = service.run is Run.ONCE, self._orders.stopped(service.name)

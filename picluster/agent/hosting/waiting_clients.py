@@ -23,7 +23,7 @@ class WaitingClients:
 
     def follow(self, now_ns: int) -> None:
         """To be called when a service or an address has changed, and a few times a second."""
-        coming = {one.name: one for one in self._services.about_to_answer(now_ns) if one.tcp_ports}
+        coming = {service.name: service for service in self._services.about_to_answer(now_ns) if service.tcp_ports}
         self._until_ns = {name: self._until_ns.get(name, now_ns + LONGEST_WAIT_NS) for name in coming}
         wanted = {name for name, until_ns in self._until_ns.items() if now_ns < until_ns}
         for name in self._waiting - wanted:

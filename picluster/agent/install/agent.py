@@ -10,7 +10,7 @@ import hashlib
 import tomllib
 from collections.abc import Iterator
 
-from picluster.agent.install import companion
+from picluster.agent.install import companion, sudo_rules
 from picluster.features import parts
 from picluster.provision.needs import AgentFiles, Needs
 from picluster.provision.node_context import NodeContext
@@ -45,6 +45,7 @@ def resources(context: NodeContext) -> Iterator[Resource]:
     yield from (described, User(PART, USER, SYSUSERS))
     yield from _operator(context)
     yield from (software, Link(PART, f"/usr/local/bin/{PROGRAM}", f"{HOME}/bin/{PROGRAM}"))
+    yield from sudo_rules.resources(context, PART, HOME)
     yield from (agent_toml, inventory, key, service)
     restart_for = (software, described, service, agent_toml)
     stale, restart_only = _stale(context), _left_behind(context)

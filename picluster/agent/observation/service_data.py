@@ -14,7 +14,11 @@ __all__ = ["data_view"]
 
 
 def data_view(
-    inventory: Inventory, service: Service, reports: Mapping[str, DataReport], runs_on: Collection[str]
+    inventory: Inventory,
+    service: Service,
+    reports: Mapping[str, DataReport],
+    runs_on: Collection[str],
+    absent: Collection[str] = (),
 ) -> DataView | None:
     """`reports` are by node, and include the last ones of silent nodes. None for a service without volumes."""
     if not service.volumes:
@@ -22,13 +26,18 @@ def data_view(
     in_use = next((reports[node] for node in runs_on if node in reports), DataReport(service.name))
     backup_age_s = min((report.backup_age_s for report in reports.values() if report.backup_age_s is not None), default=None)
     copied = [volume for volume in service.volumes if volume.name in service.moving_volumes]
+    state, backup = _backup_state(inventory, service, reports, runs_on, backup_age_s), inventory.backup
+    away = backup.node if backup and state is not BackupState.OFF and backup.node in absent and not backup.also else ""
+    if away and state is BackupState.FRESH:  # it may have died with that card
+        state, backup_age_s = BackupState.UNKNOWN, None
     return DataView(
         copied=bool(copied),
         mirrored=bool(copied) and all(volume.mirrored for volume in copied),
         copy_age_s=in_use.copy_age_s,
         fill_percent=in_use.fill_percent,
-        backup=_backup_state(inventory, service, reports, runs_on, backup_age_s),
+        backup=state,
         backup_age_s=backup_age_s,
+        absent_repository=away,
     )
 
 

@@ -13,10 +13,12 @@ from picluster.agent.hosting.maintenance import Maintenance
 from picluster.agent.hosting.manual_orders import Orders
 from picluster.agent.messenger import MOST_HEARINGS, Messenger
 from picluster.agent.observation.service_data import data_view
+from picluster.agent.observation.service_links import link_of
+from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.core.model.membership import PeerView
 from picluster.core.model.messages import Cause, DataReport, DataReports, Heartbeat, Held, Services
-from picluster.core.model.services import Service
+from picluster.core.model.services import Run, Service, ServiceReport, ServiceState
 from picluster.core.model.snapshot import (
     ClusterSnapshot,
     EventView,
@@ -29,7 +31,6 @@ from picluster.core.model.snapshot import (
     ServiceView,
 )
 from picluster.core.texts.maintenance import told_maintenance
-from picluster.core.texts.service_links import link_of
 from picluster.core.units import NS_PER_S
 from picluster.failover.ranking import order
 
@@ -120,7 +121,7 @@ def _with_the_dead(testimonies: Mapping[str, PeerReport]) -> Mapping[str, PeerRe
         and (before := testimonies.get(held.previous)) is not None
         and (before.heard_age_ns or 0) > testimony.age_ns + held.held_for_us * 1_000
     }
-    return {name: replace(one, silent=True) if name in dead else one for name, one in testimonies.items()}
+    return {name: replace(testimony, silent=True) if name in dead else testimony for name, testimony in testimonies.items()}
 
 
 class _Looker:
@@ -151,6 +152,12 @@ class _Looker:
             if testimony.heartbeat is not None and self._is_there(testimony)
         }
         """The live nodes."""
+        self.absent = [
+            node.name
+            for node in inventory.nodes
+            if node.name not in self.peers
+            and self._state(node, self.testimonies.get(node.name, PeerReport(None))) is not NodeState.STARTING
+        ]
 
     def node(self, node: Node) -> NodeView:
         testimony = self.testimonies.get(node.name, PeerReport(None))
@@ -182,7 +189,10 @@ class _Looker:
             vitals=heartbeat.vitals if there else None,
             identifying=heartbeat.identifying and there,
             maintenance_s=Maintenance(testimony.services.maintenance).for_s(0, node.name) if there else None,
-            unwell_services=tuple(one.service for one in testimony.services.reports if there and one.state.is_trouble),
+            unwell_services=tuple(
+                report.service for report in testimony.services.reports if there and report.state.is_trouble
+            ),
+            free_memory_mb=testimony.data.free_memory_mb if there else None,
         )
 
     def floating(self, floating: FloatingAddress) -> FloatingView:
@@ -193,7 +203,7 @@ class _Looker:
             return replace(view, holder=holder, successors=self._successors(floating, holder or ""))
         name, held, age_us = found
         held_s = (held.held_for_us + age_us) / 1e6
-        move = MoveView(held.previous, name, held.cause.value, held.outage_us / 1e3, held_s)
+        move = MoveView(held.previous, name, held.cause.value, held.outage_us / 1e3, held_s, self._start_ms(floating, name))
         lease_ms = float((floating.timing or self.inventory.configuration.timing).lease_ms)
         return FloatingView(
             floating.name,
@@ -208,26 +218,45 @@ class _Looker:
             successors=self._successors(floating, name),
         )
 
+    def _start_ms(self, floating: FloatingAddress, holder: str) -> float | None:
+        """Of the slowest service that has had to start there."""
+        once = {service.name for service in self.inventory.services_of(floating.name) if service.run is Run.ONCE}
+        said = self.testimonies[holder].services
+        times_ms = {report.service: report.start_ms for report in said.reports}
+        wanted = [times_ms.get(name) for name in once if not Orders(said.orders).stopped(name)]
+        return None if None in wanted else max(filter(None, wanted), default=0.0)
+
     def _successors(self, floating: FloatingAddress, holder: str) -> tuple[str, ...]:
         """The nodes that could take over, computed as the candidates do it."""
         load = {name: len(peer.holds) for name, peer in self.peers.items()}
         return tuple(order([floating], self.peers, load, {floating.name: holder})[floating.name])
 
     def service(self, service: Service) -> ServiceView:
-        reports = [
-            ServiceNodeView(name, report.state, report.for_s, report.note, report.passed_s)
+        said = {
+            name: report
             for name, testimony in self.testimonies.items()
-            if self._is_there(testimony)
             for report in testimony.services.reports
             if report.service == service.name
+        }
+        compared = {name: report for name, report in said.items() if self._could_run(name, service)}
+        newest = max(compared.values(), key=lambda report: report.version, default=None)
+        reports = [
+            _node_view(name, report, newest if name in compared else None)
+            for name, report in said.items()
+            if self._is_there(self.testimonies[name])
         ]
         in_order = sorted(reports, key=lambda report: self.names.index(report.node))
         orders = Orders(order for testimony in self.testimonies.values() for order in testimony.services.orders)
         stopped = orders.stopped(service.name)
         place = service.name, service.unit, service.run, service.address
-        view = ServiceView(*place, tuple(in_order), stopped, service.sites)
-        data = data_view(self.inventory, service, self._data_reports(service.name), view.runs_on)
-        return replace(view, data=data, link=self._link(service, view.runs_on))
+        view = ServiceView(*place, tuple(in_order), stopped, service.sites, app=service.app)
+        by_node = self._data_reports(service.name)
+        used_mb = (report.memory_mb for node, report in by_node.items() if node in view.runs_on)
+        data, link = (
+            data_view(self.inventory, service, by_node, view.runs_on, self.absent),
+            self._link(service, view.runs_on),
+        )
+        return replace(view, data=data, link=link, memory_mb=max(filter(None, used_mb), default=None))
 
     def _data_reports(self, service: str) -> dict[str, DataReport]:
         """By node, with the ages of backups as they are now."""
@@ -314,6 +343,13 @@ class _Looker:
         ]
         return min(ages_us) / 1e6 if ages_us else None
 
+    def _could_run(self, node: str, service: Service) -> bool:
+        """With all that move with it. Any other node takes no part in their trials, so its version says nothing."""
+        others = self.inventory.services_of(service.address) if service.address and service.run is Run.ONCE else ()
+        names = {service.name, *(other.name for other in others if other.run is Run.ONCE)}
+        reports = self.testimonies[node].services.reports
+        return not any(report.service in names and report.state is ServiceState.MISSING for report in reports)
+
     def _is_there(self, testimony: PeerReport) -> bool:
         return testimony.heartbeat is not None and not testimony.silent and not testimony.heartbeat.leaving
 
@@ -332,6 +368,13 @@ class _Looker:
             for other, heard in self.hearings.items()
             if other != name and name in heard and not self.testimonies[other].silent
         ]
+
+
+def _node_view(node: str, report: ServiceReport, newest: ServiceReport | None) -> ServiceNodeView:
+    """A node cannot know by itself that it has missed an update while it was off."""
+    if newest is not None and 0 < report.version < newest.version and report.digest != newest.digest:
+        report = report.having(report.state, Reason(Code.OUTDATED), *report.reasons)
+    return ServiceNodeView(node, report.state, report.for_s, report.note, report.passed_s, report.reasons)
 
 
 def _peer_view(heartbeat: Heartbeat, services: Services) -> PeerView:

@@ -8,13 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from picluster.core.conditions.reasons import Code
 from picluster.core.model.events import Severity
-from picluster.core.model.messages import LOSSY_LINK
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView, ServiceView
 from picluster.core.texts.amounts import duration
 from picluster.core.texts.moves import told_move
-from picluster.core.texts.services import told_state
 
 _STATES = {
     NodeState.STANDBY: (Severity.INFO, "is on standby"),
@@ -109,18 +108,18 @@ class SnapshotDiff:
             if service.stopped and not before.stopped:
                 yield News(Severity.INFO, f"{service.name} was stopped by hand")
             states = {node.node: node.state for node in before.nodes}
-            for one in service.nodes:
-                if arriving or one.state is states.get(one.node):
+            for report in service.nodes:
+                if arriving or report.state is states.get(report.node):
                     continue
-                if one.state is ServiceState.RUNNING:
-                    yield News(Severity.INFO, f"{service.name} runs on {one.node}", one.for_s)
-                elif one.state.is_trouble:
-                    yield News(Severity.BAD, f"{service.name} {told_state(one)}")
+                if report.state is ServiceState.RUNNING:
+                    yield News(Severity.INFO, f"{service.name} runs on {report.node}", report.for_s)
+                elif report.state.is_trouble:
+                    yield News(Severity.BAD, f"{service.name} {report}")
 
 
 def _link_news(before: NodeView | None, node: NodeView) -> Iterator[News]:
-    if before is not None and (LOSSY_LINK in before.note) != (LOSSY_LINK in node.note):
-        if LOSSY_LINK in node.note:
+    if before is not None and before.because(Code.LINK_LOSSY) != node.because(Code.LINK_LOSSY):
+        if node.because(Code.LINK_LOSSY):
             yield News(Severity.WARNING, f"{node.name}: {node.note}")
         else:
             yield News(Severity.INFO, f"{node.name}: its link no longer loses packets")

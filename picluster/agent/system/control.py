@@ -1,258 +1,46 @@
-"""The control socket: a Unix stream socket in the run directory, with one line per request and per answer (man 7 unix).
-
-Its mode is 0600: a user who can open it can command the agent. No client can slow the agent down: unread answers wait in
-memory up to a limit, then the client is dropped, and so is one that sends an endless line. If the process has no descriptor
-left for a client, it closes a spare one to accept and disconnect it: otherwise the socket would stay readable, and the agent
-would never sleep.
-
-A lock on the run directory (man 2 flock) allows one agent per node. The kernel releases it when the agent ends, so a socket
-that is found under the lock was left by a killed agent, and is deleted.
-"""
+"""The agent's control socket in its run directory, for the requests of `picluster.agent.requests`."""
 
 from __future__ import annotations
 
-import errno
-import fcntl
-import grp
-import json
-import os
-import pwd
-import shlex
-import socket
-import stat
-from collections.abc import Collection, Generator, Mapping
-from contextlib import ExitStack, closing, suppress
-from itertools import count
+from collections.abc import Generator, Mapping
 from pathlib import Path
-from typing import Any, BinaryIO
+from typing import TYPE_CHECKING, Any
 
-from picluster.core.system.sudo_user import by_sudo
+from picluster.agent.requests import GetStatus
+from picluster.core.system.request_client import RequestClient
+from picluster.core.system.request_socket import RequestSocket
 from picluster.errors import ControlError
 
-__all__ = ["SOCKET_NAME", "ControlSocket", "ask", "follow"]
+if TYPE_CHECKING:
+    from picluster.core.model.status import AgentStatus
+
+__all__ = ["SOCKET_NAME", "ControlSocket", "ask", "follow", "local_status"]
 
 SOCKET_NAME = "agent.sock"
-LONGEST_REQUEST = 4_096
-LARGEST_BACKLOG = 1 << 18
-"""Bytes that may wait for a client before it is dropped."""
-MOST_CALLERS = 16
+ANSWER_S = 5.0
 
 
-class Caller:
-    """One connection, with its unprocessed data in both directions."""
-
-    def __init__(self, number: int, connection: socket.socket) -> None:
-        self.number = number
-        self.connection = connection
-        self.incoming = b""
-        self.outgoing = b""
-        self.parting = False
-        """It sends nothing more, and is closed when it has received its answers."""
-
-
-class ControlSocket:
-    """The agent's side: a `picluster.core.ports.Callers`."""
-
+class ControlSocket(RequestSocket):
     def __init__(self, run_dir: Path) -> None:
-        """Makes the run directory if it is missing. Raises ControlError if that fails, or if another agent uses it."""
-        self._path = run_dir / SOCKET_NAME
-        self._callers: dict[int, Caller] = {}
-        self._numbers = count(1)
-        with ExitStack() as undo:
-            self._lock = _lock(run_dir)
-            undo.callback(os.close, self._lock)
-            self._spare = _spare()
-            undo.callback(self._spare.close)
-            self._listener = _listen(self._path)
-            undo.pop_all()
-        self._door = (self._listener.fileno(),)
-
-    def filenos(self) -> tuple[int, ...]:
-        if not self._callers:
-            return self._door
-        talking = (caller.connection.fileno() for caller in self._callers.values() if not caller.parting)
-        return (*self._door, *talking)
-
-    def waiting(self) -> list[int]:
-        if not self._callers:
-            return []
-        return [caller.connection.fileno() for caller in self._callers.values() if caller.outgoing]
-
-    def requests(self, readable: Collection[int]) -> list[tuple[int, bytes]]:
-        if self._listener.fileno() in readable:
-            self._accept()
-        asked: list[tuple[int, bytes]] = []
-        for caller in list(self._callers.values()):
-            if caller.connection.fileno() in readable:
-                asked += [(caller.number, line) for line in self._read(caller)]
-        return asked
-
-    def say(self, caller: int, line: bytes) -> bool:
-        addressee = self._callers.get(caller)
-        if addressee is not None:
-            addressee.outgoing += line + b"\n"
-        return addressee is not None
-
-    def flush(self) -> None:
-        for caller in list(self._callers.values()):
-            if (caller.outgoing and not self._write(caller)) or (caller.parting and not caller.outgoing):
-                self._drop(caller)
-
-    def close(self) -> None:
-        """Sends waiting answers as far as clients accept them at once. Can be repeated."""
-        if self._listener.fileno() < 0:
-            return
-        self.flush()
-        for caller in list(self._callers.values()):
-            self._drop(caller)
-        self._listener.close()
-        self._path.unlink(missing_ok=True)
-        self._spare.close()
-        os.close(self._lock)
-
-    def _accept(self) -> None:
-        try:
-            connection, _ = self._listener.accept()
-        except OSError as error:
-            if error.errno in (errno.EMFILE, errno.ENFILE):
-                self._hang_up()
-            return  # else the client has disconnected
-        if len(self._callers) >= MOST_CALLERS:
-            connection.close()
-            return
-        connection.setblocking(False)
-        number = next(self._numbers)
-        self._callers[number] = Caller(number, connection)
-
-    def _hang_up(self) -> None:
-        """Disconnect the client that has waited longest, since there is no descriptor for it."""
-        self._spare.close()
-        # Another thread may take the free descriptor; then the next call tries again.
-        with suppress(OSError):
-            self._listener.accept()[0].close()
-        with suppress(OSError):
-            self._spare = _spare()
-
-    def _read(self, caller: Caller) -> list[bytes]:
-        try:
-            received = caller.connection.recv(LONGEST_REQUEST)
-        except BlockingIOError:
-            return []
-        except OSError:
-            received = b""
-        *lines, caller.incoming = (caller.incoming + received).split(b"\n")
-        caller.parting = not received or len(caller.incoming) >= LONGEST_REQUEST
-        return lines
-
-    @staticmethod
-    def _write(caller: Caller) -> bool:
-        """Write as much as possible. False if the client is gone, or reads too slowly."""
-        try:
-            sent = caller.connection.send(caller.outgoing)
-        except BlockingIOError:
-            sent = 0
-        except OSError:
-            return False
-        caller.outgoing = caller.outgoing[sent:]
-        return len(caller.outgoing) <= LARGEST_BACKLOG
-
-    def _drop(self, caller: Caller) -> None:
-        self._callers.pop(caller.number, None)
-        caller.connection.close()
+        super().__init__(run_dir / SOCKET_NAME, "agent", for_group=True)
 
 
-def ask(run_dir: Path, request: Mapping[str, str], timeout_s: float = 5.0) -> dict[str, Any]:
-    """Send a request to this machine's agent, and return its answer. Raises ControlError if there is none, or it refuses."""
-    with closing(follow(run_dir, request, timeout_s)) as answers:
-        return next(answers)
+def ask(run_dir: Path, request: Mapping[str, str], timeout_s: float = ANSWER_S) -> dict[str, Any]:
+    """The answer of this machine's agent. Raises ControlError if there is none, or it refuses."""
+    return _client(run_dir).ask(request, timeout_s)
 
 
-def follow(run_dir: Path, request: Mapping[str, str], timeout_s: float = 5.0) -> Generator[dict[str, Any], None, None]:
-    """Send a request, and yield its answer and all further lines, with at most `timeout_s` between two. Close it to stop.
-    Raises ControlError like `ask`, also if the agent ends or cannot continue."""
-    path = run_dir / SOCKET_NAME
-    with (
-        socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection,
-        _connect(connection, path, request, timeout_s) as answers,
-    ):
-        yield _read_answer(answers, path, first=True)
-        while True:
-            yield _read_answer(answers, path, first=False)
+def follow(run_dir: Path, request: Mapping[str, str], timeout_s: float = ANSWER_S) -> Generator[dict[str, Any], None, None]:
+    """The answer and all further lines. Raises ControlError like `ask`, also if the agent ends or cannot continue."""
+    return _client(run_dir).follow(request, timeout_s)
 
 
-def _connect(connection: socket.socket, path: Path, request: Mapping[str, str], timeout_s: float) -> BinaryIO:
-    try:
-        connection.settimeout(timeout_s)
-        connection.connect(str(path))
-        connection.sendall(json.dumps(request).encode() + b"\n")
-        return connection.makefile("rb")
-    except OSError as error:
-        raise _unreachable(path, error) from error
+def local_status(run_dir: Path, timeout_s: float = ANSWER_S) -> AgentStatus:
+    """Raises ControlError."""
+    from picluster.core.model.status import read_status  # noqa: PLC0415  saves memory in daemons that never ask
+
+    return read_status(ask(run_dir, GetStatus(), timeout_s).get("status"))
 
 
-def _read_answer(answers: BinaryIO, path: Path, *, first: bool) -> dict[str, Any]:
-    """One line from the agent. The first tells whether it accepts the request; a later one may report an error."""
-    try:
-        answer = json.loads(answers.readline() or b'{"ok": false, "error": "the agent closed the connection"}')
-    except OSError as error:
-        raise _unreachable(path, error) from error
-    except ValueError:
-        answer = None
-    if not isinstance(answer, dict) or (first and not ("ok" in answer or "error" in answer)):
-        raise ControlError(f"the program at {path} is not an agent; to see which one listens there, run: ss -xlp")
-    if not answer.pop("ok", not first):
-        raise ControlError(str(answer.get("error")))
-    return answer
-
-
-def _unreachable(path: Path, error: OSError) -> ControlError:
-    if isinstance(error, PermissionError):
-        return ControlError(f"no permission to open {path}. Run: {shlex.join(by_sudo())}")
-    return ControlError(f"no agent answers at {path} ({error}); to see whether it runs: systemctl status picluster")
-
-
-def _lock(run_dir: Path) -> int:
-    try:
-        run_dir.mkdir(parents=True, exist_ok=True)
-        descriptor = os.open(run_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    except OSError as error:
-        mend = "start the agent as root, or set run_dir to a directory of yours"
-        raise ControlError(f"{run_dir} cannot be the run directory ({error.strerror}); {mend}") from error
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError as error:
-        os.close(descriptor)
-        raise ControlError(f"another agent uses {run_dir}; stop it, or set another run_dir for this one") from error
-    return descriptor
-
-
-def _spare() -> BinaryIO:
-    """A descriptor in reserve."""
-    return Path(os.devnull).open("rb", buffering=0)
-
-
-def _has_own_group() -> bool:
-    """Whether this user has a group of the same name: then its other members were added on purpose."""
-    try:
-        return pwd.getpwuid(os.geteuid()).pw_name == grp.getgrgid(os.getegid()).gr_name
-    except KeyError:
-        return False
-
-
-def _listen(path: Path) -> socket.socket:
-    """Call it with the lock held."""
-    if path.exists() and not stat.S_ISSOCK(path.stat().st_mode):
-        raise ControlError(f"{path} exists, but is not a socket; move it away")
-    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-    before = os.umask(0o117 if _has_own_group() else 0o177)
-    try:
-        path.unlink(missing_ok=True)
-        listener.bind(str(path))
-        listener.listen(MOST_CALLERS)
-    except OSError as error:
-        listener.close()
-        raise ControlError(f"cannot listen at {path} ({error}); set another run_dir for the agent") from error
-    finally:
-        os.umask(before)
-    listener.setblocking(False)
-    return listener
+def _client(run_dir: Path) -> RequestClient:
+    return RequestClient(str(run_dir / SOCKET_NAME), "agent", "picluster", ControlError)

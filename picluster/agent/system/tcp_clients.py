@@ -58,9 +58,9 @@ class KernelClients:
                 self._queues.let_in(service)
 
     def close(self) -> None:
-        for one in (self._tables, self._queues, *self._raw.values()):
-            if one is not None:
-                one.close()
+        for resource in (self._tables, self._queues, *self._raw.values()):
+            if resource is not None:
+                resource.close()
 
 
 def _tickle(own: bytes, client: TcpClient) -> bytes:

@@ -1,9 +1,10 @@
 """Back up the data of services now, or list the backups.
 
     picluster backup                all services, each on the node where it runs
-    picluster backup home           only this service
+    picluster backup wiki           only this service
     picluster backup --list         list the versions, and when each service was last rehearsed
     picluster backup --repair       read the whole repository, and mend what is damaged
+    picluster backup --sheet        show the sheet to print: all that picluster recover needs if everything is lost
 
 Backups also run every night. To set them up, or to restore without picluster, see docs/guides/backup.md.
 
@@ -21,12 +22,13 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from picluster.backup.commands.chosen_services import current, known_services
+from picluster.backup.listed_versions import noting_versions
 from picluster.backup.places import SPARE, backed_up
 from picluster.backup.versions import ALSO, Record, Version, newest_record, ordered
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.core.texts.amounts import duration
 from picluster.errors import BackupError
-from picluster.inventory.commands.inventory_option import add_inventory_option
+from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory
 
 if TYPE_CHECKING:  # the controller needs none of it
     from picluster.backup.commands.on_node import Here
@@ -39,6 +41,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     instead = parser.add_mutually_exclusive_group()
     instead.add_argument("--list", action="store_true", help="list the versions instead")
     instead.add_argument("--repair", action="store_true", help="find and mend damage in the repository instead")
+    instead.add_argument("--sheet", action="store_true", help="show the password and the steps for the worst day instead")
     instead.add_argument("--new-repository", action="store_true", help="begin an empty repository if it has vanished")
     parser.add_argument("-y", "--yes", action="store_true", help="with --repair: delete damaged versions without asking")
     parser.add_argument("--step", help=argparse.SUPPRESS)
@@ -58,6 +61,11 @@ def place_option(arguments: argparse.Namespace) -> list[str]:
 
 
 def run(arguments: argparse.Namespace) -> int:
+    if arguments.sheet:
+        from picluster.backup.commands.sheet import sheet  # noqa: PLC0415  the other options need none of it
+
+        print("\n".join(sheet(find_inventory(arguments.inventory))))
+        return 0
     if arguments.repair:
         from picluster.backup.commands.repair import repair  # noqa: PLC0415  it needs this module
 
@@ -140,7 +148,8 @@ def list_here(arguments: argparse.Namespace) -> int:
     from picluster.backup.commands.on_node import answer, here  # noqa: PLC0415  as above
 
     node = here(also=arguments.also)
-    inventory, lines = node.place.inventory, node.versions()
+    inventory = node.place.inventory
+    lines = node.versions() if arguments.also else noting_versions(node.versions, node.records, time.time())
     names = [*arguments.services, *current(inventory, arguments.services)]
     able = [service for service in backed_up(inventory, node.name) if not names or service.name in names]
     words: dict[str, Any] = {
@@ -170,10 +179,10 @@ def back_up_all(arguments: argparse.Namespace) -> int:
         else:
             answers, failures = there.run(words)
         wanted = [service.name for service in known_services(there.inventory, arguments.services)]
-    results = [{"node": node, **one} for node, answer in answers.items() for one in answer["results"]]
+    results = [{"node": node, **result} for node, answer in answers.items() for result in answer["results"]]
     without = there.inventory.backup.without if there.inventory.backup else ()
     for name in wanted:
-        if name not in without and not any(one["service"] == name for one in results):
+        if name not in without and not any(result["service"] == name for result in results):
             why = "; ".join(f"{node}: {failure}" for node, failure in failures.items()) or "it runs nowhere"
             results.append({"node": None, "service": name, "failure": f"{why}. See picluster services"})
     left_out = {name: paths for answer in answers.values() for name, paths in answer.get("not_backed_up", {}).items()}
@@ -181,8 +190,8 @@ def back_up_all(arguments: argparse.Namespace) -> int:
     if arguments.json:
         print(json.dumps({"results": results, "not_backed_up": left_out, "damage": damage}, indent=2))
     else:
-        show_lines(*(line_of(one) for one in results), *left_out_lines(left_out), *(f"✗ {text}" for text in damage))
-    good = [not one["failure"] for one in results]
+        show_lines(*(line_of(result) for result in results), *left_out_lines(left_out), *(f"✗ {text}" for text in damage))
+    good = [not result["failure"] for result in results]
     return 0 if all(good) and not damage else 1 if any(good) else 2
 
 
@@ -259,26 +268,30 @@ def _records(answers: Answers, key: str) -> dict[str, Record]:
 
 def lines_of(services: Iterable[Mapping[str, Any]]) -> Iterator[str]:
     now_s = time.time()
-    for one in services:
-        last = max((version["time_s"] for version in one["versions"] if not version["wrong_date"]), default=0.0)
+    for service in services:
+        last = max((version["time_s"] for version in service["versions"] if not version["wrong_date"]), default=0.0)
         backed_up = f"last backup {duration(now_s - last)} ago" if last else "no backup yet"
-        if one["versions"] and one["versions"][-1]["wrong_date"]:
+        if service["versions"] and service["versions"][-1]["wrong_date"]:
             last, backed_up = 0.0, "the last backup has a wrong date; check the clock of its node"
-        rehearsed = f"rehearsed {duration(now_s - one['rehearsed_s'])} ago" if one["rehearsed_s"] else "never rehearsed"
-        well = last and not one["failure"] and (one["rehearsed_well"] or not one["rehearsed_s"])
-        versions = [rebuilt(Version, version) for version in one["versions"]]
-        if one["former"]:
-            mend = f"picluster restore SERVICE --from {one['service']}, or picluster restore {one['service']} --to DIR"
-            yield f"  {one['service']}: no longer backed up. To get its data: {mend}"
+        rehearsed = (
+            f"rehearsed {duration(now_s - service['rehearsed_s'])} ago" if service["rehearsed_s"] else "never rehearsed"
+        )
+        well = last and not service["failure"] and (service["rehearsed_well"] or not service["rehearsed_s"])
+        versions = [rebuilt(Version, version) for version in service["versions"]]
+        if service["former"]:
+            mend = (
+                f"picluster restore SERVICE --from {service['service']}, or picluster restore {service['service']} --to DIR"
+            )
+            yield f"  {service['service']}: no longer backed up. To get its data: {mend}"
         else:
-            well = well and not one["also_failure"] and not (versions and versions[-1].doubts)
-            yield f"{'✓' if well else '!'} {one['service']}: {backed_up}, {rehearsed}"
-            if one["failure"]:
-                yield f"    the last attempt, {duration(now_s - one['failed_s'])} ago: {one['failure']}"
-            if one["also_failure"]:
-                yield f"    the last attempt at the second place: {one['also_failure']}"
-            if one["rehearsal"]:
-                yield f"    {one['rehearsal']}"
+            well = well and not service["also_failure"] and not (versions and versions[-1].doubts)
+            yield f"{'✓' if well else '!'} {service['service']}: {backed_up}, {rehearsed}"
+            if service["failure"]:
+                yield f"    the last attempt, {duration(now_s - service['failed_s'])} ago: {service['failure']}"
+            if service["also_failure"]:
+                yield f"    the last attempt at the second place: {service['also_failure']}"
+            if service["rehearsal"]:
+                yield f"    {service['rehearsal']}"
         for version in reversed(versions):
             marks = (*version.marks, *(["by a wrong clock"] if version.wrong_date else []))
             yield ", ".join([f"    {datetime.fromtimestamp(version.time_s).astimezone():%Y-%m-%d %H:%M}", *marks])

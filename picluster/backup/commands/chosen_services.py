@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from picluster.backup.places import with_all_data
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.errors import BackupError
@@ -21,7 +22,8 @@ def current(inventory: Inventory, names: Sequence[str]) -> list[str]:
 
 
 def known_services(inventory: Inventory, names: Sequence[str]) -> tuple[Service, ...]:
-    """Those that are named, or all that are backed up. Raises BackupError for one that cannot be."""
+    """Those that are named, or all that are backed up, each with the volumes of its group. Raises BackupError for one that
+    cannot be."""
     found = {service.name: service for service in inventory.services}
     names = [data_service(inventory, name) for name in names]
     for name in names:
@@ -32,4 +34,4 @@ def known_services(inventory: Inventory, names: Sequence[str]) -> tuple[Service,
             raise BackupError(f"{name} has no volumes, so there is nothing to back up. {mend}")
         if inventory.backup and name in inventory.backup.without:
             raise BackupError(f"{name} is left out of backups. Delete it from the line without in [backup]")
-    return tuple(found[name] for name in names) if names else tuple(one for one in found.values() if one.volumes)
+    return tuple(with_all_data(inventory, found[name]) for name in names or found if found[name].volumes)

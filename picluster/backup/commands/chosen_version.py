@@ -21,7 +21,7 @@ from picluster.inventory.commands.inventory_option import add_inventory_option
 if TYPE_CHECKING:  # nodes have no SSH library
     from picluster.backup.commands.over_ssh import Answers, Cluster
 
-__all__ = ["add_choice", "exact", "found_version", "told_version", "version_there"]
+__all__ = ["add_choice", "exact", "found_version", "told_version", "version_there", "versions_in"]
 
 WHOLE_DAY = re.compile(r"today|yesterday|\d{4}-\d\d-\d\d")
 WHOLE_MINUTE = re.compile(r"(\d{4}-\d\d-\d\d[ t])?\d?\d:\d\d")
@@ -91,7 +91,7 @@ def version_there(
         nodes = having[:1] if is_shared and arguments.node not in having else having
     if arguments.node in nodes or (not arguments.node and len(nodes) == 1):
         name = arguments.node or nodes[0]
-        versions = _versions(answers[name], source or service)
+        versions = versions_in(answers[name], source or service)
         return name, found_version(versions, arguments, answers[name].get("former", ()), replaces=replaces), answers
     if nodes:
         raise BackupError(f"{service} has data of its own on {', '.join(nodes)}. Choose one: --node {nodes[0]}")
@@ -106,6 +106,6 @@ def told_version(version: Version) -> str:
     return f"{made:%Y-%m-%d %H:%M} ({', '.join([age, *version.marks])})"
 
 
-def _versions(answer: Mapping[str, Any], service: str) -> list[Version]:
+def versions_in(answer: Mapping[str, Any], service: str) -> list[Version]:
     own = (rebuilt(Version, version) for version in answer["versions"] if version["service"] == service)
     return list(ordered(own, time.time()))

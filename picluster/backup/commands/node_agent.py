@@ -6,15 +6,16 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
+from picluster.agent.clients.agents import Agents
 from picluster.agent.commands.agent_commands import RUN_DIR
 from picluster.agent.system.control import ask
 from picluster.backup.system.presence import answers
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
-from picluster.core.model.snapshot import ClusterSnapshot, NodeState
-from picluster.core.model.status import read_status
+from picluster.core.model.snapshot import NodeState
 from picluster.errors import BackupError, ControlError, VolumeError
+from picluster.volumes.requests import CloseVolume, GetVolumes, OpenVolume, StartEmpty
 from picluster.volumes.system.replicator_socket import ask_replicator, read_note
 
 __all__ = [
@@ -31,14 +32,11 @@ __all__ = [
 ]
 
 
-class Agent:
-    """The cluster as the agent of this node knows it: a `picluster.services.control.Cluster`."""
+class Agent(Agents):
+    """The cluster as the agent of this node knows it."""
 
-    def snapshot(self) -> ClusterSnapshot:
-        return read_status(ask(RUN_DIR, {"do": "status"}).get("status")).cluster
-
-    def ask(self, _node: str | None, request: Mapping[str, str]) -> None:
-        ask(RUN_DIR, request)
+    def __init__(self) -> None:
+        super().__init__(lambda _node, request: ask(RUN_DIR, request))
 
 
 def told_address(name: str) -> str:
@@ -60,7 +58,7 @@ def is_off(inventory: Inventory, name: str) -> bool:
         cluster = Agent().snapshot()
     except ControlError:
         return False
-    view = next((one for one in cluster.nodes if one.name == name), None)
+    view = next((node for node in cluster.nodes if node.name == name), None)
     if node is None or view is None or not cluster.quorum.held or view.state not in (NodeState.SILENT, NodeState.LEFT):
         return False
     address = view.endpoint.rpartition(":")[0].strip("[]") or str(node.address or "")
@@ -77,7 +75,7 @@ def knows_a_backup() -> bool:
 def state_of(volume: Volume) -> Mapping[str, Any]:
     """What the replicator says of a volume; nothing if it is not copied, or the replicator is silent."""
     with suppress(VolumeError):
-        return dict(ask_replicator({"do": "state"})["volumes"].get(volume.name, {})) if volume.is_copied else {}
+        return dict(ask_replicator(GetVolumes())["volumes"].get(volume.name, {})) if volume.is_copied else {}
     return {}
 
 
@@ -88,14 +86,14 @@ def can_open(service: Service) -> bool:
 
 def start_empty(volume: Volume, identity: str) -> None:
     """For a volume whose data is lost. Raises VolumeError."""
-    ask_replicator({"do": "start-empty", "volume": volume.name, "identity": identity})
+    ask_replicator(StartEmpty(volume.name, identity))
 
 
 def check_copies(service: Service) -> None:
     """Raises BackupError where emptying a volume would free nothing: a snapshot is kept for a node whose copy is behind."""
     for volume in service.volumes:
         if volume.copy_s:
-            current = ask_replicator({"do": "state"})["volumes"][volume.name].get("current", ())
+            current = ask_replicator(GetVolumes())["volumes"][volume.name].get("current", ())
             if behind := " and ".join(node for node in volume.nodes if node not in current):
                 wrong = f"{volume.path} has no room for this version while a snapshot is kept for the copy on {behind}"
                 raise BackupError(f"{wrong}. Bring that node back, or make the volume larger (size_mb)")
@@ -105,10 +103,10 @@ def opened(service: Service) -> None:
     """Its copied volumes are at their paths, though it does not run. Raises VolumeError."""
     for volume in service.volumes:
         if volume.is_copied:
-            ask_replicator({"do": "open", "volume": volume.name, "service": service.name})
+            ask_replicator(OpenVolume(volume.name, service.name))
 
 
 def closed(service: Service) -> None:
     for volume in service.volumes:
         if volume.is_copied:
-            ask_replicator({"do": "close", "volume": volume.name, "service": service.name})
+            ask_replicator(CloseVolume(volume.name, service.name))

@@ -9,7 +9,7 @@ import json
 import sys
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -19,10 +19,11 @@ from picluster.agent.configuration import Place, read_place
 from picluster.backup.commands.chosen_services import known_services
 from picluster.backup.damage import Damage
 from picluster.backup.job import Job, JobDependencies
-from picluster.backup.places import backed_up
+from picluster.backup.places import backed_up, parts_of
 from picluster.backup.repository import Repository, repository_of
 from picluster.backup.restoring import Restoring
 from picluster.backup.system.node_files import Records, check_disk, cluster_files, credentials
+from picluster.backup.system.presence import PORT_STEP, alone
 from picluster.backup.system.restic import Restic
 from picluster.backup.system.service_data import ServiceData
 from picluster.backup.versions import ALSO, Version
@@ -32,6 +33,7 @@ from picluster.core.model.serialization import Plain
 from picluster.core.model.services import Run, Service
 from picluster.core.system.clock import BootClock
 from picluster.errors import BackupError
+from picluster.inventory.groups import group_of
 from picluster.services.containers.container_mounts import paths_without_volume
 from picluster.services.containers.install import unit_path
 from picluster.volumes.system.service_leases import lease_end_ns
@@ -71,10 +73,10 @@ class Here:
 
     def left_out(self, names: Sequence[str] = ()) -> dict[str, list[str]]:
         """By container that runs or is backed up here, the paths with data that no volume has."""
-        backed_up_here, found = self.services(names), {}
+        backed_up_here, found = [service.name for service in self.services(names)], {}
         for service in self.place.inventory.services:
             wanted = not names and service.name not in self.backup.without
-            if service.container and (service in backed_up_here or (wanted and self._runs(service))):
+            if service.container and (service.name in backed_up_here or (wanted and self._runs(service))):
                 with suppress(FileNotFoundError):
                     found[service.name] = paths_without_volume(
                         service.name, Path(unit_path(service)).read_text(encoding="utf-8")
@@ -82,14 +84,15 @@ class Here:
         return {name: paths for name, paths in found.items() if paths}
 
     def users_of(self, service: Service) -> list[str]:
-        """The names of the services that use any of its data, itself first."""
+        """The names of the services that use any of its data, also through a database, in the order of their start."""
 
         def overlaps(other: Volume) -> bool:
             inner = (is_within(other.path, own.path) or is_within(own.path, other.path) for own in service.volumes)
             return self.name in other.nodes and any(inner)
 
-        others = [other for other in self.place.inventory.services if any(map(overlaps, other.volumes))]
-        return list(dict.fromkeys([service.name, *(other.name for other in others)]))
+        services = self.place.inventory.services
+        others = [other for other in services if any(map(overlaps, other.volumes))]
+        return list(dict.fromkeys(other.name for other in (*group_of(services, service.name).services, *others)))
 
     def _runs(self, service: Service) -> bool:
         return service.run is Run.EVERYWHERE or lease_end_ns(service.name) > BootClock().now_ns()
@@ -114,20 +117,22 @@ def here(*, also: bool = False) -> Here:
     records, progress = Records(), Progress()
     volumes = [volume for service in place.inventory.services for volume in service.volumes]
     paths = [volume.path for volume in volumes if place.node.name in volume.nodes]
-    data = ServiceData(paths=paths, identity=identity_of, tell=say)
+    data = ServiceData(paths=paths, identity=identity_of, emit=say)
+    find = partial(repository, place, backup, own_url=has_url != also)
     node = JobDependencies(
         place.node.name,
         place.inventory.cluster,
-        Restic(partial(repository, place, backup, own_url=has_url != also), tell=say, is_dead=partial(is_dead, place)),
+        Restic(find, emit=say, is_dead=partial(is_dead, place), turn=partial(turn_to_create, place)),
         data,
         time.time,
-        progress.tell,
+        progress.emit,
         lambda service: records.read(service + suffix),
         lambda service, record: records.write(service + suffix, record),
         tuple(cluster_files()),
         records.places,
         records.write_place,
         lambda: not also and has_backups(backup, records),
+        partial(parts_of, place.inventory),
     )
     job = Job(node, backup)
     return Here(place, backup, job, Restoring(node, job), data, records, Damage(node, job))
@@ -152,6 +157,15 @@ def is_dead(place: Place, host: str) -> bool:
     return is_off(place.inventory, host)
 
 
+def turn_to_create(place: Place) -> AbstractContextManager[None]:
+    others = []
+    for node in place.inventory.nodes:
+        if node.name != place.node.name and backed_up(place.inventory, node.name):
+            with suppress(BackupError):  # a silent node
+                others.append((address_of(place, node.name), node.port + PORT_STEP))
+    return alone(place.node.port + PORT_STEP, others)
+
+
 def repository(place: Place, backup: Backup, *, own_url: bool = True) -> Repository:
     """Raises BackupError where it is out of reach: no disk, or a silent node."""
     if backup.path:
@@ -165,7 +179,7 @@ class Progress:
     def __init__(self) -> None:
         self._told_s = time.monotonic()
 
-    def tell(self, service: str, done: float) -> None:
+    def emit(self, service: str, done: float) -> None:
         if time.monotonic() >= self._told_s + TELL_S:
             self._told_s = time.monotonic()
             say(f"{service}: {done:.0%}")

@@ -14,7 +14,7 @@ from typing import Any
 
 from picluster.backup.commands.chosen_services import current, known_services
 from picluster.backup.places import backed_up
-from picluster.core.console.dialogue import tell
+from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import BackupError
 from picluster.inventory.commands.inventory_option import find_inventory
@@ -48,13 +48,15 @@ class Listening(Quiet):
             self.found[progress.node] = json.loads(progress.text)
         else:
             self.last[progress.node] = progress.text
-            tell(f"{progress.node}: {progress.text}")
+            show_message(f"{progress.node}: {progress.text}")
 
 
 class Cluster:
     """The nodes that have data of services."""
 
-    def __init__(self, opened_session: Session, listening: Listening, nodes: Sequence[Node]) -> None:
+    def __init__(self, opened_session: Session, listening: Listening, nodes: Sequence[Node], *, looks: bool = False) -> None:
+        """`looks`: the command changes nothing. Others ask for sudo's password at once, before they stop a service."""
+        self._looks = looks
         self._session, self._listening, self.nodes = opened_session, listening, tuple(nodes)
         self.inventory, self.pool = opened_session.inventory, opened_session.pool
 
@@ -64,8 +66,9 @@ class Cluster:
     def run(self, words: Sequence[str], nodes: Sequence[Node] = ()) -> tuple[Answers, dict[str, str]]:
         """The results by node, and why others gave none."""
         self._listening.found = {}
-        line = shlex.join([*RUN, PROGRAM, *words, "--here", "--json"])
-        outcomes = run_everywhere(self._session.pool, nodes or self.nodes, line, root=True)
+        words = [*words, "--here", "--json"]
+        line, question = shlex.join([*RUN, PROGRAM, *words]), words if self._looks and "--list" in words else ()
+        outcomes = run_everywhere(self._session.pool, nodes or self.nodes, line, root=True, question=question)
         failures = {
             name: str(outcome.failure or self._listening.last.get(name, f"exit code {outcome.value}"))
             for name, outcome in outcomes.items()
@@ -88,7 +91,7 @@ def cluster(arguments: argparse.Namespace, services: Sequence[str], *, former: b
     nodes = concerned(inventory, () if former and len(current(inventory, services)) < len(services) else services)
     listening = Listening(nodes)
     with session(path, inventory, listening) as there:
-        yield Cluster(there, listening, nodes)
+        yield Cluster(there, listening, nodes, looks=any(map(vars(arguments).get, ("list", "dry_run"))))
 
 
 def concerned(inventory: Inventory, services: Sequence[str]) -> list[Node]:
@@ -98,7 +101,7 @@ def concerned(inventory: Inventory, services: Sequence[str]) -> list[Node]:
             'the inventory has no section [backup]. Add the lines [backup] and to = "pi3", then run picluster up'
         )
     wanted = {service.name for service in known_services(inventory, services)}
-    found = [node for node in inventory.nodes if any(one.name in wanted for one in backed_up(inventory, node.name))]
+    found = [node for node in inventory.nodes if any(service.name in wanted for service in backed_up(inventory, node.name))]
     if not found:
         mend = "docs/guides/volumes.md shows how to add one, and then earlier backups are listed again"
         raise BackupError(f"no service has volumes, so there is nothing to back up. {mend}")

@@ -1,6 +1,6 @@
 """Test a restore without touching the running service.
 
-    picluster rehearse home
+    picluster rehearse wiki
 
 The newest backup is restored into a spare directory on the service's node. A second copy of the service
 starts there, without network or devices, and must pass the service's health check. Then the copy is removed.
@@ -14,29 +14,25 @@ from __future__ import annotations
 import argparse
 import json
 import time
-from contextlib import nullcontext
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from picluster.backup.commands.backup import place_option
 from picluster.backup.commands.chosen_version import add_choice, exact, found_version, version_there
+from picluster.backup.places import SPARE, parts_of
 from picluster.core.model.serialization import Plain
 from picluster.core.texts.amounts import duration
-from picluster.core.units import MEGABYTE
 from picluster.errors import BackupError, DoesNotFitError
 from picluster.inventory.apps import data_service
+from picluster.inventory.groups import group_of
 
 if TYPE_CHECKING:  # loaded where they are wanted
     from picluster.backup.commands.on_node import Here
-    from picluster.backup.system.second_copy import SecondCopy
     from picluster.backup.versions import Version
     from picluster.core.model.services import Service
 
 STEADY_S = 5.0
 """A copy without a check has to run for so long."""
-LOOK_S = 0.5
-MEMORY_SHARE = 0.8
-"""Of the free memory, what the copy may use."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -84,72 +80,41 @@ def rehearse_here(arguments: argparse.Namespace) -> int:
     came = f"did not run with its restored data: {problem}" if problem else f"{check} {ready_s:.0f} s after its start"
     age = ", ".join([f"{duration(age_s)} old", *version.marks])
     told = f"{service.name}: a second copy {came}. The data was {age}, and the rehearsal took {took_s:.0f} s"
-    record = replace(node.records.read(service.name), rehearsed_s=began_s, rehearsal=told, rehearsed_well=not problem)
-    node.records.write(service.name, record)
+    for part in parts_of(node.place.inventory, service):
+        record = replace(node.records.read(part.name), rehearsed_s=began_s, rehearsal=told, rehearsed_well=not problem)
+        node.records.write(part.name, record)
     times: dict[str, Plain] = {"took_s": took_s, "ready_s": ready_s, "age_s": age_s}
     answer({"service": service.name, "well": not problem, "told": told, **times}, [told], as_json=arguments.json)
     return 1 if problem else 0
 
 
 def rehearsed(node: Here, service: Service, version: Version) -> tuple[str, float]:
-    """Why a copy with that version does not run, or an empty text; and how long it took to be ready."""
+    """Why copies of it and of the services that it belongs to do not run with that version, or an empty text; and how long
+    they took to be ready."""
     from picluster.backup.commands.on_node import say  # noqa: PLC0415  as above
-    from picluster.backup.places import SPARE  # noqa: PLC0415  as above
-    from picluster.backup.second_copy import limits  # noqa: PLC0415  as above
-    from picluster.backup.system.second_copy import SecondCopy, free_memory  # noqa: PLC0415  as above
+    from picluster.backup.system.second_copy import SecondCopy, lack_of_memory  # noqa: PLC0415  as above
 
-    memory = int(free_memory() * MEMORY_SHARE)
-    if memory < service.memory_mb * MEGABYTE:
-        wrong = f"{service.name} needs {service.memory_mb} MB of memory, and a second copy would get {memory // MEGABYTE}"
-        raise BackupError(f"{wrong}. Stop something else on {node.name} first")
+    inventory = node.place.inventory
+    group = group_of(inventory.services, service.name).services
+    # A part that needs a device cannot run twice, and one that is left out of backups has no data.
+    able = [
+        part for part in group if part.name == service.name or (not part.devices and {*part.volumes} <= {*service.volumes})
+    ]
+    if lack := lack_of_memory(able):
+        raise BackupError(f"{service.name}: {lack}. Stop something else on {node.name} first")
     try:
         targets = node.restoring.plan(service, version).targets
     except DoesNotFitError as error:
         return f"a restore would be refused: {error}", 0.0
     if any(volume.path not in targets for volume in service.volumes):
         raise BackupError(f"this version is from before the volumes of {service.name} changed. Run picluster backup first")
-    copy = SecondCopy()
     try:
         say(f"restoring {service.name}")
-        place = node.data.empty(SPARE)
+        copy = SecondCopy(able, place := node.data.empty(SPARE))
         node.restoring.extract(version, place)
-        with nullcontext() if service.container else copy.root_system():
-            say("starting a second copy")
-            with copy.running(text_of(service, copy, place) + limits(memory)):
-                return outcome(service, copy)
+        say(f"starting a second copy of {' and '.join(part.name for part in able)}")
+        addresses = [str(floating.address) for floating in inventory.configuration.addresses]
+        reason, lines = copy.outcome(0 if all(part.check for part in able) else STEADY_S, say, addresses)
+        return reason and f"{reason}: {'; '.join(lines[-3:])}".removesuffix(": "), copy.ready_s
     finally:
         node.data.remove(SPARE)
-
-
-def text_of(service: Service, copy: SecondCopy, place: str) -> str:
-    """The unit of the second copy."""
-    from picluster.backup.second_copy import container_copy, unit_copy  # noqa: PLC0415  as above
-    from picluster.backup.system.second_copy import image_number  # noqa: PLC0415  as above
-    from picluster.services.containers.install import unit_text  # noqa: PLC0415  as above
-
-    if service.container:
-        return unit_text(*container_copy(service, service.container, place), image_number(service.name))
-    texts, shown = copy.texts(service.unit)
-    return unit_copy(texts, service, shown, copy.root, place)
-
-
-def outcome(service: Service, copy: SecondCopy) -> tuple[str, float]:
-    from picluster.backup.second_copy import inner_check  # noqa: PLC0415  as above
-
-    began_s = time.monotonic()
-    check = inner_check(service.check, service.ports) if service.check else None
-    patience_s = service.start_s + (check.every_s * check.failures if check else STEADY_S)
-    problem, active_s = "it did not start", 0.0
-    while (passed_s := time.monotonic() - began_s) < patience_s:
-        state = copy.state()
-        if state in ("failed", "inactive"):
-            return f"it ended: {copy.last_words() or state}", passed_s
-        if state == "active":
-            active_s = active_s or passed_s
-            problem = copy.problem(check) if check else "it did not keep running"
-            if check and not problem:
-                return "", time.monotonic() - began_s
-            if not check and passed_s >= active_s + STEADY_S:
-                return "", active_s
-        time.sleep(LOOK_S)
-    return problem, patience_s

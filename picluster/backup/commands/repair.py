@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from picluster.backup.commands.backup import place_option, places_here
 from picluster.backup.commands.chosen_version import told_version
 from picluster.backup.versions import Version
-from picluster.core.console.dialogue import confirmed, show_lines, tell
+from picluster.core.console.dialogue import confirmed, show_lines, show_message
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.errors import BackupError
 
@@ -43,10 +43,10 @@ def _lead(arguments: argparse.Namespace, take: Callable[[str], list[Answer]]) ->
         failures.update(dict.fromkeys(failure for answer in answers for failure in answer["failures"]))
         return {words["id"]: rebuilt(Version, words) for answer in answers for words in answer["lost"]}
 
-    tell("reading all of the repository")
+    show_message("reading all of the repository")
     step("remove")
     is_read = not failures
-    tell("storing the present data again")
+    show_message("storing the present data again")
     step("store")
     lost = step("judge") if is_read else {}  # only then does a sound structure prove sound data
     names = [f"{version.service} of {told_version(version)}" for version in lost.values()]
@@ -56,7 +56,7 @@ def _lead(arguments: argparse.Namespace, take: Callable[[str], list[Answer]]) ->
     )
     left = lost
     if lost and failures:
-        tell("no version is deleted, since data that was not stored again might mend it")
+        show_message("no version is deleted, since data that was not stored again might mend it")
     elif lost and confirmed(question, arguments):
         step("forget")
         left = step("judge")

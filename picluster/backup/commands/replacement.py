@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
+from picluster.agent.requests import StartService
 from picluster.backup.commands.chosen_version import told_version
 from picluster.backup.commands.node_agent import Agent, check_copies, closed, opened, start_empty, state_of
 from picluster.backup.commands.on_node import Here, say
@@ -47,7 +48,7 @@ class Replacement:
                 closed(service)
                 for name in self._users:  # the marker keeps them from half of the data, until a restore has finished
                     if is_half:
-                        self._agent.ask(None, {"do": "start-service", "service": name})
+                        self._agent.ask(None, StartService(name))
                     else:
                         change(self._agent, "start", name)
             if is_half:

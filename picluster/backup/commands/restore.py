@@ -1,9 +1,9 @@
 """Restore a service's data from a backup.
 
-    picluster restore home                      the newest version
-    picluster restore home --at yesterday       yesterday's last version
-    picluster restore home --to /var/tmp/home   only extract the files, on the service's node
-    picluster restore home --from house         a version from before the service was renamed
+    picluster restore wiki                      the newest version
+    picluster restore wiki --at yesterday       yesterday's last version
+    picluster restore wiki --to /var/tmp/wiki   only extract the files, on the service's node
+    picluster restore wiki --from notes         a version from before the service was renamed
 
 It asks before it replaces anything. The service keeps running during the download. Then it stops, its current
 data is backed up, and it starts with the restored data. With a mirrored volume, or without room for both, it
@@ -17,11 +17,13 @@ from __future__ import annotations
 
 import argparse
 import json
-import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
+from picluster.agent.clients.agents import Agents, holder_of
+from picluster.agent.requests import Move, StartService
+from picluster.backup.commands.awaited_restores import AwaitedRestores
 from picluster.backup.commands.backup import place_option
 from picluster.backup.commands.chosen_services import current, known_services
 from picluster.backup.commands.chosen_version import add_choice, exact, found_version, told_version, version_there
@@ -63,7 +65,7 @@ def run(arguments: argparse.Namespace) -> int:
 def restore_there(arguments: argparse.Namespace) -> int:
     """On the node that has the data now."""
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  SSH is loaded where it is wanted
-    from picluster.core.console.dialogue import confirmed, show_lines, tell  # noqa: PLC0415  as above
+    from picluster.core.console.dialogue import confirmed, show_lines, show_message  # noqa: PLC0415  as above
 
     with cluster(arguments, [arguments.service], former=True) as there:
         arguments.service = data_service(there.inventory, arguments.service)
@@ -78,11 +80,13 @@ def restore_there(arguments: argparse.Namespace) -> int:
             with held_by(there, service, name, listed) as more:
                 answers, failures = there.run([*words, *more], there.named([name]))
         else:
-            tell("nothing was done")
+            show_message("nothing was done")
             return 0
     if name not in answers:
         raise BackupError(f"{name}: {failures[name]}")
     result = answers[name]
+    if service is not None:
+        AwaitedRestores(arguments.inventory).remove(service.name, "" if service.moving_volumes else name)
     show_lines(json.dumps(result) if arguments.json else str(result["told"]))
     return 0 if result["well"] else 1
 
@@ -102,32 +106,35 @@ def service_of(inventory: Inventory, name: str) -> Service:
 def held_by(there: Cluster, service: Service, node: str, listed: Answers) -> Iterator[list[str]]:
     """The address of a service that cannot start goes from node to node, or stays on one without its data. So such a service
     is stopped, and its address brought to this node. Gives the options by which the node starts it again."""
-    from picluster.services.control import PATIENCE_S, Remote, change, until, view_of  # noqa: PLC0415  SSH is loaded late
+    from picluster.agent.clients.cluster import Cluster as AgentsOverSsh  # noqa: PLC0415  SSH is loaded late
+    from picluster.services.control import change, view_of  # noqa: PLC0415  as above
 
     if not service.address or not service.moving_volumes or "able" not in listed[node]:
         yield []
         return
-    agents = Remote(
-        there.pool, [other for other in there.inventory.nodes if other.name in listed or other not in there.nodes]
-    )
+    agents = AgentsOverSsh(there.pool, there.inventory)
+    agents.leave_out(other.name for other in there.nodes if other.name not in listed)
     view = view_of(agents.snapshot(), service.name)
-
-    def holder() -> str | None:
-        return next((one.holder for one in agents.snapshot().addresses if one.name == service.address), None)
-
     starts = not view.runs_on and not view.stopped
     if starts:
         change(agents, "stop", service.name)
     try:
-        if not view.runs_on and (now := until(holder, bool, time.sleep, PATIENCE_S)) != node:
-            agents.ask(now, {"do": "move", "address": service.address, "to": node, "force": "yes"})
-            if until(holder, node.__eq__, time.sleep, PATIENCE_S) != node:
-                raise BackupError(f"the address {service.address} does not come to {node}. See picluster status")
+        if not view.runs_on:
+            bring_address(agents, service.address, node)
     except PiclusterError:
         if starts:
-            agents.ask(None, {"do": "start-service", "service": service.name})
+            agents.ask(None, StartService(service.name))
         raise
     yield ["--then-start"] if starts else []
+
+
+def bring_address(agents: Agents, address: str, node: str) -> None:
+    """Also if its services cannot run there yet. Raises PiclusterError."""
+    holder = holder_of(agents.wait(lambda snapshot: holder_of(snapshot, address)), address)
+    if holder not in (node, None):
+        agents.ask(holder, Move(address, node, force=True))
+    if holder is None or not agents.until_held(address, node):
+        raise BackupError(f"the address {address} does not come to {node}. See picluster status")
 
 
 def question(service: Service, version: Version, node: str, into: Mapping[str, str]) -> str:
@@ -185,7 +192,8 @@ def extracted(node: Here, version: Version, target: str) -> str:
     if not (files := node.restoring.extract(version, target)):
         wrong = f"{version.service} of {told_version(version)} has no files"
         raise BackupError(f"{wrong}. Choose another version with --at; picluster backup --list has them")
-    told = f"✓ {version.service} of {told_version(version)} is in {target} on {node.name}: {files} file{'s' * (files > 1)}"
+    told = f"✓ {version.service} of {told_version(version)} is in {target} on {node.name}: {files} file"
+    told += "s" if files > 1 else ""
     if node.data.file_system(target) == "tmpfs":
         told += ". That is in memory: delete it soon, and take /var/tmp for what has to outlast a reboot"
     return told

@@ -16,7 +16,9 @@ from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.ciphers.modes import CBC
 from cryptography.hazmat.primitives.padding import PKCS7
 
-__all__ = ["encrypted", "new_password"]
+from picluster.errors import BackupError
+
+__all__ = ["decrypted", "encrypted", "new_password"]
 
 LETTERS = "abcdefghijkmnpqrstuvwxyz23456789"
 """32 of them, without those that look alike."""
@@ -33,8 +35,26 @@ def new_password() -> str:
 
 def encrypted(data: bytes, password: str) -> bytes:
     """The same data and password give the same bytes, so that nothing has to be copied again."""
-    salt = hmac.digest(password.encode(), data, "sha256")[:8]
-    both = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, ROUNDS, 48)
-    padding, encryptor = PKCS7(128).padder(), Cipher(AES(both[:32]), CBC(both[32:])).encryptor()
+    salt = _salt(data, password)
+    padding, encryptor = PKCS7(128).padder(), _cipher(password, salt).encryptor()
     padded = padding.update(data) + padding.finalize()
     return MARK + salt + encryptor.update(padded) + encryptor.finalize()
+
+
+def decrypted(sealed: bytes, password: str) -> bytes:
+    """The salt shows that the data is whole, and was encrypted with this password. Raises BackupError."""
+    salt = sealed[len(MARK) : len(MARK) + 8]
+    padded = _cipher(password, salt).decryptor().update(sealed[len(MARK) + 8 :])
+    data = padded[: -padded[-1]] if padded else b""
+    if not hmac.compare_digest(salt, _salt(data, password)):
+        raise BackupError("the inventory in the backup cannot be decrypted. Check the second word of the password")
+    return data
+
+
+def _salt(data: bytes, password: str) -> bytes:
+    return hmac.digest(password.encode(), data, "sha256")[:8]
+
+
+def _cipher(password: str, salt: bytes) -> Cipher[CBC]:
+    both = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, ROUNDS, 48)
+    return Cipher(AES(both[:32]), CBC(both[32:]))

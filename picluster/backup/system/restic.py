@@ -8,13 +8,12 @@ import os
 import re
 import shlex
 import stat
-import subprocess
 import tarfile
 import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import IO, Any
@@ -22,6 +21,7 @@ from typing import IO, Any
 from picluster.backup.places import CACHE, PASSWORD
 from picluster.backup.repository import ANSWER_S, SFTP, Repository, error_of
 from picluster.backup.system import sparse_files
+from picluster.core.portable.processes import Process, capture, start
 from picluster.errors import BackupError, FilesVanishedError, IncompleteVersionError, NoRepositoryError, RepositoryBusyError
 
 __all__ = ["Restic"]
@@ -45,20 +45,25 @@ class Restic:
         password: str = PASSWORD,
         cache: str = CACHE,
         *,
-        tell: Callable[[str], None] = lambda _text: None,
+        emit: Callable[[str], None] = lambda _text: None,
         is_dead: Callable[[str], bool] = lambda _host: False,
+        turn: Callable[[], AbstractContextManager[None]] = nullcontext,
         answer_s: float = ANSWER_S,
     ) -> None:
         """`find` is called before each command, and raises BackupError where the repository is out of reach; `password` and
-        `cache` are paths. `tell` receives why it waits; `is_dead` says whether a machine is known to be off."""
-        self._find, self._tell, self._is_dead, self._answer_s = find, tell, is_dead, answer_s
+        `cache` are paths. `emit` receives why it waits; `is_dead` says whether a machine is known to be off; `turn` waits
+        until no other node creates the repository."""
+        self._turn = turn
+        self._find, self._emit, self._is_dead, self._answer_s = find, emit, is_dead, answer_s
         own = {"RESTIC_PASSWORD_FILE": password, "RESTIC_CACHE_DIR": cache, "RESTIC_PROGRESS_FPS": "1"}
         self._environment = {**os.environ, **own}
 
     def make(self) -> None:
-        """Make the repository, if there is none. Two nodes may do so at one moment."""
+        """Make the repository, if there is none. restic has no lock for that: two runs at once leave two master keys, and
+        a repository that nobody can open."""
         try:
-            self.run("init")
+            with self._turn():
+                self.run("init")
         except BackupError as error:
             try:
                 self.run("cat", "config")
@@ -84,7 +89,7 @@ class Restic:
                     raise
             if (hosts := self._unlock()) and hosts != told:
                 told = hosts
-                self._tell(f"waiting for {hosts}, which has locked the repository; a dead machine's lock ends in 30 minutes")
+                self._emit(f"waiting for {hosts}, which has locked the repository; a dead machine's lock ends in 30 minutes")
             time.sleep(AGAIN_S if hosts else pause_s)
             pause_s = AGAIN_S
 
@@ -103,7 +108,7 @@ class Restic:
 
     def measure(self, version: str, path: str) -> tuple[int, list[str]]:
         """Read all of a directory: the bytes that it takes, and the files that need their holes for that."""
-        self._tell(f"reading {path} from the backup, to see what room it needs")
+        self._emit(f"reading {path} from the backup, to see what room it needs")
         with self._started(("dump", version, path)) as output:
             return sparse_files.measure(output)
 
@@ -136,9 +141,9 @@ class Restic:
         if there:
             batch = "".join(f"rename {shlex.quote(old)} {shlex.quote(new)}\n" for old, new in moves.items())
             command = ["sftp", "-b", "-", "-D", repository.options[-1].removeprefix("sftp.command=")]
-            done = subprocess.run(command, input=batch, capture_output=True, text=True, check=False)
-            if done.returncode:
-                raise BackupError(f"damaged files cannot be moved ({done.stderr.strip()}). {mend}")
+            done = capture(command, None, text=batch)
+            if done.code:
+                raise BackupError(f"damaged files cannot be moved ({done.errors.strip()}). {mend}")
         elif top.startswith("/"):
             try:
                 for old, new in moves.items():
@@ -165,7 +170,7 @@ class Restic:
                 hosts.add("another node")
         # restic can only remove all of them, and another node may have begun while the dead one was asked.
         if hosts and all(map(self._is_dead, hosts)) and self.names("locks") <= names:
-            self._tell(f"removing the lock of {' and '.join(sorted(hosts))}, which is off")
+            self._emit(f"removing the lock of {' and '.join(sorted(hosts))}, which is off")
             self._run(("unlock", "--remove-all"))
             return ""
         return " and ".join(sorted(hosts))
@@ -206,11 +211,9 @@ class Restic:
         if shown:
             pairs = [path for target, source in shown.items() for path in (source, target)]
             command = ["unshare", "--mount", "--", "sh", "-c", MOVED, "sh", *pairs, "--", *command]
-        environment, pipe = {**self._environment, **repository.environment}, subprocess.PIPE
+        environment = {**self._environment, **repository.environment}
         try:
-            process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, env=environment, cwd=folder
-            )
+            process = start(command, environment=environment, folder=folder)
         except FileNotFoundError as error:
             raise BackupError(f"this node has no {error.filename}. Run picluster up, which installs it") from error
         errors: list[str] = []
@@ -244,7 +247,7 @@ class Restic:
         if process.returncode != 0 or broken:
             raise error_of(said, repository.place)
 
-    def _listen(self, process: subprocess.Popen[bytes], errors: list[str]) -> None:
+    def _listen(self, process: Process, errors: list[str]) -> None:
         """restic 0.17 and later try a silent server for 15 minutes. That is worth it in the middle of the work alone."""
         assert process.stderr is not None
         first_s = 0.0
@@ -255,7 +258,7 @@ class Restic:
                     continue
                 if not first_s:
                     first_s = time.monotonic()
-                    self._tell(f"trying again: {line.strip()}")
+                    self._emit(f"trying again: {line.strip()}")
                 if "<config" in line and time.monotonic() >= first_s + self._answer_s:
                     process.kill()
 

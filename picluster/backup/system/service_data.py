@@ -49,12 +49,12 @@ class ServiceData:
         *,
         paths: Collection[str] = (),
         identity: Callable[[Volume], str] = lambda _volume: "",
-        tell: Callable[[str], None] = lambda _text: None,
+        emit: Callable[[str], None] = lambda _text: None,
         fstab: str = "/etc/fstab",
     ) -> None:
-        """`place` has the copied volumes, and `paths` are those of all volumes. `tell` receives why it waits."""
+        """`place` has the copied volumes, and `paths` are those of all volumes. `emit` receives why it waits."""
         self._place, self._locks, self._paths, self._fstab = place, locks, paths, fstab
-        self._identity, self._tell = identity, tell
+        self._identity, self._emit = identity, emit
 
     @contextmanager
     def locked(self, service: Service) -> Iterator[None]:
@@ -67,7 +67,7 @@ class ServiceData:
                 try:
                     fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 except BlockingIOError:
-                    self._tell(f"waiting for another backup or restore of {name}")
+                    self._emit(f"waiting for another backup or restore of {name}")
                     fcntl.flock(lock, fcntl.LOCK_EX)
             yield
 

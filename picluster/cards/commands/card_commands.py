@@ -21,16 +21,16 @@ from picluster.cards.first_boot_kind import detect
 from picluster.cards.flashing.card_progress import CardState, Stage
 from picluster.cards.flashing.card_writer import Job
 from picluster.cards.flashing.flash import Interrupted, Outcome, flash
-from picluster.cards.flashing.ports import BootPartitionFiles, OpenPartition
+from picluster.cards.flashing.ports import BootPartitionFiles
 from picluster.cards.flashing.verify import verify
 from picluster.cards.imager_steps import imager_steps
 from picluster.cards.partition_table import boot_partition
 from picluster.cards.passphrase import doubt
 from picluster.cards.recipe import BOARDS, Recipe
-from picluster.cards.system.fat import BootFat, image_partition, require_mtools
+from picluster.cards.system.fat import BootFat
 from picluster.cards.system.image_file import ImageFile, first_sector_of
 from picluster.cards.writable_disks import Disk, chosen_disk
-from picluster.core.console.dialogue import show_lines, tell, typed
+from picluster.core.console.dialogue import show_lines, show_message, typed
 from picluster.core.console.sudo import go_on_as_root
 from picluster.core.model.encoding import decode
 from picluster.core.model.inventory import Inventory, Node
@@ -47,15 +47,15 @@ from picluster.provision.commands.console import LogWatcher, Quiet, watcher_for
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.secrets import Secrets, open_secrets
 
-__all__ = ["CARD_DEEDS", "CardDeed"]
+__all__ = ["CARD_ACTIONS", "CardAction"]
 
 EACH_PERCENT = 10
 """Without a terminal, progress is printed in such steps."""
 
 
-def add_prepare(deed: argparse.ArgumentParser) -> None:
-    deed.add_argument("nodes", nargs="+", metavar="NODE", help="which nodes; several are prepared in one pass")
-    deed.add_argument(
+def add_prepare(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("nodes", nargs="+", metavar="NODE", help="which nodes; several are prepared in one pass")
+    parser.add_argument(
         "-o",
         "--output",
         type=Path,
@@ -63,44 +63,44 @@ def add_prepare(deed: argparse.ArgumentParser) -> None:
         metavar="FILE",
         help="the image file; for several nodes a directory, which gets NODE.img",
     )
-    _add_image(deed)
-    add_inventory_option(deed)
+    _add_image(parser)
+    add_inventory_option(parser)
 
 
-def add_flash(deed: argparse.ArgumentParser) -> None:
-    deed.add_argument(
+def add_flash(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
         "cards",
         nargs="+",
         metavar="NODE[=DEVICE]",
         help="the node, and the disk to write, such as pi1=sdb (or: pi1 sdb); without a disk it asks",
     )
-    _add_image(deed)
-    add_inventory_option(deed)
-    deed.add_argument("-y", "--yes", action="store_true", help="do not ask; needs --serial")
-    deed.add_argument(
+    _add_image(parser)
+    add_inventory_option(parser)
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask; needs --serial")
+    parser.add_argument(
         "--serial",
         action="append",
         default=[],
         metavar="SERIAL",
         help="serial number of a disk that may be written; may be repeated",
     )
-    deed.add_argument("--dry-run", action="store_true", help="only show what would be written")
-    deed.add_argument(
+    parser.add_argument("--dry-run", action="store_true", help="only show what would be written")
+    parser.add_argument(
         "--imager", action="store_true", help="have Raspberry Pi Imager write the cards (always on Windows and macOS)"
     )
-    deed.add_argument("--loop-devices", action="store_true", help="accept loop devices as cards, for tests")
+    parser.add_argument("--loop-devices", action="store_true", help="accept loop devices as cards, for tests")
 
 
-def add_verify(deed: argparse.ArgumentParser) -> None:
-    deed.add_argument("node", help="the node that the card should belong to")
-    deed.add_argument("where", metavar="DEVICE|FILE", help="a card that has not booted yet, or an image file")
-    add_inventory_option(deed)
+def add_verify(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("node", help="the node that the card should belong to")
+    parser.add_argument("where", metavar="DEVICE|FILE", help="a card that has not booted yet, or an image file")
+    add_inventory_option(parser)
 
 
-def _add_image(deed: argparse.ArgumentParser) -> None:
-    deed.add_argument("--image", metavar="IMAGE", help=f"a recipe or a file, as for fetch (default: {DEFAULT_IMAGE})")
-    deed.add_argument("--board", choices=list(BOARDS), help="the model of the Pi: chooses an image that boots on it")
-    add_list(deed)
+def _add_image(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--image", metavar="IMAGE", help=f"a recipe or a file, as for fetch (default: {DEFAULT_IMAGE})")
+    parser.add_argument("--board", choices=list(BOARDS), help="the model of the Pi: chooses an image that boots on it")
+    add_list(parser)
 
 
 # ── the cluster ─────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -170,7 +170,7 @@ def passphrase(path: Path) -> str:
     try:
         answer = typed(f"{path}: the passphrase has {odd.what}. Is that part of it? [y/N] ", secret=False)
     except AccessError:
-        tell(f"{path}: the passphrase has {odd.what}, and all of it is used. If that is wrong, correct the file")
+        show_message(f"{path}: the passphrase has {odd.what}, and all of it is used. If that is wrong, correct the file")
         return written
     if answer.lower() in {"y", "yes"}:
         return written
@@ -206,7 +206,7 @@ def _make_images(arguments: argparse.Namespace, cluster: Cluster, places: Mappin
         if place.exists() and place.samefile(chosen.image.path):
             raise ImageError(f"{place} is the image itself, which stays as it is; name another output file")
     jobs = [Job(cluster.card(node), partial(ImageFile, places[node.name]), check=False) for node in nodes]
-    return _carry_out(arguments, chosen, nodes, jobs, {name: str(place) for name, place in places.items()}, image_partition)
+    return _carry_out(arguments, chosen, nodes, jobs, {name: str(place) for name, place in places.items()})
 
 
 # ── flash ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -259,7 +259,6 @@ def _write_cards(arguments: argparse.Namespace, cluster: Cluster, named: Mapping
     from picluster.cards.system.block_devices import BlockDevice, device_path, look  # noqa: PLC0415  only Linux has it
 
     # Mistakes that need no disk to be found are reported before the user types a password or a disk's name.
-    require_mtools()
     word = image_for(arguments.image, arguments.board)
     image = _image_words(meant(word))
     nodes = [cluster.node(name) for name in named]
@@ -268,15 +267,15 @@ def _write_cards(arguments: argparse.Namespace, cluster: Cluster, named: Mapping
     found = find()
     choice = _Choice(arguments, found, device_path)
     if arguments.dry_run:
-        return _tell_plan(arguments, image, choice.disks(named))
+        return _show_plan(arguments, image, choice.disks(named))
     if any(not disk.refusal and not os.access(disk.path, os.W_OK) for disk in found):
         go_on_as_root("only root may write cards")
     if not arguments.json:
-        tell(f"The image: {image}. For another one: --image or --board")
+        show_message(f"The image: {image}. For another one: --image or --board")
     disks = choice.disks(named)
     chosen = choose(word, arguments.source)
     jobs = [Job(card, partial(BlockDevice, disks[card.node], find)) for card in cards]
-    code = _carry_out(arguments, chosen, nodes, jobs, {name: disk.path for name, disk in disks.items()}, BootFat)
+    code = _carry_out(arguments, chosen, nodes, jobs, {name: disk.path for name, disk in disks.items()})
     if not code and not arguments.json:
         print(f"Next: put the card into {' and '.join(named)}, and power on; then picluster up {cluster.path} --wait 10m")
     return code
@@ -347,14 +346,14 @@ class _Choice:
         free = [disk for disk in self._found if not disk.refusal and disk.path not in taken]
         if not free:
             raise ImageError(f"there is no card for {node}. Put one in, and try again\n{_table(self._found)}")
-        tell(_table(self._found))
+        show_message(_table(self._found))
         word = _answer(f"All data on it will be lost. Type the name of the disk for the card of {node}: ")
         if not word:
             raise ImageError("no disk was named; nothing was written")
         return chosen_disk(self._found, self._path_of(word))
 
     def _confirm(self, node: str, disk: Disk) -> None:
-        tell(f"{_line(disk)}\n  on it: {disk.content}")
+        show_message(f"{_line(disk)}\n  on it: {disk.content}")
         question = f"All of that will be lost. Type {disk.name} to write the card of {node}: "
         if _answer(question) not in {disk.name, disk.path}:
             raise ImageError(f"{disk.name} was not typed; nothing was written")
@@ -380,7 +379,7 @@ def _line(disk: Disk) -> str:
     return f"{disk.name:<12}{size(disk.size)}  {disk.model or 'of unknown make'}, {serial}"
 
 
-def _tell_plan(arguments: argparse.Namespace, image: str, chosen: Mapping[str, Disk]) -> int:
+def _show_plan(arguments: argparse.Namespace, image: str, chosen: Mapping[str, Disk]) -> int:
     if arguments.json:
         cards = [{"node": node, "disk": _disk_words(disk)} for node, disk in chosen.items()]
         print(json.dumps({"image": image, "cards": cards}, indent=2))
@@ -398,21 +397,16 @@ def _disk_words(disk: Disk) -> dict[str, Any]:
 
 
 def _carry_out(
-    arguments: argparse.Namespace,
-    chosen: Chosen,
-    nodes: Sequence[Node],
-    jobs: Sequence[Job],
-    places: Mapping[str, str],
-    files: OpenPartition,
+    arguments: argparse.Namespace, chosen: Chosen, nodes: Sequence[Node], jobs: Sequence[Job], places: Mapping[str, str]
 ) -> int:
     """Write them and show the progress; returns the exit code."""
     watcher = watcher_for(nodes, quiet=arguments.json)
     try:
-        outcomes = flash(chosen.image, jobs, files, chosen.confirm, _Showing(watcher).hear)
+        outcomes = flash(chosen.image, jobs, BootFat, chosen.confirm, _Showing(watcher).hear)
     except Interrupted as stop:
         watcher.leave()
         for line in _after_interruption(stop.outcomes, places):
-            tell(line)
+            show_message(line)
         raise
     finally:
         watcher.leave()
@@ -513,7 +507,7 @@ def verify_card(arguments: argparse.Namespace) -> int:
 def _boot_files(where: str) -> tuple[Path, BootPartitionFiles]:
     """The path of an image file or a card, and its boot partition."""
     if (file := Path(where)).is_file():
-        return file, image_partition(file, boot_partition(first_sector_of(file)).offset)
+        return file, BootFat(file, boot_partition(first_sector_of(file)).offset)
     if not LINUX:
         raise ImageError(f"there is no file {where}. Cards can be verified only on Linux; name an image file")
     from picluster.cards.system.block_devices import device_path, first_sector  # noqa: PLC0415  only Linux has it
@@ -525,7 +519,7 @@ def _boot_files(where: str) -> tuple[Path, BootPartitionFiles]:
 
 
 @dataclass(frozen=True, slots=True)
-class CardDeed:
+class CardAction:
     """A verb of `picluster image`."""
 
     help: str
@@ -533,8 +527,8 @@ class CardDeed:
     run: Callable[[argparse.Namespace], int]
 
 
-CARD_DEEDS: Mapping[str, CardDeed] = {
-    "flash": CardDeed("write the cards of nodes", add_flash, flash_cards),
-    "prepare": CardDeed("make image files for nodes", add_prepare, prepare),
-    "verify": CardDeed("check whether a card or image file belongs to a node", add_verify, verify_card),
+CARD_ACTIONS: Mapping[str, CardAction] = {
+    "flash": CardAction("write the cards of nodes", add_flash, flash_cards),
+    "prepare": CardAction("make image files for nodes", add_prepare, prepare),
+    "verify": CardAction("check whether a card or image file belongs to a node", add_verify, verify_card),
 }

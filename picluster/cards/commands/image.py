@@ -30,13 +30,13 @@ from typing import Any
 from picluster.cards.builtin_recipes import recipes
 from picluster.cards.cache_metadata import Kept
 from picluster.cards.catalogue import Release
-from picluster.cards.commands.card_commands import CARD_DEEDS, CardDeed
+from picluster.cards.commands.card_commands import CARD_ACTIONS, CardAction
 from picluster.cards.commands.image_options import add_image, add_list, choose, fetching, meant, watched
 from picluster.cards.flashing.fetch import Fetch, Fetched, content_digest
 from picluster.cards.partition_table import SECTOR, boot_partition
 from picluster.cards.recipe import Recipe
 from picluster.cards.system.decompression import examine
-from picluster.core.console.dialogue import tell
+from picluster.core.console.dialogue import show_message
 from picluster.core.model.readable_sizes import size
 from picluster.errors import ImageError
 
@@ -44,15 +44,15 @@ KEY_CELLS = 17
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    deeds = parser.add_subparsers(dest="do", required=True, metavar="|".join(DEEDS))
-    for name, deed in DEEDS.items():
-        one = deeds.add_parser(name, help=deed.help)
-        deed.add_arguments(one)
+    actions = parser.add_subparsers(dest="do", required=True, metavar="|".join(ACTIONS))
+    for name, action in ACTIONS.items():
+        one = actions.add_parser(name, help=action.help)
+        action.add_arguments(one)
         one.add_argument("--json", action="store_true", help="print the answer as JSON")
 
 
 def run(arguments: argparse.Namespace) -> int:
-    return DEEDS[arguments.do].run(arguments)
+    return ACTIONS[arguments.do].run(arguments)
 
 
 # ── fetch ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -97,11 +97,11 @@ def show_list(arguments: argparse.Namespace) -> int:
     with fetching(arguments.source) as fetch:
         rows = [row(recipe, fetch) for recipe in recipes()]
     if fetch.unreached:
-        tell(fetch.unreached)
+        show_message(fetch.unreached)
     if arguments.json:
         print(json.dumps({"list": arguments.source, "unreached": fetch.unreached or None, "images": rows}, indent=2))
     else:
-        print("\n".join(line for one in rows for line in lines(one)))
+        print("\n".join(line for image_row in rows for line in lines(image_row)))
     return 0
 
 
@@ -138,8 +138,8 @@ def lines(row: Mapping[str, Any]) -> list[str]:
     """A recipe in two lines: its title, then its boards and images."""
     newest, here = row["newest"], row["here"]
     told = f"newest of {newest['date']}, {size(newest['size'])}" if newest else "newest: not known"
-    dates = [one["date"] for one in here]
-    if newest and newest["file"] in [one["file"] for one in here]:
+    dates = [cached["date"] for cached in here]
+    if newest and newest["file"] in [cached["file"] for cached in here]:
         held = "it is here"
     else:
         held = f"here: {' and '.join(f'that of {date}' for date in dates) or 'none'}"
@@ -149,8 +149,8 @@ def lines(row: Mapping[str, Any]) -> list[str]:
     ]
 
 
-DEEDS: Mapping[str, CardDeed] = {
-    "list": CardDeed("show the recipes, their newest releases, and the images here", add_list, show_list),
-    "fetch": CardDeed("download and check an image, or check a file", add_image, fetch),
-    **CARD_DEEDS,
+ACTIONS: Mapping[str, CardAction] = {
+    "list": CardAction("show the recipes, their newest releases, and the images here", add_list, show_list),
+    "fetch": CardAction("download and check an image, or check a file", add_image, fetch),
+    **CARD_ACTIONS,
 }

@@ -24,7 +24,7 @@ from picluster.cards.recipe import BOARDS, LIST, Recipe, parse_recipe
 from picluster.cards.system.decompression import examine
 from picluster.cards.system.downloads import Web
 from picluster.cards.system.image_cache import ImageCache, cache_directory
-from picluster.core.console.dialogue import tell
+from picluster.core.console.dialogue import show_message
 from picluster.core.model.encoding import decode
 from picluster.core.model.readable_sizes import duration, rate, size
 from picluster.core.system.sudo_user import hand_over
@@ -146,13 +146,13 @@ class Watcher:
         doing = (progress.name, progress.doing)
         if doing != self._doing:
             self._doing, self._said_s = doing, time.monotonic()
-            tell(f"{progress.name}: {progress.doing}{f', {size(progress.of)}' if progress.of else ''}")
+            show_message(f"{progress.name}: {progress.doing}{f', {size(progress.of)}' if progress.of else ''}")
         elif time.monotonic() - self._said_s >= REPORT_S:
             self._said_s = time.monotonic()
-            tell(f"{progress.name}: {self._far()}")
+            show_message(f"{progress.name}: {self._far()}")
 
     def say(self, sentence: str) -> None:
-        tell(sentence)
+        show_message(sentence)
 
     def leave(self) -> None:
         """Stop drawing: other output follows."""
@@ -160,9 +160,11 @@ class Watcher:
     def interrupted(self) -> None:
         last = self.gauge.last
         if last.doing == DOWNLOADING:
-            tell(f"\ninterrupted; {size(last.done)} of {size(last.of or 0)} are kept; run the command again to continue")
+            show_message(
+                f"\ninterrupted; {size(last.done)} of {size(last.of or 0)} are kept; run the command again to continue"
+            )
         elif last.doing:
-            tell(f"\ninterrupted while {last.doing}; the downloaded file is kept, and the same command checks it")
+            show_message(f"\ninterrupted while {last.doing}; the downloaded file is kept, and the same command checks it")
 
     def _far(self) -> str:
         last, left_s = self.gauge.last, self.gauge.left_s
@@ -185,7 +187,7 @@ class LiveLine(Watcher):
 
     def say(self, sentence: str) -> None:
         self._view.leave()
-        tell(sentence)
+        show_message(sentence)
 
     def leave(self) -> None:
         self._view.leave()

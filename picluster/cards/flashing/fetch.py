@@ -20,7 +20,7 @@ from typing import BinaryIO, Protocol
 
 from picluster.cards.cache_metadata import Kept
 from picluster.cards.catalogue import LARGEST_LIST, Release, newest, read_list
-from picluster.cards.flashing.fetch_progress import Progress, Tell
+from picluster.cards.flashing.fetch_progress import Emit, Progress
 from picluster.cards.flashing.source import Container, Examine, Image
 from picluster.cards.recipe import LIST, Recipe
 from picluster.core.model.readable_sizes import size as in_words
@@ -85,7 +85,7 @@ class Servers(Protocol):
 
     def get(self, url: str, most: int) -> bytes: ...
 
-    def fetch(self, url: str, part: Part, size: int, tell: Callable[[int], None]) -> None: ...
+    def fetch(self, url: str, part: Part, size: int, emit: Callable[[int], None]) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,13 +104,13 @@ class Fetch:
         servers: Servers,
         cache: Cache,
         examine: Examine,
-        tell: Tell,
+        emit: Emit,
         say: Callable[[str], None],
         source: str = LIST,
     ) -> None:
-        """`tell` receives the progress, `say` messages for the user. `source` is the list's address."""
+        """`emit` receives the progress, `say` messages for the user. `source` is the list's address."""
         self.cache = cache
-        self._servers, self._examine, self._tell, self._say, self._source = servers, examine, tell, say, source
+        self._servers, self._examine, self._emit, self._say, self._source = servers, examine, emit, say, source
         self._lists: dict[str, bytes | ImageError] = {}
         self.unreached = ""
         """Why the present list could not be read; empty where it was."""
@@ -212,7 +212,7 @@ class Fetch:
             )
 
     def _downloaded(self, release: Release) -> Callable[[int], None]:
-        return lambda done: self._tell(Progress(release.file_name, DOWNLOADING, done, release.size))
+        return lambda done: self._emit(Progress(release.file_name, DOWNLOADING, done, release.size))
 
     # ── the check ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -222,10 +222,10 @@ class Fetch:
         if size != release.size:
             raise ImageError(f"size of {name} is {size} bytes, expected {release.size}")
         with path.open("rb") as file:
-            sha256, _ = _digest(file, lambda done: self._tell(Progress(name, CHECKING, done, size)))
+            sha256, _ = _digest(file, lambda done: self._emit(Progress(name, CHECKING, done, size)))
         if release.sha256 not in {None, sha256}:
             raise ImageError(f"SHA-256 mismatch of {name}: expected {release.sha256}, got {sha256}")
-        content, content_size = content_digest(self._examine(path), name, self._tell, release.content_size)
+        content, content_size = content_digest(self._examine(path), name, self._emit, release.content_size)
         if (content, content_size) != (release.content_sha256, release.content_size):
             raise ImageError(
                 f"content mismatch of {name}: expected {release.content_size} bytes with SHA-256 "
@@ -234,19 +234,19 @@ class Fetch:
         return Kept(name, recipe.key, release.date, size, sha256, content_size, content)
 
 
-def content_digest(container: Container, name: str, tell: Tell, size: int | None) -> tuple[str, int]:
+def content_digest(container: Container, name: str, emit: Emit, size: int | None) -> tuple[str, int]:
     """SHA-256 and size of the decompressed content. Raises ImageError where it cannot be decompressed to its end, or has
     more than `size` bytes."""
     of = container.size if size is None else size
     with container.open() as content:
-        return _digest(content, lambda done: tell(Progress(name, CHECKING_CONTENT, done, of)), size)
+        return _digest(content, lambda done: emit(Progress(name, CHECKING_CONTENT, done, of)), size)
 
 
-def _digest(file: BinaryIO, tell: Callable[[int], None], most: int | None = None) -> tuple[str, int]:
+def _digest(file: BinaryIO, emit: Callable[[int], None], most: int | None = None) -> tuple[str, int]:
     """Reading stops soon after `most` bytes, however long the file is."""
     digest, done = hashlib.sha256(), 0
     while (most is None or done <= most) and (piece := file.read(PIECE)):
         digest.update(piece)
         done += len(piece)
-        tell(done)
+        emit(done)
     return digest.hexdigest(), done

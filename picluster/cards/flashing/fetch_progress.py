@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from picluster.cards.flashing.card_progress import Pace
 
-__all__ = ["Gauge", "Progress", "Tell"]
+__all__ = ["Emit", "Gauge", "Progress"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,7 +23,7 @@ class Progress:
     """Bytes in all; None where the size is unknown."""
 
 
-Tell = Callable[[Progress], None]
+Emit = Callable[[Progress], None]
 
 
 class Gauge:

@@ -20,7 +20,6 @@ import json
 import os
 import stat
 import struct
-import subprocess
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -29,6 +28,7 @@ from typing import Any, Self
 
 from picluster.cards.writable_disks import COLUMNS, SEQUENCE, Disk, disks
 from picluster.core.model.readable_sizes import size as words_of
+from picluster.core.portable.processes import capture
 from picluster.errors import ImageError
 
 __all__ = ["BlockDevice", "device_path", "first_sector", "look", "spoken"]
@@ -50,14 +50,14 @@ def look(*, loops: bool = False) -> tuple[Disk, ...]:
     """All disks of this machine, with the reasons against writing them. Raises ImageError if lsblk fails."""
     command = ["lsblk", "--json", "--bytes", "--paths", "--all", "--output", ",".join(COLUMNS)]
     try:
-        done = subprocess.run(command, capture_output=True, text=True, errors="replace", timeout=LSBLK_S, check=False)
+        done = capture(command, LSBLK_S)
     except FileNotFoundError as error:
         raise ImageError(f"lsblk is missing, which lists the disks of this machine; {MISSING}") from error
-    except subprocess.TimeoutExpired as error:
+    except TimeoutError as error:
         raise ImageError(f"lsblk timed out after {LSBLK_S} s: a disk of this machine hangs; remove it") from error
-    if not done.stdout.strip():
-        raise ImageError(f"lsblk cannot list the disks of this machine: {done.stderr.strip()}")
-    return disks(_completed(done.stdout), _read(Path("/proc/swaps")), loops=loops)
+    if not done.output.strip():
+        raise ImageError(f"lsblk cannot list the disks of this machine: {done.errors.strip()}")
+    return disks(_completed(done.output), _read(Path("/proc/swaps")), loops=loops)
 
 
 def device_path(word: str) -> str:
@@ -101,7 +101,7 @@ class BlockDevice:
     def _recognise(self, disk: Disk, find: Callable[[], tuple[Disk, ...]]) -> None:
         status = os.fstat(self._descriptor)
         number = f"{os.major(status.st_rdev)}:{os.minor(status.st_rdev)}"
-        now = next((one.identity for one in find() if one.path == disk.path), None)
+        now = next((other.identity for other in find() if other.path == disk.path), None)
         try:
             self.size = os.lseek(self._descriptor, 0, os.SEEK_END)
             self.sector: int = struct.unpack("i", fcntl.ioctl(self._descriptor, BLKSSZGET, bytes(4)))[0]

@@ -17,7 +17,6 @@ from __future__ import annotations
 import io
 import lzma
 import shutil
-import subprocess
 import zipfile
 import zlib
 from collections.abc import Callable
@@ -27,7 +26,7 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, BinaryIO, Protocol, Self
 
 from picluster.cards.system.image_formats import FETCH_AGAIN, Format, content_size, image_in_zip, recognise
-from picluster.core.portable.processes import APART, enlarge_pipe
+from picluster.core.portable.processes import enlarge_pipe, start
 from picluster.errors import ImageError
 
 if TYPE_CHECKING:
@@ -141,9 +140,7 @@ class _Program:
 
     def __init__(self, command: list[str], file: io.FileIO) -> None:
         # Ctrl-C does not reach it: this program ends it.
-        self._process = subprocess.Popen(
-            command, stdin=file, stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0, **APART
-        )
+        self._process = start(command, fed=file, apart=True, buffered=False)
         self._output: IO[bytes] = self._process.stdout or io.BytesIO()
         enlarge_pipe(self._output, PIPE)
 

@@ -25,6 +25,7 @@ from urllib.parse import urljoin, urlsplit
 
 from picluster import __version__
 from picluster.cards.catalogue import check_address, is_plain
+from picluster.core.texts.amounts import duration
 from picluster.errors import ImageError
 
 __all__ = ["Part", "RefusedError", "Web"]
@@ -40,6 +41,15 @@ PAUSES_S = (1.0, 3.0, 9.0)
 REDIRECTIONS = frozenset({301, 302, 303, 307, 308})
 PASSING = frozenset({408, 425, 429, 500, 502, 503, 504})
 """Temporary errors of a server."""
+CERTIFICATE_ADVICE = {
+    **dict.fromkeys((9, 10), "Check this machine's clock"),
+    **dict.fromkeys(
+        (18, 19, 20),
+        "Name its root certificate by SSL_CERT_FILE. Python from python.org on a Mac has none until you run its "
+        "`Install Certificates.command`",
+    ),
+}
+"""By OpenSSL's X509_V_ERR code: not yet valid, or expired; self-signed, or of an unknown issuer."""
 LONGEST_MARK = 200
 CONTENT_RANGE = re.compile(r"bytes (\d{1,15})-(\d{1,15})/(\d{1,15}|\*)")
 
@@ -103,8 +113,8 @@ class Web:
             raise ImageError(f"cannot download {url}: the connection ended too early")
         return data
 
-    def fetch(self, url: str, part: Part, size: int, tell: Callable[[int], None]) -> None:
-        """Download a file of that size, or the rest of it. `tell` receives the number of bytes so far.
+    def fetch(self, url: str, part: Part, size: int, emit: Callable[[int], None]) -> None:
+        """Download a file of that size, or the rest of it. `emit` receives the number of bytes so far.
 
         Resumes after interruptions as long as data arrives. Raises ImageError if none does, or if the server has another
         file; received data stays in the part."""
@@ -112,17 +122,17 @@ class Web:
         while part.size != size:
             before = part.size
             try:
-                self._fetch_once(url, part, size, tell)
+                self._fetch_once(url, part, size, emit)
             except _BrokenError as broken:
                 failed = 1 if part.size - before >= FEWEST else failed + 1
                 if failed == TRIES:
                     raise ImageError(f"cannot download {url}: {broken}. {_kept(part, size)}") from None
                 self.pause(PAUSES_S[failed - 1])
             except KeyboardInterrupt:
-                tell(part.size)  # with the last piece, which it may not know yet
+                emit(part.size)  # with the last piece, which it may not know yet
                 raise
 
-    def _fetch_once(self, url: str, part: Part, size: int, tell: Callable[[int], None]) -> None:
+    def _fetch_once(self, url: str, part: Part, size: int, emit: Callable[[int], None]) -> None:
         have = part.size if part.mark and part.size < size else 0
         headers = {"Range": f"bytes={have}-", "If-Range": part.mark} if have else {}
         with self._answer(url, headers) as answer:
@@ -135,13 +145,13 @@ class Web:
                 raise ImageError(f"size of {url} is {whole} bytes, the list has {size}: one has changed. Try again later")
             if answer.status == http.client.OK:
                 part.begin(_mark(answer.headers))
-            tell(part.size)  # so that existing bytes do not count for the rate
+            emit(part.size)  # so that existing bytes do not count for the rate
             for piece in self._pieces(answer):
                 if part.size + len(piece) > size:
                     part.begin("")
                     raise ImageError(f"{url} has more than {size} bytes, the size in the list. Try again later")
                 part.append(piece)
-                tell(part.size)
+                emit(part.size)
         if part.size < size:
             raise _BrokenError("the connection ended too early")
 
@@ -212,8 +222,8 @@ def _told(url: str) -> Iterator[None]:
         yield
     except urllib.error.URLError as error:
         if isinstance(error.reason, ssl.SSLCertVerificationError):
-            why = error.reason.verify_message
-            raise ImageError(f"{url}: invalid certificate ({why}). Check this machine's clock") from None
+            advice = CERTIFICATE_ADVICE.get(error.reason.verify_code, "Check the address, and your proxy")
+            raise ImageError(f"{url}: invalid certificate ({error.reason.verify_message}). {advice}") from None
         reason = error.reason
         raise _BrokenError(reason.strerror or str(reason) if isinstance(reason, OSError) else str(reason)) from None
     except TimeoutError:
@@ -243,6 +253,10 @@ def _refuse(answer: http.client.HTTPResponse, url: str, *, ranged: bool) -> None
     if answer.status in good:
         return
     words = f"the server answered with HTTP status {answer.status} ({http.client.responses.get(answer.status, 'unknown')})"
+    if answer.status == http.client.TOO_MANY_REQUESTS:
+        seconds = answer.headers.get("Retry-After", "")
+        when = f"in {duration(int(seconds))}" if re.fullmatch(r"\d{1,7}", seconds) else "later"
+        raise _BrokenError(f"{words}. Try again {when}; a registry allows more downloads after `docker login`")
     if answer.status in PASSING:
         raise _BrokenError(words)
     challenge = answer.headers.get("WWW-Authenticate", "")

@@ -95,10 +95,10 @@ def content_size(path: Path, form: Format) -> int | None:
 def image_in_zip(archive: zipfile.ZipFile) -> zipfile.ZipInfo:
     """The only .img file in it. Raises ImageError if there is not exactly one, or if it is encrypted."""
     # macOS adds a directory with metadata files of the same names.
-    files = [one for one in archive.infolist() if not one.is_dir() and not one.filename.startswith("__MACOSX/")]
+    files = [member for member in archive.infolist() if not member.is_dir() and not member.filename.startswith("__MACOSX/")]
     images = [file for file in files if file.filename.lower().endswith(".img")]
     if len(images) != 1:
-        there = ", ".join(repr(one.filename) for one in (images or files)[:5]) or "nothing"
+        there = ", ".join(repr(member.filename) for member in (images or files)[:5]) or "nothing"
         raise ImageError(f"{archive.filename} must contain one .img file, but has {there}. Unpack the right one")
     if images[0].flag_bits & 1:
         raise ImageError(f"{archive.filename} is encrypted. Unpack it, and use the .img file")

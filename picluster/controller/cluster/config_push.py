@@ -1,4 +1,4 @@
-"""Pushes the inventory and the cluster's key to running agents, and nothing else: no software, no settings, no restart.
+"""Pushes the inventory and the cluster's key to running agents, and nothing else: no software, no settings.
 
 `up` brings everything that differs. If voters or the key change, each step has to reach all nodes, and their agents have to
 run with it before the next step. So this module pushes only these files, as the same resources, and a later `up` finds
@@ -21,7 +21,9 @@ from dataclasses import dataclass, field, replace
 
 from picluster import __version__
 from picluster.agent.clients.agent_client import ask_agent, ask_status
+from picluster.agent.clients.waiting import Wait
 from picluster.agent.install.agent import PART, UNIT, configuration
+from picluster.agent.requests import Reload
 from picluster.controller.cluster.epoch_order import waves
 from picluster.controller.edits.holdings import read_installed
 from picluster.controller.edits.verdict import needs_up
@@ -32,12 +34,13 @@ from picluster.provision import steps
 from picluster.provision.compare import compare, question
 from picluster.provision.facts import AgentFact, Facts
 from picluster.provision.node_context import Material, NodeContext, text_of
-from picluster.provision.nodes.node_client import ask_facts, labelled, obey
+from picluster.provision.nodes.node_client import apply_steps, ask_facts, labelled
 from picluster.provision.nodes.pool import NodePool, Outcome
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
 from picluster.provision.resources import Resource, TextFile
-from picluster.provision.restarts import Service
+from picluster.provision.restarts import RUNNING, Service
+from picluster.volumes.install import replicator
 
 __all__ = ["Arrival", "Dispatch", "Electorate", "PushedFiles", "electorate", "stop_agent"]
 
@@ -48,11 +51,15 @@ DELIVERY_S = 90.0
 """How long a node may be silent while it receives two small files."""
 LIVING_S = 20.0
 """How long an agent may take to load them: milliseconds; a restart takes seconds."""
-LOOK_S = 0.3
-CHECK = "printf %s {text} | base64 --decode | /opt/picluster/bin/picluster check /dev/stdin 2>&1"
+CHECK = (
+    'printf %s {text} | (file=$(mktemp) && base64 --decode >"$file" && /opt/picluster/bin/picluster check /dev/stdin'
+    ' <"$file" 2>&1; code=$?; rm -f "$file"; exit $code)'
+)
+"""Not from a pipe, since `check` of 0.3.0 reads its file twice."""
 REFUSED = 2
 """The exit code of `picluster check` for an inventory with mistakes."""
 CHECK_S = 60.0
+REPLICATOR = Service(PART, replicator.UNIT)
 
 
 def electorate(configuration: Configuration) -> Electorate:
@@ -104,7 +111,7 @@ class Dispatch:
         found = {name: look.value for name, look in looks.items() if look.value is not None}
         outcomes = {name: _arrived(look) for name, look in looks.items()}
         lacking = [node for node in nodes if node.name in found and found[node.name].lacks]
-        agents = {name: one.facts.agent for name, one in found.items()}
+        agents = {name: inspected.facts.agent for name, inspected in found.items()}
         for wave in waves(lacking, agents, cargo.inventory.configuration):
             outcomes |= self.pool.each(
                 wave, lambda node, shell: self._bring(found[node.name], node, shell), DELIVERY_S, stage
@@ -122,16 +129,15 @@ class Dispatch:
     def _bring(self, found: _Found, node: Node, shell: Shell) -> Arrival:
         """In the node's thread."""
         if found.changes:
-            obey(shell, node.name, labelled(found.changes), found.facts.blobs, self._who, self.pool.prompts.tell)
+            apply_steps(shell, node.name, labelled(found.changes), found.facts.blobs, self._who, self.pool.prompts.emit)
         self._wait_until_it_lives_by(found.digest, shell)
         return found.arrival
 
     def _wait_until_it_lives_by(self, digest: str, shell: Shell) -> None:
-        deadline = time.monotonic() + self._patience_s
-        while why := _what_is_else(digest, shell):
-            if time.monotonic() > deadline:
-                raise ProvisionError(why)
-            self.pause(LOOK_S)
+        for _ in Wait(self._patience_s, self.pause):
+            if not (why := _what_is_else(digest, shell)):
+                return
+        raise ProvisionError(why)
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,7 +167,7 @@ class _Load:
 
     def look(self, shell: Shell) -> _Found:
         """In the node's thread. Raises ProvisionError if the files must not be pushed there."""
-        facts = ask_facts(shell, question([self._own, self._inventory, self._key, self._service("")]))
+        facts = ask_facts(shell, question([self._own, self._inventory, self._key, self._service(""), REPLICATOR]))
         if facts.units.get(UNIT) is None or facts.units[UNIT].load == "not-found":
             return _Found(facts, Arrival(set_up=False, lived=False))
         self._refuse_strangers(facts)
@@ -224,7 +230,13 @@ class _Load:
         if plan.problem:
             raise ProvisionError(plan.problem)
         missed = agent is not None and agent.epoch < epoch - 1
-        return tuple(map(_restarting, plan.changes)) if missed else plan.changes
+        changes = tuple(map(_restarting, plan.changes)) if missed else plan.changes
+        unit = facts.units.get(replicator.UNIT)
+        if unit is None or unit.active not in RUNNING or (agent is not None and agent.epoch == epoch):
+            return changes
+        restart = steps.ChangeUnit(replicator.UNIT, state="restarted")
+        # Before the agent, whose epoch shows that all is done.
+        return (*changes[:-1], Change(PART, "picluster-volumes", "counts the old voters", (restart,)), *changes[-1:])
 
     def _service(self, stale: str) -> Service:
         return Service(PART, UNIT, (), (self._inventory, self._key), stale=stale)
@@ -242,7 +254,7 @@ def stop_agent(shell: Shell, node: str, who: str, pool: NodePool) -> None:
     if found is None or found.load == "not-found":
         return
     stop = Change(PART, "picluster", "must not vote any more", (steps.ChangeUnit(UNIT, enabled=False, state="stopped"),))
-    obey(shell, node, labelled([stop]), (), who, pool.prompts.tell)
+    apply_steps(shell, node, labelled([stop]), (), who, pool.prompts.emit)
 
 
 def _restarting(change: Change) -> Change:
@@ -260,7 +272,7 @@ def _what_is_else(digest: str, shell: Shell) -> str:
     try:
         if ask_status(shell).configuration == digest:
             return ""
-        ask_agent(shell, do="reload")
+        ask_agent(shell, **Reload())
     except ControlError as error:
         return f"its agent keeps its old files: {error}"
     return "its agent runs with different files than these"

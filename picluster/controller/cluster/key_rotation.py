@@ -34,19 +34,19 @@ class Rotation:
     def __init__(self, inventory: Inventory, text: bytes, file: KeyFile, dispatch: Dispatch) -> None:
         self._inventory, self._text, self._file, self._dispatch = inventory, text, file, dispatch
 
-    def run(self, tell: Callable[[str], object]) -> bool:
-        """Take all steps that are left; False if only some nodes still needed the new key of an earlier run. `tell` gets a
+    def run(self, emit: Callable[[str], object]) -> bool:
+        """Take all steps that are left; False if only some nodes still needed the new key of an earlier run. `emit` gets a
         sentence for each step. Raises ProvisionError if an agent does not run with the pushed key file."""
         begun = self._stage is not Stage.ONE
         arrivals = self._bring()
-        if not begun and any(one.other_key for one in arrivals):
-            tell("an earlier change of the key is now complete on all nodes. Run this again for another key")
+        if not begun and any(arrival.other_key for arrival in arrivals):
+            emit("an earlier change of the key is now complete on all nodes. Run this again for another key")
             return False
         while True:
             step = self._stage.value
             self._file.take(step)
             self._bring()
-            tell(TOLD[step])
+            emit(TOLD[step])
             if self._stage is Stage.ONE:
                 return True
 
@@ -60,7 +60,7 @@ class Rotation:
         outcomes = self._dispatch.deliver(cargo, self._inventory.nodes, "bringing the key")
         why_not = {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}
         arrivals = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
-        why_not |= {name: "no agent was set up there" for name, one in arrivals.items() if not one.set_up}
+        why_not |= {name: "no agent was set up there" for name, arrival in arrivals.items() if not arrival.set_up}
         if why_not:
             reasons = "\n".join(f"  {line}" for line in by_reason(why_not))
             raise ProvisionError(

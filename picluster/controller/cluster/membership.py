@@ -68,6 +68,10 @@ class Membership:
         """Treat this node as one that cannot vote any more: its agent was stopped, or its machine is off for good."""
         self._silenced.add(node)
 
+    def has_agent(self, node: str) -> bool:
+        """Whether it ran with the file after the last push."""
+        return node in self._living
+
     # ── steps ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def settle(self) -> None:
@@ -75,8 +79,8 @@ class Membership:
         outcomes = self._deliver("checking its state")
         epoch = self.edition.configuration.epoch
         arrivals = [outcome.value for outcome in outcomes.values() if outcome.value is not None and outcome.value.set_up]
-        behind = [one for one in arrivals if one.epoch is not None and one.epoch < epoch]
-        told = {one.electorate for one in behind if one.epoch == epoch - 1 and one.electorate is not None}
+        behind = [arrival for arrival in arrivals if arrival.epoch is not None and arrival.epoch < epoch]
+        told = {running.electorate for running in behind if running.epoch == epoch - 1 and running.electorate is not None}
         if epoch == 1 and not told:
             return
         self._require([self.edition.electorate, *told], UNFINISHED)
@@ -93,20 +97,21 @@ class Membership:
         electorates = [before.electorate, after.electorate] if new_epoch else []
         # Checked before the file is written: during a step that cannot become final, no node may be able to hold an
         # address.
-        self._require(electorates, "Nothing was changed. Bring these back first, and run this again")
+        way = "Bring these back first, and run this again. If they are gone for good: picluster recover"
+        self._require(electorates, f"Nothing was changed. {way}")
         self._write(text)
         self.edition = after
         self._deliver(f"taking epoch {after.configuration.epoch}")
         if new_epoch:
             self._require(electorates, UNFINISHED)
-            self.let_leases_pass(max(longest_lease_ms(one.configuration) for one in (before, after)))
+            self.let_leases_pass(max(longest_lease_ms(inventory.configuration) for inventory in (before, after)))
 
     def _deliver(self, stage: str) -> Mapping[str, Outcome[Arrival]]:
         cargo = PushedFiles(*load_for_nodes(self.edition.text, self._source), self._key)
         nodes = [node for node in self.edition.inventory.nodes if node.name not in self._silenced]
         outcomes = self._dispatch.deliver(cargo, nodes, stage)
         self.missed = {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}
-        self._living = {name for name, one in outcomes.items() if one.value is not None and one.value.set_up}
+        self._living = {name for name, outcome in outcomes.items() if outcome.value is not None and outcome.value.set_up}
         self._nobody_set_up = not self._living and not self.missed
         return outcomes
 
@@ -176,7 +181,7 @@ class Membership:
 
 def is_final(living: Collection[str], electorates: Iterable[Electorate]) -> bool:
     """Whether a majority of each electorate runs with the newest epoch, or does not vote any more."""
-    return all(2 * len(one.intersection(living)) > len(one) for one in electorates)
+    return all(2 * len(voters.intersection(living)) > len(voters) for voters in electorates)
 
 
 # ── edits of the inventory ──────────────────────────────────────────────────────────────────────────────────────────────

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import argparse
 
-from picluster.agent.commands.agent_commands import add_far, add_run_dir, tell_agent
+from picluster.agent.commands.agent_commands import add_far, add_run_dir, request_agent
+from picluster.agent.requests import Activate
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -17,6 +18,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    tell_agent(arguments, arguments.node, do="active")
+    request_agent(arguments, arguments.node, **Activate())
     print("active")
     return 0

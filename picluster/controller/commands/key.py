@@ -80,8 +80,9 @@ def rotate_everywhere(arguments: argparse.Namespace) -> int:
     # SSH is loaded only here: making a key does not need it.
     from picluster.controller.cluster.config_push import Dispatch  # noqa: PLC0415
     from picluster.controller.cluster.key_rotation import KeyFile, Rotation  # noqa: PLC0415
+    from picluster.controller.commands.follow_up import renew_daemons  # noqa: PLC0415
     from picluster.controller.commands.up import read  # noqa: PLC0415
-    from picluster.core.console.dialogue import confirmed, tell  # noqa: PLC0415
+    from picluster.core.console.dialogue import confirmed, show_message  # noqa: PLC0415
     from picluster.provision.commands.console import watcher_for  # noqa: PLC0415
     from picluster.provision.commands.ssh_session import alone, session, who  # noqa: PLC0415
     from picluster.provision.secrets import open_secrets  # noqa: PLC0415
@@ -92,15 +93,17 @@ def rotate_everywhere(arguments: argparse.Namespace) -> int:
     file = secrets.cluster_key_path
     with alone(path, "key rotate"), session(path, inventory, watcher_for(inventory.nodes)) as opened:
         if not confirmed(f"Change the key of {inventory.cluster} on {len(inventory.nodes)} nodes?", arguments):
-            tell("nothing was done")
+            show_message("nothing was done")
             return 0
 
         def say(sentence: str) -> None:
             opened.watcher.leave()
-            tell(sentence)
+            show_message(sentence)
 
         take = partial(rotate, file)
         Rotation(inventory, text, KeyFile(secrets.cluster_key, take), Dispatch(opened.pool, who())).run(say)
+        for failure in renew_daemons(opened, inventory.node_names) if inventory.backup else ():
+            say(f"! {failure}")
     [known] = read_keyring(file).ids
     print(f"{file}: key {known.hex()} seals, and no other is accepted")
     return 0

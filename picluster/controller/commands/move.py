@@ -16,9 +16,13 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from picluster.agent.commands.agent_commands import add_far, add_run_dir, asks_here, tell_agent
+from picluster.agent.commands.agent_commands import add_far, add_run_dir, asks_here, request_agent
+from picluster.agent.requests import Move
 from picluster.controller.commands.handover_progress import progress_line
-from picluster.core.model.status import AgentStatus, read_status
+from picluster.errors import ControlError
+
+START_S = 300.0
+"""How long the new holder may take to open the data."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -32,7 +36,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     if asks_here(arguments):
-        move(arguments, partial(tell_agent, arguments))
+        move(arguments, partial(request_agent, arguments))
         return 0
     from picluster.controller.commands.node import holder_of  # noqa: PLC0415  SSH is loaded only if needed
 
@@ -43,19 +47,18 @@ def run(arguments: argparse.Namespace) -> int:
 
 def move(arguments: argparse.Namespace, ask: Callable[..., dict[str, Any]]) -> None:
     """`ask` sends a request to the holder's agent. Raises PiclusterError."""
-    from picluster.agent.clients import handover  # noqa: PLC0415  the help does not need it
+    from picluster.agent.clients.agents import Agents  # noqa: PLC0415  the help does not need it
 
-    address, to = arguments.address, arguments.to
-
-    def status() -> AgentStatus:
-        return read_status(ask(do="status").get("status"))
-
-    ask(do="move", address=address, to=to, **({"force": "yes"} if arguments.force else {}))
+    address, to, agents = arguments.address, arguments.to, Agents(lambda _node, request: ask(**request))
+    agents.ask(None, Move(address, to, arguments.force))
     if arguments.no_wait:
         print(f"{address} is moving to {to}")
         return
     with progress_line() as show:
-        handover.until_released(status, [address], show)
+        agents.until_released(None, [address], show)
     print(f"{address} released for {to}", flush=True)
-    for service in handover.until_answering(lambda: status().cluster, address, to):
-        print(f"{service} runs on {to}")
+    services = [view.name for view in agents.snapshot().services if view.address == address and not view.stopped]
+    for name, why in agents.until_answering(to, services, patience_s=START_S, address=address).items():
+        raise ControlError(f"{name} does not answer on {to} ({why}). See picluster services logs {name}")
+    for name in services:
+        print(f"{name} runs on {to}")

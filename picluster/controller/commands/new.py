@@ -20,7 +20,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from picluster.controller.setup.draft import Draft, NewNode, written
-from picluster.controller.setup.proposal import free_addresses, fresh_pis, proposed, with_address
+from picluster.controller.setup.proposal import free_addresses, fresh_pis, proposed, settled_hosts, with_address
 from picluster.controller.setup.questions import (
     SetupQuestion,
     address_of,
@@ -32,7 +32,7 @@ from picluster.controller.setup.questions import (
     with_members,
     with_witnesses,
 )
-from picluster.core.console.dialogue import tell, typed
+from picluster.core.console.dialogue import show_message, typed
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.local_network import Uplink
 from picluster.core.portable.console import has_keyboard
@@ -104,7 +104,7 @@ def run(arguments: argparse.Namespace) -> int:
     made = make_missing(path, inventory.node_names)
     write(path, text)
     if not is_private(secrets := place_of(path)):
-        tell(f"! others may read {secrets}, so it cannot be used yet; run: {how_to_close(secrets)}")
+        show_message(f"! others may read {secrets}, so it cannot be used yet; run: {how_to_close(secrets)}")
     report(arguments, path, made, inventory)
     return 0
 
@@ -122,10 +122,10 @@ def complete(path: Path, arguments: argparse.Namespace) -> int:
     """The inventory is there: only secrets may be missing."""
     inventory = read_inventory(path)
     if arguments.dry_run:
-        tell(f"{path} exists, and would not be changed; missing keys would be made")
+        show_message(f"{path} exists, and would not be changed; missing keys would be made")
         return 0
     made = make_missing(path, inventory.node_names)
-    tell(f"{path} exists, and was not changed")
+    show_message(f"{path} exists, and was not changed")
     report(arguments, path, made, inventory)
     return 0
 
@@ -153,6 +153,7 @@ def report(arguments: argparse.Namespace, path: Path, made: Sequence[Path], inve
     steps = {
         f"picluster check {path}": "checks the inventory, and explains it",
         f"picluster image flash {inventory.node_names[0]}": "writes a card, for each Pi that has no system yet",
+        "picluster services add": "lists the recipes; add one, or the folder of a Compose file",
         f"picluster up {path}": "installs the cluster on the Pis",
     }
     print("Next:")
@@ -175,27 +176,30 @@ class Around:
 def look() -> Around:
     from picluster.discovery.system.browser import browse  # noqa: PLC0415  with --no-look nobody listens
 
-    tell(f"looking for Pis in this network for {LISTEN_S:g} s …")
+    def listen() -> tuple[Host, ...]:
+        return gathered(browse(KINDS, LISTEN_S, DEFAULT_NAMES), neighbours())
+
+    show_message("looking for Pis in this network …")
     try:
-        services = browse(KINDS, LISTEN_S, DEFAULT_NAMES)
+        hosts = settled_hosts(listen)
     except KernelError as error:
-        tell(f"no Pi can be found by mDNS: {error}")
-        services = []
-    found = Around(gathered(services, neighbours()), uplink())
+        show_message(f"no Pi can be found by mDNS: {error}")
+        hosts = gathered([], neighbours())
+    found = Around(hosts, uplink())
     if is_hidden_by_wsl(found.hosts, is_behind_wsl):
-        tell(f"{BEHIND_WSL}.\nNo network is proposed, since this one is not your home's")
+        show_message(f"{BEHIND_WSL}.\nNo network is proposed, since this one is not your home's")
         return Around((), None)
     number = len(fresh_pis(found.hosts))
-    tell(
+    show_message(
         f"found {number} new Pi{'' if number == 1 else 's'}"
         if number
         else "found no new Pi: name those whose cards you will write later"
     )
     for host in found.hosts:
         if host.agent is not None:
-            tell(f"left out: {host.address}, node {host.agent.node} of cluster {host.agent.cluster}")
+            show_message(f"left out: {host.address}, node {host.agent.node} of cluster {host.agent.cluster}")
         elif host.card is not None:
-            tell(f"left out: {host.address}, a new card for {host.card.node} of cluster {host.card.cluster}")
+            show_message(f"left out: {host.address}, a new card for {host.card.node} of cluster {host.card.cluster}")
     return found
 
 
@@ -205,17 +209,17 @@ def addressed(draft: Draft, around: Around) -> Draft:
     if draft.addresses:
         return draft
     if not candidates:
-        tell("no floating address is proposed, since the network is not known")
+        show_message("no floating address is proposed, since the network is not known")
         return draft
     if around.way is None or str(around.way.address.network) != draft.subnet:
         return with_address(draft, candidates[0], "not checked whether it is in use")
     found, by_arp = occupied(around.way.interface, [*candidates, around.way.gateway], ASK_S)
     if not by_arp and around.way.gateway not in found:  # macOS hides the network from a program without the permission
-        tell(f"cannot tell whether {candidates[0]} is in use: this machine's neighbour table lacks even the router")
+        show_message(f"cannot tell whether {candidates[0]} is in use: this machine's neighbour table lacks even the router")
         return with_address(draft, candidates[0], "not checked whether it is in use")
-    free = next((one for one in candidates if one not in found), None)
+    free = next((address for address in candidates if address not in found), None)
     how = "asked by ARP" if by_arp else f"by this machine's neighbour table{'; root can ask by ARP' if LINUX else ''}"
-    tell(f"{free} is free ({how})" if free else "found no free address at the end of the subnet")
+    show_message(f"{free} is free ({how})" if free else "found no free address at the end of the subnet")
     return with_address(draft, free, "nobody had it when this was written") if free else draft
 
 
@@ -258,9 +262,9 @@ def completed(draft: Draft, around: Around, flags: Sequence[str], arguments: arg
         draft = addressed(draft, around)
         options = " ".join(proposed_option(question, draft) for question in missing)
         raise PiclusterError(f"there is no terminal for questions. Add {options}; or --yes to accept what is found")
-    tell(f"A new cluster, {draft.cluster}. Press Enter to accept the value in brackets.")
+    show_message(f"A new cluster, {draft.cluster}. Press Enter to accept the value in brackets.")
     asked: list[str] = []
-    while due := [one for one in open_questions(flags, draft) if one.flag not in asked]:
+    while due := [question for question in open_questions(flags, draft) if question.flag not in asked]:
         asked.append(due[0].flag)
         draft = ask(due[0], addressed(draft, around) if due[0].flag == "--address" else draft)
     return draft
@@ -283,5 +287,5 @@ def ask(question: SetupQuestion, draft: Draft) -> Draft:
         if not wrong:
             return following
         for sentence in wrong:
-            tell(f"  {sentence}")
+            show_message(f"  {sentence}")
     raise PiclusterError(wrong[0])

@@ -3,7 +3,7 @@
     picluster node add pi4 --address 192.168.1.24      add it to the inventory and set it up
     picluster node add pi4 --voter                     make it a voter, even if it is already in the inventory
     picluster node remove pi3 --reset                  take it out of the cluster and uninstall picluster there
-    picluster node replace pi2                         use a new board or card under the same name
+    picluster node replace pi2                         stop it, write a new card, and set that up under the same name
 
 It edits the inventory and keeps its comments. After an interruption, run it again. See docs/guides/nodes.md.
 
@@ -16,20 +16,27 @@ import argparse
 import math
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from picluster.agent.clients.agent_client import stand_by
-from picluster.agent.clients.health import judge, spared
+from picluster.agent.clients.cluster import Cluster
+from picluster.agent.clients.health import spared
 from picluster.agent.commands.own_machine import add_own_machine, own_agreed
 from picluster.agent.commands.remote_agent import ask_in
+from picluster.backup.commands.awaited_restores import AwaitedRestores
+from picluster.backup.commands.chosen_services import known_services
+from picluster.backup.places import backed_up
 from picluster.controller.cluster.config_push import Dispatch
 from picluster.controller.cluster.membership import Membership
+from picluster.controller.commands import up
+from picluster.controller.commands.follow_up import arguments_of, renew_daemons
 from picluster.controller.commands.up import UpRun, read
 from picluster.controller.plan.up import STEPS_S
-from picluster.core.console.dialogue import confirmed, tell
+from picluster.controller.recovery.system.own_verbs import run_verb
+from picluster.core.console.dialogue import confirmed, show_message
+from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Node, Role
 from picluster.core.model.timing import LONGEST_LEASE_MS
 from picluster.core.system.files import create_file, replace_file
@@ -40,7 +47,6 @@ from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
 from picluster.inventory.files import read_document
 from picluster.inventory.toml.editor import Setting
-from picluster.power.rolling import Rolling
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.forget_host import forget
@@ -51,37 +57,44 @@ from picluster.provision.secrets import make_secrets, open_secrets
 from picluster.provision.ssh.keys import make_key_pair
 
 NOTHING_DONE = "nothing was done"
+FIRST_BOOT_S = 1_800.0
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    deeds = parser.add_subparsers(dest="do", required=True, metavar="add|remove|replace")
-    add = deeds.add_parser("add", help="add a node")
+    actions = parser.add_subparsers(dest="do", required=True, metavar="add|remove|replace")
+    add = actions.add_parser("add", help="add a node")
     add.add_argument("node", help="its name, such as pi4")
     add_inventory(add)
     add.add_argument("--address", help="where to reach it (default: found by mDNS)")
     add.add_argument("--user", help="its login user (default: the inventory's)")
     add.add_argument("--voter", action="store_true", help="it votes, once it is set up")
     add.add_argument("--witness", action="store_true", help="it votes, and never holds an address")
-    add.add_argument("--wheels", type=Path, metavar="DIR", help="as for `picluster up`")
-    remove = deeds.add_parser("remove", help="remove a node")
+    remove = actions.add_parser("remove", help="remove a node")
     remove.add_argument("node")
     add_inventory(remove)
     remove.add_argument("--reset", action="store_true", help="also uninstall picluster there")
     remove.add_argument("--gone", action="store_true", help="it is switched off for good: do not wait for its vote")
     add_own_machine(remove)
-    replace = deeds.add_parser("replace", help="prepare another board or card under the same name")
+    replace = actions.add_parser("replace", help="put another board or card in its place")
     replace.add_argument("node")
     add_inventory(replace)
     replace.add_argument("--force", action="store_true", help="continue even if the majority, and so every address, is lost")
-    for deed in (add, remove, replace):
-        add_yes(deed)
+    help_text = "write no card, and wait so long for one that you write yourself, such as 10m"
+    replace.add_argument("--wait", type=up.duration, metavar="TIME", help=help_text)
+    for action in (add, replace):
+        action.add_argument("--wheels", type=Path, metavar="DIR", help="as for `picluster up`")
+    for action in (add, remove, replace):
+        add_yes(action)
 
 
 def run(arguments: argparse.Namespace) -> int:
     path = find_inventory(arguments.inventory)
-    deed = {"add": add_node, "remove": remove_node, "replace": replace_node}[arguments.do]
+    action = {"add": add_node, "remove": remove_node, "replace": retire_board}[arguments.do]
     with alone(path, f"node {arguments.do}"):
-        return deed(path, arguments)
+        code = action(path, arguments)
+    if code is None:
+        return 0
+    return set_up_board(path, arguments, code) if arguments.do == "replace" else code
 
 
 # ── add ─────────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -90,27 +103,48 @@ def run(arguments: argparse.Namespace) -> int:
 def add_node(path: Path, arguments: argparse.Namespace) -> int:
     name = arguments.node
     if not confirmed(f"Add {name} to {path}?", arguments):
-        tell(NOTHING_DONE)
+        show_message(NOTHING_DONE)
         return 0
     with at_work(path, newcomer=name) as place:
         place.members.settle()
-        tell_kept(place, path, arguments)
+        show_kept(place, path, arguments)
+        if not place.members.has_agent(name) and name not in place.members.missed:
+            await_restores(path, name)
         place.members.announce(name, settings_of(arguments))
-        missed = place.tell_missed(name)
+        missed = place.show_missed(name)
         make_host_key(path, name)
         if code := bring_up(place.session, arguments):
             vote = " It does not vote yet." if arguments.voter else ""
-            tell(f"{name} is in {path}, but not set up.{vote} When it can be reached, run this again")
+            show_message(f"{name} is in {path}, but not set up.{vote} When it can be reached, run this again")
             return code
         if arguments.voter and not arguments.witness:
             place.members.settle()
             place.members.give_vote(name)
-            missed = place.tell_missed()
-    tell_parity(path)
+            missed = place.show_missed()
+        missed |= place.renew_daemons()
+    show_parity(path)
+    if any(node == name for _, node in AwaitedRestores(path).read()):
+        show_message(f"! {name} has none of the data that only its old card had. To restore it: picluster recover")
     return 1 if missed else 0
 
 
-def tell_kept(place: Place, path: Path, arguments: argparse.Namespace) -> None:
+def await_restores(path: Path, name: str) -> None:
+    """The node gets a new card. Note the services whose data no other node will send to it."""
+    inventory = read(path)[0]
+
+    def is_gone(volume: Volume) -> bool:
+        has_no_half = volume.mirrored and {*volume.nodes}.isdisjoint(inventory.configuration.voters)
+        return not volume.is_copied or has_no_half
+
+    services = [
+        service
+        for service in known_services(inventory, ())
+        if service.name in {own.name for own in backed_up(inventory, name)}
+    ]
+    AwaitedRestores(path).add((service.name, name) for service in services if any(map(is_gone, service.volumes)))
+
+
+def show_kept(place: Place, path: Path, arguments: argparse.Namespace) -> None:
     """For a node that is in the inventory already: report options that differ from it, since they are not written."""
     node = place.members.edition.inventory.node(arguments.node)
     if node is None:
@@ -120,7 +154,7 @@ def tell_kept(place: Place, path: Path, arguments: argparse.Namespace) -> None:
     for key, value in others.items():
         has = f"{key} = {known[key]}" if known[key] else f"no {key}"
         place.session.watcher.leave()
-        tell(f"{node.name} is in {path} already, and keeps {has}. For {value}, edit the file")
+        show_message(f"{node.name} is in {path} already, and keeps {has}. For {value}, edit the file")
 
 
 def settings_of(arguments: argparse.Namespace) -> Mapping[str, Setting]:
@@ -130,19 +164,14 @@ def settings_of(arguments: argparse.Namespace) -> Mapping[str, Setting]:
 
 
 def bring_up(there: Session, arguments: argparse.Namespace) -> int:
-    """Run `picluster up --limit NODE`; returns its exit code."""
-    like_up = argparse.Namespace(
-        limit=(arguments.node,),
-        only=(),
-        dry_run=False,
-        diff=False,
-        reboot=False,
-        json=False,
-        wheels=arguments.wheels,
-        allow_downgrade=False,
-        yes=arguments.yes,
-    )
-    return UpRun(there, like_up).run()
+    """Run `picluster up --limit NODE`; returns its exit code, or 0 if only other nodes have problems."""
+    name = arguments.node
+    work = UpRun(there, arguments_of(up.add_arguments, "--limit", name, wheels=arguments.wheels, yes=arguments.yes))
+    done = work.once([name])
+    if done.report is None:
+        return 0
+    code, standing = work.conclude(done.plan, done.report), done.report.standing
+    return code if done.report.failed or standing is None or name in standing.unheard else 0
 
 
 # ── remove ──────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -158,51 +187,70 @@ def remove_node(path: Path, arguments: argparse.Namespace) -> int:
         place.session.watcher.leave()
         agreed = confirmed(f"Remove {name} from {path}{', and uninstall picluster' if arguments.reset else ''}?", arguments)
         if not agreed or (arguments.reset and not own_agreed(place.session.inventory, [name], arguments, "clean")):
-            tell(NOTHING_DONE)
+            show_message(NOTHING_DONE)
             return 0
         there = not arguments.gone and place.hand_over(node)
         place.members.take_vote(name)
         if there:
             place.take_away(node, clean=arguments.reset)
         place.members.forget(name)
-        missed = place.tell_missed(name)
+        missed = place.show_missed(name) | place.renew_daemons()
     forget_host_key(path, name)
     if not there:
-        tell(f"{name} was not reached, so nothing was changed there; keep it switched off, since its agent would still run")
-    tell_parity(path)
+        show_message(
+            f"{name} was not reached, so nothing was changed there; keep it switched off, since its agent would still run"
+        )
+    show_parity(path)
     return 1 if missed or (arguments.reset and not there) else 0
 
 
 # ── replace ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def replace_node(path: Path, arguments: argparse.Namespace) -> int:
+def retire_board(path: Path, arguments: argparse.Namespace) -> int | None:
+    """None if the user declines."""
     name = arguments.node
     with at_work(path) as place:
         place.members.settle()
         node = place.members.node(name)
         place.session.watcher.leave()
         if not confirmed(f"Replace {name}? The present node of this name is stopped.", arguments):
-            tell(NOTHING_DONE)
-            return 0
+            show_message(NOTHING_DONE)
+            return None
         if not arguments.force:
             refuse_to_break(place, node)
         place.quiet(node)
         place.members.forget_board(name)
-        missed = place.tell_missed(name)
+        missed = place.show_missed(name)
     private = forget_host_key(path, name)
     make_host_key(path, name)
-    tell(f"{name} may be another board now; do not switch the old one on again with its old card")
-    tell(f"  its new host key, for the card: {private}")
-    tell(f"  next: picluster up {path} --limit {name}")
+    show_message(f"{name} may be another board now; do not switch the old one on again with its old card")
+    show_message(f"  its new host key, for the card: {private}")
+    await_restores(path, name)
     return 1 if missed else 0
+
+
+def set_up_board(path: Path, arguments: argparse.Namespace, code: int) -> int:
+    """Write the card, wait for the Pi, and add it. `code` is the exit code if that is left to the user."""
+    name, place = arguments.node, ("-i", str(path))
+    show_message(f"  if you stop here, go on with: picluster image flash {name}, then: picluster node add {name}")
+    if not arguments.wait:
+        if arguments.yes or not confirmed(f"Write the new card of {name} now?", arguments):
+            return code
+        if run_verb("image", "flash", name, *place) != 0:
+            return 1
+    show_message(f"Put the new card into {name}, and switch it on.")
+    agreed = {"inventory": path, "wheels": arguments.wheels, "yes": True}
+    up.run(arguments_of(up.add_arguments, "--limit", name, wait=arguments.wait or FIRST_BOOT_S, **agreed))
+    with alone(path, "node replace"):
+        return add_node(path, arguments_of(add_arguments, "add", name, **agreed))
 
 
 def refuse_to_break(place: Place, node: Node) -> None:
     inventory = place.members.edition.inventory
     if node.name not in inventory.configuration.voters:
         return
-    if why_not := spared(inventory, Rolling(place.session.pool, inventory).accounts(), [node.name]):
+    if why_not := spared(inventory, Cluster(place.session.pool, inventory).accounts(), [node.name]):
         raise PiclusterError(f"{why_not}, so no floating address would answer. --force does it anyway")
 
 
@@ -220,7 +268,13 @@ class Place:
     def hand_over(self, node: Node) -> bool:
         """Put the node on standby; returns whether it was reached."""
         pool = self.session.pool
-        outcome = pool.each([node], lambda one, shell: stand_by(shell, one.name), math.inf, "handing over")[node.name]
+        cluster = Cluster(pool, replace(self.session.inventory, nodes=(node,)))
+
+        def task(_node: Node, _shell: Shell) -> None:
+            if cluster.try_snapshot(node.name):  # without an agent it holds nothing
+                cluster.stand_by(node.name, cluster.reporter(node.name), until_restart=True)
+
+        outcome = pool.each([node], task, math.inf, "handing over")[node.name]
         if isinstance(outcome.failure, AccessError):
             return False
         if outcome.failure is not None:
@@ -232,7 +286,7 @@ class Place:
         pool = self.session.pool
 
         def undone(one: Node, shell: Shell) -> Applied:
-            return undo(shell, one.name, who(), pool.prompts.tell)
+            return undo(shell, one.name, who(), pool.prompts.emit)
 
         cleaned = pool.each([node], undone, STEPS_S, "taking away")[node.name] if clean else self.dispatch.silence(node)
         failure = cleaned.failure
@@ -247,7 +301,9 @@ class Place:
         else:
             inventory = self.members.edition.inventory
             hearing = [
-                name for name, one in Rolling(self.session.pool, inventory).accounts().items() if node.name in one.hears
+                name
+                for name, account in Cluster(self.session.pool, inventory).accounts().items()
+                if node.name in account.hears
             ]
             if hearing:
                 heard = f"{node.name} cannot be reached, but {' and '.join(hearing)} still receive its heartbeats"
@@ -255,13 +311,22 @@ class Place:
             self.members.count_as_silent(node.name)
         self.members.let_leases_pass(LONGEST_LEASE_MS)
 
-    def tell_missed(self, expected: str = "") -> bool:
+    def renew_daemons(self) -> bool:
+        """Returns whether that failed on some node."""
+        names = [name for name in self.members.edition.inventory.node_names if name not in self.members.missed]
+        failures = renew_daemons(self.session, names)
+        self.session.watcher.leave()
+        for failure in failures:
+            show_message(f"✗ {failure}")
+        return bool(failures)
+
+    def show_missed(self, expected: str = "") -> bool:
         """Report nodes that do not run with the present inventory, except the `expected` one; returns whether there are
         any."""
         self.session.watcher.leave()
         missed = {name: why for name, why in self.members.missed.items() if name != expected}
         for name, why in missed.items():
-            tell(f"✗ {name} gets it with the next `picluster up`: {why}")
+            show_message(f"✗ {name} gets it with the next `picluster up`: {why}")
         return bool(missed)
 
 
@@ -287,16 +352,16 @@ def holder_of(arguments: argparse.Namespace) -> Iterator[Callable[..., dict[str,
     path, inventory = opened(arguments)
     if inventory.configuration.floating(arguments.address) is None:
         arguments.address = (
-            next((one.address for one in services_named(inventory, arguments.address)), None) or arguments.address
+            next((service.address for service in services_named(inventory, arguments.address)), None) or arguments.address
         )
     name = arguments.address
     if inventory.configuration.floating(name) is None:
         raise PiclusterError(f"there is no floating address {name} in {path}")
     with session(path, inventory, watcher_for(inventory.nodes)) as there:
-        rolling = Rolling(there.pool, inventory)
-        holder = judge(inventory, rolling.accounts()).holders[name]
+        cluster = Cluster(there.pool, inventory)
+        holder = cluster.health().holders[name]
         if holder is None:
-            silent = "".join(f"\n  {line}" for line in by_reason(rolling.silent))
+            silent = "".join(f"\n  {line}" for line in by_reason(cluster.silent))
             raise PiclusterError(f"{name} is held by nobody, as the reached agents report{silent}")
         yield partial(ask_in, there, holder)
 
@@ -315,8 +380,8 @@ def forget_host_key(path: Path, name: str) -> Path:
     return private
 
 
-def tell_parity(path: Path) -> None:
+def show_parity(path: Path) -> None:
     configuration = read(path)[0].configuration
     number = len(configuration.voters)
     if number % 2 == 0 and not configuration.tie_breaker:
-        tell(f"{number} voters tolerate no more failures than {number - 1}: add a voter, or remove one")
+        show_message(f"{number} voters tolerate no more failures than {number - 1}: add a voter, or remove one")

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import argparse
 
+from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.health import spared
 from picluster.agent.commands.own_machine import add_own_machine, own_agreed
 from picluster.controller.plan.up import STEPS_S
-from picluster.core.console.dialogue import confirmed, tell
+from picluster.core.console.dialogue import confirmed, show_message
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import add_inventory_option
-from picluster.power.rolling import Rolling
 from picluster.provision.commands.chosen_nodes import chosen, opened
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import add_yes, alone, session, who
@@ -42,16 +42,16 @@ def run(arguments: argparse.Namespace) -> int:
         opened_session.watcher.leave()
         agreed = confirmed(f"Uninstall picluster from {node.name}?", arguments)
         if not agreed or not own_agreed(inventory, [node.name], arguments, "reset"):
-            tell("nothing was done")
+            show_message("nothing was done")
             return 0
 
         def task(one: Node, shell: Shell) -> Applied:
-            return undo(shell, one.name, who(), pool.prompts.tell)
+            return undo(shell, one.name, who(), pool.prompts.emit)
 
         outcome = pool.each(nodes, task, STEPS_S, "uninstalling")[node.name]
         opened_session.watcher.leave()
     if outcome.failure is not None:
-        tell(f"{node.name}: {outcome.failure}")
+        show_message(f"{node.name}: {outcome.failure}")
         return 2
     print(f"{node.name} is as it was before, after {outcome.took_s:.1f} s")
     return 0
@@ -60,6 +60,6 @@ def run(arguments: argparse.Namespace) -> int:
 def refuse_to_break(pool: NodePool, inventory: Inventory, node: Node) -> None:
     if node.name not in inventory.configuration.voters:
         return
-    why_not = spared(inventory, Rolling(pool, inventory).accounts(), [node.name])
+    why_not = spared(inventory, Cluster(pool, inventory).accounts(), [node.name])
     if why_not:
         raise PiclusterError(f"{why_not}, so no floating address would answer. --force does it anyway")

@@ -11,9 +11,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from picluster.agent.commands.agent_commands import add_far, add_run_dir, tell_agent
+from picluster.agent.commands.agent_commands import add_far, add_run_dir, request_agent
+from picluster.agent.requests import Standby
 from picluster.controller.commands.handover_progress import progress_line
-from picluster.core.model.status import AgentStatus, read_status
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -25,7 +25,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     if arguments.node is None:
-        stand_by(partial(tell_agent, arguments), wait=not arguments.no_wait)
+        stand_by(partial(request_agent, arguments), wait=not arguments.no_wait)
     else:
         from picluster.agent.commands.remote_agent import agent_of  # noqa: PLC0415  SSH is loaded only if needed
 
@@ -37,12 +37,10 @@ def run(arguments: argparse.Namespace) -> int:
 
 def stand_by(ask: Callable[..., dict[str, Any]], *, wait: bool) -> None:
     """`ask` sends a request to the node's agent. Raises PiclusterError."""
-    from picluster.agent.clients.handover import held_by, until_released  # noqa: PLC0415  the help does not need it
+    from picluster.agent.clients.agents import Agents  # noqa: PLC0415  the help does not need it
 
-    def status() -> AgentStatus:
-        return read_status(ask(do="status").get("status"))
-
-    ask(do="standby")
-    if wait:
-        with progress_line() as show:
-            until_released(status, held_by(status()), show)
+    if not wait:
+        ask(**Standby())
+        return
+    with progress_line() as show:
+        Agents(lambda _node, request: ask(**request)).stand_by(None, show)

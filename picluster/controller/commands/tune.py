@@ -24,6 +24,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from picluster.agent.configuration import AgentConfiguration, Mode, read_configuration
+from picluster.agent.requests import Measure, Reload
 from picluster.core.console.time_arguments import length_s
 from picluster.core.model.encoding import decode
 from picluster.core.model.inventory import Inventory
@@ -87,7 +88,9 @@ class Subject:
 def run(arguments: argparse.Namespace) -> int:
     if arguments.files:
         subject = subject_of(arguments)
-        measurements = [one for path in arguments.files for one in measured_before(path, subject.inventory.cluster)]
+        measurements = [
+            measurement for path in arguments.files for measurement in measured_before(path, subject.inventory.cluster)
+        ]
     else:
         settings = read_agent(arguments)
         subject = Subject(settings.inventory, settings.inventory_file, settings)
@@ -132,7 +135,7 @@ def measure(settings: AgentConfiguration, seconds: float) -> Measurement:
     from picluster.agent.system.control import follow  # noqa: PLC0415  only nodes have an agent
     from picluster.failover.system.gate import tick_ns  # noqa: PLC0415
 
-    with closing(follow(settings.run_dir, {"do": "measure", "seconds": str(seconds)}, timeout_s=10.0)) as answers:
+    with closing(follow(settings.run_dir, Measure(seconds), timeout_s=10.0)) as answers:
         for answer in answers:
             if "measured" in answer:
                 show("\n")
@@ -166,8 +169,8 @@ def measured_before(path: Path, cluster: str) -> Iterator[Measurement]:
     found = words.get("measurements") if isinstance(words, dict) else None
     if not isinstance(found, list) or not found:
         raise not_ours(str(path))
-    for one in found:
-        measurement = understood(one, str(path))
+    for entry in found:
+        measurement = understood(entry, str(path))
         if measurement.cluster != cluster:
             raise PiclusterError(f"{path} was measured in another cluster, {measurement.cluster}")
         yield measurement
@@ -211,7 +214,7 @@ def write(subject: Subject, advice: Advice, *, dry: bool) -> None:
         return
     from picluster.agent.system.control import ask  # noqa: PLC0415  only nodes have an agent
 
-    ask(settings.run_dir, {"do": "reload"})
+    ask(settings.run_dir, Reload())
     print(f"the agent of {settings.node.name} lives by it\n{roll_out(settings)}", file=sys.stderr)
 
 

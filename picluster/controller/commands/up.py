@@ -28,18 +28,24 @@ from functools import partial
 from pathlib import Path
 
 from picluster import features
+from picluster.agent.clients.cluster import Cluster
 from picluster.agent.commands.own_machine import add_own_machine, own_agreed
+from picluster.backup.install import PAPER_FILES
+from picluster.backup.places import CLUSTER_FILES
 from picluster.backup.secrets import Makers, backup_material
+from picluster.controller.commands.sudo_offer import offer_to_end_password
 from picluster.controller.edits.guard import EditGuard
-from picluster.controller.plan import report as telling
+from picluster.controller.plan import report as report_text
 from picluster.controller.plan.desired_state import PARTS
+from picluster.controller.plan.new_apps import told_new_apps
 from picluster.controller.plan.node_planner import Images, NodePlanner
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.up import Survey, Up
 from picluster.controller.plan.wait import Arrivals, NodeWaiter, absent_plan, absent_report, expected, together
-from picluster.core.console.dialogue import confirmed, show_lines, tell
+from picluster.core.console.dialogue import confirmed, show_lines, show_message
 from picluster.core.console.time_arguments import length_s
 from picluster.core.model.inventory import FloatingAddress, Inventory
+from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.system.files import create_file
 from picluster.core.system.network.tcp_check import answers
 from picluster.errors import Mistake, PiclusterError
@@ -62,6 +68,7 @@ from picluster.provision.secrets import Secrets
 from picluster.provision.software.agent_wheels import wheels_for
 from picluster.provision.software.unit_files import unit_files
 from picluster.provision.steps import Blob
+from picluster.services.commands.app_sizes import SizeOffers
 from picluster.services.commands.container_images import container_images
 from picluster.services.commands.rollback import new_update_id
 from picluster.services.install.service_files import read_service_files
@@ -72,7 +79,8 @@ from picluster.sites.names import names_to_enter
 from picluster.volumes.commands.disk_erasure import Erasure, add_erase
 from picluster.volumes.install.replicator import copied_volumes
 
-REACH_S = 3.0
+REACH_S = 8.0
+"""A front door that has just stopped keeps new connections waiting for 4 s, and TCP may not ask again before the seventh."""
 REDRAFTS = 5
 """How often the inventory may change during one run."""
 LONGEST_WAIT_S = 86_400
@@ -83,7 +91,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_limit(parser)
     parser.add_argument("--only", type=parts, default=(), metavar="PARTS", help=f"only these parts: {', '.join(PARTS)}")
     parser.add_argument("--dry-run", action="store_true", help="only show what would be done")
-    parser.add_argument("--diff", action="store_true", help="show the changes in files")
+    parser.add_argument("--diff", action="store_true", help="show each file, and its changes")
     add_allow_downgrade(parser)
     parser.add_argument("--reboot", action="store_true", help="reboot the nodes that need it, one after the other")
     parser.add_argument("--wait", type=duration, metavar="TIME", help="how long to wait for missing nodes, such as 10m")
@@ -131,7 +139,7 @@ def run(arguments: argparse.Namespace) -> int:
         nullcontext() if arguments.dry_run else alone(path, "up"),
         session(path, inventory, watcher_for(nodes, quiet=arguments.json), awaited) as opened,
     ):
-        work = UpRun(opened, arguments)
+        work = UpRun(opened, arguments, offers=True)
         return run_as_they_come(work, opened, awaited, arguments.wait) if awaited else work.run()
 
 
@@ -141,9 +149,9 @@ def run_as_they_come(work: UpRun, opened: Session, awaited: dict[str, str], most
     with lookouts(opened) as pool:
         arrivals = Arrivals(pool, chosen(opened.inventory, order), awaited, opened.watcher)
         done = [work.once(come) for come in arrivals.within(most_s)]
-    plans = [plan for one in done for plan in one.plan.nodes]
+    plans = [plan for result in done for plan in result.plan.nodes]
     plans += [absent_plan(name, why, most_s) for name, why in awaited.items()]
-    reports = [one.report or declined(one.plan) for one in done]
+    reports = [result.report or declined(result.plan) for result in done]
     reports.append(Report(tuple(absent_report(name, why, most_s) for name, why in awaited.items()), 0.0))
     return work.conclude(*together(order, plans, reports, time.monotonic() - began_s))
 
@@ -178,10 +186,12 @@ class Round:
 class UpRun:
     """One run of the verb."""
 
-    def __init__(self, opened: Session, arguments: argparse.Namespace) -> None:
-        self._session, self._arguments = opened, arguments
+    def __init__(self, opened: Session, arguments: argparse.Namespace, *, offers: bool = False) -> None:
+        """`offers`: whether it may offer to end the sudo password, which edits the inventory."""
+        self._session, self._arguments, self._offers = opened, arguments, offers
         self._images = container_images(opened.path, self._say)
         self._erasure = Erasure(arguments, opened.path)
+        self._sizes = SizeOffers(arguments, opened.path, self._snapshot)
         self._doubts: set[Mistake] = set()
         """Warnings about the inventory that were printed."""
         self._problems: set[tuple[str, str]] = set()
@@ -199,32 +209,47 @@ class UpRun:
         for _ in range(REDRAFTS):
             inventory, content = read(self._session.path)
             up = self._up(inventory, content)
+            noted = dict(self._images.notes)
             survey = up.survey(chosen(inventory, limit), self._arguments.only)
+            if inventory.backup and self._images.notes != noted and not self._arguments.dry_run:
+                # The archive for backups has to name the images that the survey has just chosen.
+                self._images.keep(self._images.notes)
+                up = self._up(inventory, content)
+                survey = up.survey(chosen(inventory, limit), self._arguments.only)
             self._session.watcher.leave()
+            if self._offers and offer_to_end_password(
+                self._session.path, inventory, self._session.sudo_asked, self._arguments
+            ):
+                continue
             if not self._arguments.json:
-                show_lines(*told(survey.plan, diff=self._arguments.diff))
+                is_whole = "services" in (survey.only or PARTS) and any(node.changes for node in survey.plan.nodes)
+                new = told_new_apps(inventory, content, survey.facts) if is_whole else ()
+                show_lines(*told(replace(survey.plan, notices=(*new, *survey.plan.notices)), diff=self._arguments.diff))
                 self._problems.update((node.node, node.problem) for node in survey.plan.nodes)
-            self._tell_doubts()
+            self._show_warnings()
             if self._arguments.dry_run:
                 return Round(survey.plan)
-            if self._erasure.ask(inventory, survey.facts):
+            if self._erasure.ask(inventory, survey.facts) or self._sizes.ask(inventory, survey.facts):
                 continue
             if not self._agreed(survey):
-                tell("nothing was done")
+                show_message("nothing was done")
                 return Round(survey.plan)
             if read(self._session.path) == (inventory, content):
                 self._images.fetch(survey.plan)
-                return Round(survey.plan, self._apply(up, survey))
-            tell(f"{self._session.path} has been edited since it was read; planning again")
+                noted, report = dict(self._images.notes), self._apply(up, survey)
+                if inventory.backup and self._images.notes != noted and "agent" in (survey.only or PARTS):
+                    report = _with_new_archive(self._up(inventory, content), report)
+                return Round(survey.plan, report)
+            show_message(f"{self._session.path} has been edited since it was read; planning again")
         raise PiclusterError(f"{self._session.path} keeps changing; run this again when you have finished editing")
 
-    def _tell_doubts(self) -> None:
+    def _show_warnings(self) -> None:
         """Print each warning once, before anything is done."""
         path = self._session.path
         for mistake in (*doubtful_places(path), *warnings_of(read_document(path).text, str(path))):
             if mistake not in self._doubts:
                 self._doubts.add(mistake)
-                tell(str(mistake))
+                show_message(str(mistake))
 
     def conclude(self, plan: Plan, report: Report) -> int:
         """Print the result; returns the exit code."""
@@ -232,7 +257,7 @@ class UpRun:
         if self._arguments.json:
             print(json.dumps({"plan": plan.as_json(), "report": report.as_json()}, indent=2))
         elif not plan.refusals:
-            show_lines(*telling.lines(replace(report, nodes=tuple(map(self._once, report.nodes)))), *self._hints(report))
+            show_lines(*report_text.lines(replace(report, nodes=tuple(map(self._once, report.nodes)))), *self._hints(report))
         return report.exit_code
 
     def _once(self, node: NodeReport) -> NodeReport:
@@ -240,13 +265,15 @@ class UpRun:
         return replace(node, text="see above") if (node.node, node.text) in self._problems and node.text else node
 
     def _apply(self, up: Up, survey: Survey) -> Report:
-        return up.apply(survey, with_reboots=self._arguments.reboot)
+        """The report's time leaves out how long the user has read the plan."""
+        began_s = self._session.pool.working_s() - max(survey.took_s.values(), default=0.0)
+        report = up.apply(survey, with_reboots=self._arguments.reboot)
+        return replace(report, took_s=self._session.pool.working_s() - began_s)
 
     def _hints(self, report: Report) -> list[str]:
         names = names_to_enter(read(self._session.path)[0]) if report.exit_code == 0 and report.changed else []
-        entered = ["  enter these names in your router, or let the Pis answer them: picluster services add dns"] * bool(
-            names
-        )
+        advice = "  enter these names in your router, or let the Pis answer them: picluster services add dns"
+        entered = [advice] if names else []
         return [*entered, *(f"    {name}" for name in names), *hints(report, self._session.path, self._arguments.limit)]
 
     def _up(self, inventory: Inventory, content: bytes) -> Up:
@@ -263,8 +290,13 @@ class UpRun:
         given = vars(self._arguments)  # other verbs lack these options
         if given.get("no_undo"):
             return None
-        rollout, rehearses = Rollout(self._session.pool, inventory, who(), time.sleep), not given.get("no_rehearsal")
+        rollout = Rollout(self._session.pool, inventory, who(), time.sleep, self._confirmed)
+        rehearses = not given.get("no_rehearsal")
         return PlanUpdates(rollout, inventory, content.decode(), new_update_id(), who(), rehearses, self._images.return_to)
+
+    def _confirmed(self, question: str) -> bool:
+        self._session.watcher.leave()
+        return confirmed(question, self._arguments)
 
     def _material(self, inventory: Inventory, content: bytes) -> Material:
         secrets = self._session.secrets
@@ -294,18 +326,28 @@ class UpRun:
     def _software(self, facts: Mapping[str, Facts]) -> Mapping[str, tuple[Blob, ...]]:
         return wheels_for(facts, self._arguments.wheels, self._say)
 
+    def _snapshot(self) -> ClusterSnapshot:
+        """Asking draws the nodes' progress again, which would hide the next question."""
+        try:
+            return Cluster(self._session.pool, self._session.inventory).snapshot()
+        finally:
+            self._session.watcher.leave()
+
     def _say(self, text: str) -> None:
         if not self._arguments.json:
             self._session.watcher.leave()
-            tell(text)
+            show_message(text)
 
     def _agreed(self, survey: Survey) -> bool:
         """Whether the user agrees; without changes there is no question."""
         well = [node for node in survey.plan.nodes if not node.problem]
         changed = listed([node.node for node in well if node.steps])
         rebooted = listed([node.node for node in well if node.reboot and self._arguments.reboot])
-        deeds = [f"apply this to {changed}"] * bool(changed) + [f"reboot {rebooted} one after the other"] * bool(rebooted)
-        if deeds and not confirmed(f"{' and '.join(deeds).capitalize()}?", self._arguments):
+        actions = [f"apply this to {changed}"] if changed else []
+        actions += [f"reboot {rebooted} one after the other"] if rebooted else []
+        if (back := " and ".join(survey.plan.going_back)) and not confirmed(f"Take {back} back?", self._arguments):
+            return False
+        if actions and not confirmed(f"{' and '.join(actions).capitalize()}?", self._arguments):
             return False
         names = [node.node for node in well if node.reboot and self._arguments.reboot]
         return not names or own_agreed(self._session.inventory, names, self._arguments, "reboot")
@@ -315,6 +357,13 @@ class UpRun:
             print(json.dumps({"plan": plan.as_json()}, indent=2))
         stuck = sum(bool(node.problem) for node in plan.nodes)
         return 0 if not stuck else 2 if stuck == len(plan.nodes) else 1
+
+
+def _with_new_archive(up: Up, report: Report) -> Report:
+    """After an undone update. With the archive from before, a recovery would install the image that has failed."""
+    failures = up.write_only((node.node for node in report.nodes if node not in report.failed), (CLUSTER_FILES, PAPER_FILES))
+    stale = (f"backups of {name} name the failed image until the next picluster up: {why}" for name, why in failures.items())
+    return replace(report, troubles=(*report.troubles, *stale))
 
 
 def volume_key(secrets: Secrets, inventory: Inventory) -> bytes:
@@ -347,7 +396,7 @@ def reach(floating: FloatingAddress, port: int) -> bool:
 
 
 def hints(report: Report, path: Path, limit: Sequence[str] = ()) -> list[str]:
-    """The next commands, after a run with this `--limit`. A command that has just failed on all of its nodes is none."""
+    """The next commands, after a run with this `--limit`. A command that has just failed is none by itself."""
     commands, failed = [], [node.node for node in report.failed]
     if report.is_unfinished:
         commands.append(f"correct the cause above, then: picluster up {path}")
@@ -355,7 +404,7 @@ def hints(report: Report, path: Path, limit: Sequence[str] = ()) -> list[str]:
         again = f" --limit {','.join(failed)}" if limit else ""
         commands.append(f"correct the cause above, then: picluster up {path}{again}")
     elif failed:
-        commands.append(f"picluster up {path} --limit {','.join(failed)}")
+        commands.append(f"correct the cause above, then: picluster up {path} --limit {','.join(failed)}")
     if any(node.awaits_reboot for node in report.nodes):
         commands.append(f"picluster up {path} --reboot")
     if report.troubles:

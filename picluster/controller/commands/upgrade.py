@@ -15,12 +15,12 @@ import argparse
 from contextlib import nullcontext
 from pathlib import Path
 
+from picluster.agent.clients.cluster import Cluster
 from picluster.controller.commands.up import UpRun, add_allow_downgrade, read
 from picluster.controller.plan.report import Report
 from picluster.controller.plan.up import Survey, Up
 from picluster.controller.plan.upgrade import Upgrade
 from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
-from picluster.power.rolling import Rolling
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import add_yes, alone, session
 
@@ -52,7 +52,7 @@ class OneByOne(UpRun):
 
     def _apply(self, up: Up, survey: Survey) -> Report:
         inventory = read(self._session.path)[0]
-        return Upgrade(inventory, up, Rolling(self._session.pool, inventory)).apply(survey)
+        return Upgrade(inventory, up, Cluster(self._session.pool, inventory)).apply(survey)
 
     def _hints(self, report: Report) -> list[str]:
         return [line.replace("picluster up", "picluster upgrade") for line in super()._hints(report)]

@@ -1,10 +1,5 @@
 """List, add or remove the phones and laptops that may connect to your home's VPN.
 
-    picluster vpn                                list the devices
-    picluster vpn add phone                      add one, and show a QR code for the WireGuard app
-    picluster vpn add laptop --to home.conf      write its configuration to a file instead
-    picluster vpn remove phone                   remove one, which ends its connection
-
 First run `picluster services add wireguard`. Both changes run `picluster up`. A device's key is shown once, and is not
 stored. See docs/guides/vpn.md.
 
@@ -19,7 +14,8 @@ import sys
 from contextlib import nullcontext, redirect_stdout
 from pathlib import Path
 
-from picluster.core.console.dialogue import show_lines, tell
+from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.console.parts import Part
 from picluster.core.console.qr_code import show_qr_code
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import plain
@@ -41,11 +37,18 @@ from picluster.sites.vpn.devices import (
 from picluster.sites.vpn.service import CONFIGURATION, TEMPLATE, vpn_service
 
 PRIVATE = 0o600
+VERB_PARTS = {
+    "": Part("", "list the devices", "--to --yes --json"),
+    "add": Part("DEVICE", "add a device, such as phone, and show a QR code for the WireGuard app", "--to --yes --json"),
+    "remove": Part(
+        "DEVICE", "remove a device, which ends its connection", "--yes --json", details="No effect here:\n  --to"
+    ),
+}
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("do", nargs="?", choices=("add", "remove"), help="what to do (default: list the devices)")
-    parser.add_argument("device", nargs="?", metavar="DEVICE", help="a name, such as phone")
+    parser.add_argument("do", nargs="?", choices=[name for name in VERB_PARTS if name], metavar="PART")
+    parser.add_argument("device", nargs="?", metavar="DEVICE")
     add_inventory_option(parser)
     parser.add_argument("--to", type=Path, metavar="FILE", help="add: write the device's configuration to this new file")
     parser.add_argument("-y", "--yes", action="store_true", help="apply the plan without asking")
@@ -115,9 +118,9 @@ def add(path: Path, inventory: Inventory, file: Path, server: str, arguments: ar
         show_qr_code(text)
         show_lines(f"Scan this with the WireGuard app on {device.name}. Show it to nobody else: it is a key to your home.")
     if not setting(text, "DNS"):
-        tell(f"{device.name} keeps its own DNS server, which may not know your sites. See picluster docs vpn")
+        show_message(f"{device.name} keeps its own DNS server, which may not know your sites. See picluster docs vpn")
     if code:
-        tell(f"{device.name} may not be able to connect until `picluster up` succeeds")
+        show_message(f"{device.name} may not be able to connect until `picluster up` succeeds")
     return code
 
 
@@ -131,7 +134,7 @@ def remove(path: Path, file: Path, server: str, arguments: argparse.Namespace) -
     elif not code:
         show_lines(f"✓ {name} can no longer connect")
     if code:
-        tell(f"a Pi that did not get the change still lets {name} in. Run `picluster up` until it succeeds")
+        show_message(f"a Pi that did not get the change still lets {name} in. Run `picluster up` until it succeeds")
     return code
 
 
@@ -144,7 +147,7 @@ def apply(path: Path, file: Path, before: str, after: str, arguments: argparse.N
 
     parser = argparse.ArgumentParser()
     up.add_arguments(parser)
-    options, inventory = parser.parse_args(["--yes"] * arguments.yes), read_inventory(path)
+    options, inventory = parser.parse_args(["--yes"] if arguments.yes else []), read_inventory(path)
     with (
         redirect_stdout(sys.stderr) if arguments.json else nullcontext(),
         alone(path, "vpn"),

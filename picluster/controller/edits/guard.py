@@ -13,6 +13,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from picluster.agent.clients.agents import Agents
+from picluster.agent.clients.cluster import Cluster
+from picluster.agent.requests import StartService
 from picluster.controller.edits.findings import listed, stay_stopped
 from picluster.controller.edits.holdings import Holdings, Journal, Situation, read_holdings, runners
 from picluster.controller.edits.verdict import Verdict, is_edited, judge, paths_to_look_at
@@ -20,15 +23,16 @@ from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.serialization import plain
 from picluster.core.model.services import Run
 from picluster.errors import ControlError, PiclusterError, ProvisionError
+from picluster.power.last_copies import await_copies, stop_running
 from picluster.provision.nodes.node_client import WORDLESS, refuse
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
-from picluster.services.control import Cluster, Remote, change
+from picluster.services.control import change
 
 __all__ = ["EditGuard"]
 
-LOOK_S = 300.0
+ANSWER_S = 300.0
 """Large directories are measured."""
 PARTS = frozenset({"agent", "services"})
 """The parts of a plan that bring the inventory and the services."""
@@ -47,7 +51,7 @@ class EditGuard:
     asks_others: bool = True
     """Whether nodes outside of the plan are asked what they have."""
     pause: Callable[[float], None] = time.sleep
-    cluster: Callable[[NodePool, Sequence[Node]], Cluster] = Remote
+    cluster: Callable[[NodePool, Inventory, Callable[[float], None]], Agents] = Cluster
     verdict: Verdict = field(default_factory=Verdict)
     _now: Situation | None = None
     _stopped: tuple[str, ...] = ()
@@ -58,20 +62,22 @@ class EditGuard:
         if only and not PARTS & {*only}:
             return plan
         seen, failures = self._look(answered)
-        nodes = tuple(NodePlan(one.node, problem=failures[one.node]) if one.node in failures else one for one in plan.nodes)
+        nodes = tuple(
+            NodePlan(node.node, problem=failures[node.node]) if node.node in failures else node for node in plan.nodes
+        )
         if any(is_edited(self.inventory, has) for has in seen.values()):
-            others = {*self.inventory.node_names} - {one.node for one in nodes} if self.asks_others else ()
+            others = {*self.inventory.node_names} - {node.node for node in nodes} if self.asks_others else ()
             seen |= self._look(others)[0]
             seen = self._look(seen, paths_to_look_at(self.inventory, seen))[0]
         changeable = frozenset(
-            one.node for one in nodes if not one.problem and one.node in seen and {*(only or PARTS)} >= PARTS
+            node.node for node in nodes if not node.problem and node.node in seen and {*(only or PARTS)} >= PARTS
         )
-        unable = {(one.node, service): why for one in nodes for service, why in one.unable}
+        unable = {(node.node, service): why for node in nodes for service, why in node.unable}
         self._now = Situation(self.inventory, seen, changeable, unable)
         self.verdict = judge(self._now)
         if not self.verdict.refusals:
             return Plan(nodes, self.verdict.notices)
-        return Plan(tuple(NodePlan(one.node, problem=one.problem or REFUSED) for one in nodes), (), self.verdict.refusals)
+        return Plan(tuple(NodePlan(node.node, problem=node.problem or REFUSED) for node in nodes), (), self.verdict.refusals)
 
     def begin(self) -> bool:
         """Stop the services and move their data; returns whether any node was changed by that. Raises ProvisionError."""
@@ -83,11 +89,12 @@ class EditGuard:
         if verdict.removed or verdict.returned:
             volumes = {volume.name: plain(volume) for volume in verdict.removed}
             self._step("remember", sorted(now.changeable), lambda _node: {"volumes": volumes, "forget": verdict.returned})
+        self._stopped = tuple(name for has in now.seen.values() if has.journal for name in has.journal.stopped)
+        if verdict.nodes and not verdict.resumes:
+            self._prepare(now)
+        self._close_removed_volumes(now)
         if not verdict.nodes:
             return False
-        self._stopped = tuple(name for has in now.seen.values() if has.journal for name in has.journal.stopped)
-        if not verdict.resumes:
-            self._prepare(now)
         if verdict.carries:
             names = [volume.name for carry in verdict.carries for volume in (carry.home.volume, carry.to)]
             try:
@@ -109,29 +116,43 @@ class EditGuard:
             self._release(is_applied=True)
         except PiclusterError as error:
             return (f"{error}\n{self._unfinished()}",)
+        self._start_new_services(ready)
         return ()
 
+    def _close_removed_volumes(self, now: Situation) -> None:
+        """A replicator forgets a volume with the new inventory. Then it would stay mounted, without a last copy."""
+        closing = {volume.name: volume for volume in self.verdict.removed if volume.is_copied}
+        if not closing:
+            return
+        users = [service for service in now.services() if any(volume.name in closing for volume in service.volumes)]
+        with suppress(ControlError):  # in maintenance the agents stop nothing
+            stop_running(self._agents(now.seen), now.changeable, users, [])
+            homes = {node for name in closing for node, volume in now.versions(name) if node in volume.nodes}
+            await_copies(self.pool, self._nodes(homes & now.changeable), closing.values())
+
     def _start_new_services(self, ready: Collection[str]) -> None:
-        """The agents may remember that a service of this name was stopped, such as for its renaming."""
-        known = [{one.name for one in inventory.services} for _, inventory in self._now.installed()] if self._now else []
-        if new := {one.name for one in self.inventory.services if known and one.name not in set.union(*known)}:
+        """The agents may remember that a service of this name was stopped, for its renaming or removal."""
+        known = (
+            [{service.name for service in inventory.services} for _, inventory in self._now.installed()] if self._now else []
+        )
+        if new := {service.name for service in self.inventory.services if known and service.name not in set.union(*known)}:
             with suppress(ControlError):  # the report says that it does not run
-                agents = self.cluster(self.pool, self._nodes(ready))
+                agents = self._agents(ready)
                 for view in (view for view in agents.snapshot().services if view.stopped and view.name in new):
-                    agents.ask(None, {"do": "start-service", "service": view.name})
+                    agents.ask(None, StartService(view.name))
 
     def _prepare(self, now: Situation) -> None:
         """All that can be undone."""
         verdict, is_first = self.verdict, not any(has.journal for has in now.seen.values())
-        services = [one for one in (*now.services(), *self.inventory.services) if one.name in verdict.stops]
+        services = [service for service in (*now.services(), *self.inventory.services) if service.name in verdict.stops]
         try:
-            by_hand = self._by_hand() & {one.name for one in now.services()}
+            by_hand = self._by_hand() & {service.name for service in now.services()}
             self._stopped = tuple(name for name in verdict.stops if name in self._stopped or name not in by_hand)
             # The journal comes first, so that the next run knows what to start if this one is interrupted.
             edit = plain(Journal(verdict.nodes, self._stopped, verdict.carries))
             self._step("hold", verdict.nodes, lambda _node: {"units": [], "edit": edit})
             self._order("stop", verdict.stops[::-1])
-            self._step("hold", verdict.nodes, lambda _node: {"units": [one.unit for one in services], "edit": edit})
+            self._step("hold", verdict.nodes, lambda _node: {"units": [service.unit for service in services], "edit": edit})
             self._check(now)
             if verdict.carries:
                 self._step("copy", verdict.nodes, self._copies)
@@ -154,35 +175,41 @@ class EditGuard:
     def _release(self, *, is_applied: bool) -> None:
         now = self._now
         assert now is not None
-        everywhere = [one for one in self.inventory.services if one.run is Run.EVERYWHERE and one.name in self._stopped]
+        everywhere = [
+            service for service in self.inventory.services if service.run is Run.EVERYWHERE and service.name in self._stopped
+        ]
 
         def units(node: str) -> dict[str, object]:
-            here = (one for one in everywhere if node in runners(self.inventory, one) and (node, one.name) not in now.unable)
-            return {"enable": [one.unit for one in here if is_applied]}
+            here = (
+                service
+                for service in everywhere
+                if node in runners(self.inventory, service) and (node, service.name) not in now.unable
+            )
+            return {"enable": [service.unit for service in here if is_applied]}
 
         self._step("release", self.verdict.nodes, units)
         self._order("start", self._stopped)
 
     def _by_hand(self) -> set[str]:
         with suppress(ControlError):  # without an agent nothing runs
-            return {view.name for view in self._agents().snapshot().services if view.stopped}
+            return {view.name for view in self._agents(self.verdict.nodes).snapshot().services if view.stopped}
         return set()
 
-    def _order(self, deed: str, names: Sequence[str]) -> None:
+    def _order(self, action: str, names: Sequence[str]) -> None:
         """Through the agents, so that they do not take it for a failure. Raises ControlError if they refuse."""
+        agents = self._agents(self.verdict.nodes)
         try:
-            agents = self._agents()
+            known = {view.name for view in agents.snapshot().services}
         except ControlError:
             return
-        known = {view.name for view in agents.snapshot().services}
         for name in (name for name in names if name in known):
-            if deed == "start":  # one may wait for another
-                agents.ask(None, {"do": "start-service", "service": name})
+            if action == "start":  # one may wait for another
+                agents.ask(None, StartService(name))
         for name in (name for name in names if name in known):
-            change(agents, deed, name, self.pause)
+            change(agents, action, name)
 
-    def _agents(self) -> Cluster:
-        return self.cluster(self.pool, self._nodes(self.verdict.nodes))
+    def _agents(self, names: Collection[str]) -> Agents:
+        return self.cluster(self.pool, replace(self.inventory, nodes=tuple(self._nodes(names))), self.pause)
 
     def _unfinished(self) -> str:
         waiting = stay_stopped(self.verdict.stops) if self.verdict.stops else "the edit is not complete"
@@ -209,7 +236,7 @@ class EditGuard:
                 raise ProvisionError(WORDLESS)
             return read_holdings(answers[-1])
 
-        outcomes = self.pool.each(self._nodes(names), task, LOOK_S, quietly=True)
+        outcomes = self.pool.each(self._nodes(names), task, ANSWER_S, quietly=True)
         seen = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
         return seen, {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}
 
@@ -217,7 +244,7 @@ class EditGuard:
         def task(node: Node, shell: Shell) -> None:
             _ask(shell, {"do": "edit", "who": self.who, "step": step, **more(node.name)})
 
-        outcomes = self.pool.each(self._nodes(names), task, math.inf, "moving data" * (step == "copy"), quietly=True)
+        outcomes = self.pool.each(self._nodes(names), task, math.inf, "moving data" if step == "copy" else "", quietly=True)
         if failures := [f"{name}: {outcome.failure}" for name, outcome in outcomes.items() if not outcome.ok]:
             raise ProvisionError("\n".join(failures))
 

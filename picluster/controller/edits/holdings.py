@@ -19,6 +19,7 @@ from picluster.volumes.rules.record import Record, read_record
 __all__ = [
     "KINDS",
     "Carry",
+    "Copy",
     "Holdings",
     "Home",
     "Journal",
@@ -66,6 +67,15 @@ class Journal:
 
 
 @dataclass(frozen=True, slots=True)
+class Copy:
+    """The newest data that a node has of a volume with snapshots."""
+
+    snapshot: str
+    """Empty if a service has used it, and none was taken."""
+    age_s: float
+
+
+@dataclass(frozen=True, slots=True)
 class Holdings:
     """Of one node."""
 
@@ -86,6 +96,7 @@ class Holdings:
     """How far that edit is here: `held`, `switching` or `switched`."""
     made: tuple[str, ...] = ()
     """Directories that have nothing but a copy made for that edit."""
+    copies: Mapping[str, Copy] = field(default_factory=dict)
 
     def kinds(self, name: str) -> tuple[str, ...]:
         return tuple(kind for kind in KINDS if f"{name}.{kind}" in self.files)
@@ -100,7 +111,7 @@ def read_holdings(answer: Mapping[str, Any]) -> Holdings:
     return Holdings(
         read_installed(answer["inventory"]),
         answer["files"],
-        {name: read_record(one) for name, one in records if isinstance(one, list)},
+        {name: read_record(stored) for name, stored in records if isinstance(stored, list)},
         {name: rebuilt(Volume, words) for name, words in answer["left"].items()},
         tuple(answer["mounts"]),
         answer["filled"],
@@ -108,6 +119,7 @@ def read_holdings(answer: Mapping[str, Any]) -> Holdings:
         rebuilt(Journal, journal["edit"]) if journal else None,
         journal.get("stage", ""),
         tuple(journal.get("made", ())),
+        {name: Copy(**copy) for name, copy in answer.get("copies", {}).items()},
     )
 
 

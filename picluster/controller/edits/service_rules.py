@@ -61,7 +61,11 @@ def judge_services(now: Situation, successors: Mapping[Service, Service]) -> Ite
 def _other_lease(now: Situation, old: Service, new: Service | None, nodes: tuple[str, ...]) -> Iterator[Finding]:
     """Only one lease prevents two copies, and each node takes the lease that its own inventory names."""
     names = {volume.name for volume in old.volumes}
-    heirs = [one for one in now.asked.services if one is new or any(v.name in names and v.is_copied for v in one.volumes)]
+    heirs = [
+        service
+        for service in now.asked.services
+        if service is new or any(v.name in names and v.is_copied for v in service.volumes)
+    ]
     for heir in heirs:
         is_replaced = heir.name == old.name and heir.unit != old.unit and bool(names)
         if is_replaced or (Run.ONCE in (old.run, heir.run) and (heir.address, heir.run) != (old.address, old.run)):
@@ -95,7 +99,7 @@ def _folders(now: Situation, old: Service, new: Service) -> Iterator[Finding]:
             continue
         other = targets.get(mount.target)
         new_volume, new_folder = _folder(new, other) if other else ("", "")
-        place = next((f"{one.path}{new_folder}" for one in old.volumes if one.name == new_volume), "")
+        place = next((f"{volume.path}{new_folder}" for volume in old.volumes if volume.name == new_volume), "")
         if volume and volume == new_volume and not any(has.has_data(place) for has in now.seen.values()):
             reason = f"{new.name} would find an empty folder at {mount.target}, while its data is in {mount.source}"
             way = f"Keep the folder, or first copy it on the Pi that runs {old.name}: sudo cp -a {mount.source} {place}"
@@ -129,7 +133,7 @@ def _runnable(now: Situation, old: Service, new: Service, before: tuple[str, ...
         if not is_edited or not now.seen:
             return
     else:
-        for other in (one for one in together if not all(_lack(now, one, node) for node in runners(now.asked, one))):
+        for other in (other for other in together if not all(_lack(now, other, node) for node in runners(now.asked, other))):
             lacks = {
                 node: why or ((found := _lack(now, other, node)) and f"for {other.name}, {found}")
                 for node, why in lacks.items()
@@ -148,7 +152,7 @@ def _lack(now: Situation, service: Service, node: str) -> str:
         return why
     if node not in now.seen:
         return "it does not answer"
-    hardware = {(one.devices, one.memory_mb) for one in now.services() if one.name == service.name} or {((), 0)}
+    hardware = {(other.devices, other.memory_mb) for other in now.services() if other.name == service.name} or {((), 0)}
     is_unknown = node not in now.changeable and (service.devices, service.memory_mb) not in hardware
     return "it is left out of this run" if is_unknown else ""
 

@@ -38,23 +38,23 @@ def judge(now: Situation) -> Verdict:
     found = list(_finish(now, half_done) if half_done else _rules(now))
     for journal in journals:
         found += [Needs("", "finishing the interrupted edit", journal.nodes), *map(Stop, journal.stopped)]
-    needs = [one for one in found if isinstance(one, Needs)]
-    refusals = [one for one in found if isinstance(one, Refusal)] or list(_missing(now, needs))
+    needs = [finding for finding in found if isinstance(finding, Needs)]
+    refusals = [finding for finding in found if isinstance(finding, Refusal)] or list(_missing(now, needs))
     if refusals:
         return Verdict(tuple(dict.fromkeys(refusals)))
-    stops = tuple(dict.fromkeys(one.service for one in found if isinstance(one, Stop)))
-    notices = [one.text for one in found if isinstance(one, Notice)]
+    stops = tuple(dict.fromkeys(finding.service for finding in found if isinstance(finding, Stop)))
+    notices = [finding.text for finding in found if isinstance(finding, Notice)]
     if running := [service.name for service in now.services() if service.name in stops]:
         notices.insert(0, f"{stay_stopped(running)} until all nodes have this edit, which has no trial")
     nodes = {node for need in needs for node in need.nodes}
-    nodes |= {node for one in now.asked.services if one.name in stops for node in runners(now.asked, one)}
-    carries = tuple(dict.fromkeys(one for one in found if isinstance(one, Carry)))
+    nodes |= {node for service in now.asked.services if service.name in stops for node in runners(now.asked, service)}
+    carries = tuple(dict.fromkeys(finding for finding in found if isinstance(finding, Carry)))
     return Verdict(
         notices=tuple(dict.fromkeys(notices)),
         stops=stops,
         nodes=tuple(node for node in now.asked.node_names if node in nodes & now.changeable and (stops or journals)),
         carries=carries,
-        removed=tuple(one.volume for one in found if isinstance(one, Removed)),
+        removed=tuple(finding.volume for finding in found if isinstance(finding, Removed)),
         returned=tuple({name: None for has in now.seen.values() for name in has.left if now.versions(name)}),
         resumes=half_done is not None,
     )
@@ -122,19 +122,19 @@ def needs_up(installed: Inventory, asked: Inventory) -> str:
 def _layout(inventory: Inventory) -> object:
     services = {
         (
-            one.name,
-            one.unit,
-            one.run,
-            one.address,
-            one.devices,
-            one.memory_mb,
-            one.volumes,
-            one.ports,
-            runners(inventory, one),
+            service.name,
+            service.unit,
+            service.run,
+            service.address,
+            service.devices,
+            service.memory_mb,
+            service.volumes,
+            service.ports,
+            runners(inventory, service),
         )
-        for one in inventory.services
+        for service in inventory.services
     }
-    return services, {one.container.mounts for one in inventory.services if one.container}, inventory.backup
+    return services, {service.container.mounts for service in inventory.services if service.container}, inventory.backup
 
 
 def paths_to_look_at(asked: Inventory, seen: Mapping[str, Holdings]) -> tuple[str, ...]:
@@ -146,9 +146,14 @@ def paths_to_look_at(asked: Inventory, seen: Mapping[str, Holdings]) -> tuple[st
     paths = {path for volume in edited for path in (volume.path, f"{COPIES}/{volume.name}/live")}
     names = [{service.name for service in inventory.services} for inventory in inventories]
     paths |= {f"{LOCAL_DATA}/{name}" for name in set.union(*names) - names[0]}
-    sources = [{m.source for one in some.services if one.container for m in one.container.mounts} for some in inventories]
+    sources = [
+        {m.source for service in some.services if service.container for m in service.container.mounts}
+        for some in inventories
+    ]
     kept = {volume.name: volume for some in volumes[1:] for volume in some}
     for source in sources[0] - set.intersection(*sources):
-        for volume in (one for one in volumes[0] if one.name in kept and f"{source}/".startswith(f"{one.path}/")):
+        for volume in (
+            volume for volume in volumes[0] if volume.name in kept and f"{source}/".startswith(f"{volume.path}/")
+        ):
             paths.add(kept[volume.name].path + source.removeprefix(volume.path))
     return tuple(sorted(paths))

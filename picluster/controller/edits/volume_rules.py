@@ -44,6 +44,9 @@ def judge_volumes(now: Situation, successors: Mapping[Service, Service]) -> Iter
             yield from _from_copies(now, home, volume) if home.kind else _from_directory(now, home, volume)
     for name, home in gone.items():
         yield Removed(home.volume)
+        for old, new in successors.items():  # only the replicator with the old inventory can close it
+            if any(volume.name == name and volume.is_copied for volume in old.volumes):
+                yield from (Stop(old.name), Stop(new.name))
         if home.nodes:
             yield Notice(f"the volume {name} is no longer used or backed up. Its data stays in {_places(home)}")
 
@@ -63,13 +66,17 @@ def _earlier_names(
     for old, new in successors.items():
         if volume not in new.volumes:
             continue
-        lost = [one for one in old.volumes if one.name in gone and one.path not in {other.path for other in new.volumes}]
+        lost = [
+            volume
+            for volume in old.volumes
+            if volume.name in gone and volume.path not in {other.path for other in new.volumes}
+        ]
         if old.container and new.container:
-            found += [one.name for one in lost if _targets(old, one) & _targets(new, volume)]
+            found += [former.name for former in lost if _targets(old, former) & _targets(new, volume)]
         elif lost:
-            rivals = [one.name for one in new.volumes if one != volume and homes[one.name] is None]
-            taken = {one.path for one in old.volumes}
-            found += [one.name for one in lost] + [name for name in rivals if _path_of(new, name) not in taken]
+            rivals = [other.name for other in new.volumes if other != volume and homes[other.name] is None]
+            taken = {volume.path for volume in old.volumes}
+            found += [former.name for former in lost] + [name for name in rivals if _path_of(new, name) not in taken]
     return list(dict.fromkeys(found))
 
 
@@ -91,7 +98,9 @@ def _foreign_mounts(now: Situation, volume: Volume, home: Home | None) -> Iterat
             way = f"To use that disk, delete keep and name only {node} in nodes. For copies, write another path"
             if home is None:
                 way += f", and first copy the files there on {node}: sudo cp -a {volume.path}/. NEW-PATH"
-            yield Refusal(Code.MOUNT_POINT, volume.name, reason, way + ": the data comes along" * (home is not None))
+            yield Refusal(
+                Code.MOUNT_POINT, volume.name, reason, way + (": the data comes along" if home is not None else "")
+            )
             return
 
 
@@ -137,7 +146,7 @@ def _from_directory(now: Situation, home: Home, volume: Volume) -> Iterator[Find
         if node not in volume.nodes:
             way += ", and set keep; after picluster up, move the service and then drop that node"
         reason = f"the data of {was.name} is in {was.path} on {listed(home.nodes)}, and would stay behind"
-        yield Refusal(Code.DATA_ELSEWHERE, volume.name, reason, way + f". {START_EMPTY}" * (node not in now.seen))
+        yield Refusal(Code.DATA_ELSEWHERE, volume.name, reason, way + (f". {START_EMPTY}" if node not in now.seen else ""))
         return
     if others := [node for node in home.nodes if node not in keepers]:
         yield Notice(f"what {was.name} has in {was.path} on {listed(others)} is no longer used, and stays there")
@@ -178,8 +187,8 @@ def _from_copies(now: Situation, home: Home, volume: Volume) -> Iterator[Finding
         else:
             yield from _carried(now, Carry(home, volume, (source,)))
         return
-    able = [node for node in volume.nodes if all(node in runners(now.asked, one) for one in _new_users(now, volume))]
-    could = all(source in nodes for one, nodes in now.services().items() if was in one.volumes)
+    able = [node for node in volume.nodes if all(node in runners(now.asked, user) for user in _new_users(now, volume))]
+    could = all(source in nodes for service, nodes in now.services().items() if was in service.volumes)
     if leaves_disk:
         others = tuple(node for node in able if node != source and volume.disk_on(node) == was.disk_on(node))
         yield _elsewhere(now, home, volume, others, f"Keep the disk {was.disk_on(source)} of {source}")
@@ -234,7 +243,7 @@ def _elsewhere(now: Situation, home: Home, volume: Volume, heirs: tuple[str, ...
         way = f"Switch {source} on. If it is lost for good, first run {move}, and on {heir}: {accept}"
     reason = f"the newest data of {was.name} is on {source}, and would stay behind"
     return Refusal(
-        Code.DATA_ELSEWHERE, volume.name, reason, way + f". {START_EMPTY}" * (source not in now.seen and not heir)
+        Code.DATA_ELSEWHERE, volume.name, reason, way + (f". {START_EMPTY}" if source not in now.seen and not heir else "")
     )
 
 
@@ -254,7 +263,9 @@ def _carried(now: Situation, carry: Carry) -> Iterator[Finding]:
             yield from _fits(volume, node, data)
             yield from _path_in_use(now, carry, node)
         file = volume.size_mb * MEGABYTE * (node in volume.nodes and not volume.disk_on(node))
-        free = min(has.free.get(path, 0) for path in (COPIES,) * bool(file) + (volume.path,) * bool(data) or (COPIES,))
+        free = min(
+            has.free.get(path, 0) for path in ((COPIES,) if file else ()) + ((volume.path,) if data else ()) or (COPIES,)
+        )
         if data + file and data + file + SPARE_BYTES > free:
             reason = (
                 f"moving the data of {was.name} needs {size(data + file + SPARE_BYTES)} on {node}, which has {size(free)}"
@@ -263,7 +274,7 @@ def _carried(now: Situation, carry: Carry) -> Iterator[Finding]:
     yield carry
     if carry.copiers:
         old = f"{SET_ASIDE} on {listed(was.nodes)}" if home.kind else f"{was.path} on {listed(carry.copiers)}"
-        old += ", or _set-aside on their disks" * bool(was.disks)
+        old += ", or _set-aside on their disks" if was.disks else ""
         new = f"the new volume {volume.name}" if volume.is_copied else volume.path
         yield Notice(f"the data of {was.name} is copied to {new}. The old files stay in {old} until you delete them")
 

@@ -72,7 +72,7 @@ class NodePlanner:
 
     def prepare(self, facts: Mapping[str, Facts]) -> None:
         self._facts |= facts
-        missing = {name: one for name, one in facts.items() if name not in self._wheels}
+        missing = {name: node_facts for name, node_facts in facts.items() if name not in self._wheels}
         if missing:
             self._wheels |= self._software(missing)
             self._images |= self._find(missing)

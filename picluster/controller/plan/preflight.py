@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from picluster.agent.install.agent import configuration
 from picluster.core.model.readable_sizes import size
 from picluster.core.units import MEGABYTE
+from picluster.inventory.apps import apps_of
 from picluster.provision.facts import AgentFact
 from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
@@ -59,7 +60,9 @@ def _too_full_for_volumes(context: NodeContext, other_bytes: int) -> str:
     if sum(missing.values()) <= left:
         return ""
     room = f"only {size(left)} of the {size(free)} that are free can be spared"
-    mend = f"Lower size_mb in [volumes.{max(missing, key=missing.__getitem__)}], add a disk there (disks), or free space"
+    largest = max(missing, key=missing.__getitem__)
+    keys = (f"size in [apps.{app.name}]" for app in apps_of(context.inventory).values() if app.volume == largest)
+    mend = f"Lower {next(keys, f'size_mb in [volumes.{largest}]')}, add a disk there (disks), or free space"
     return f"volumes need {volume_space.spelled(missing)} on its card, but {room}. {mend}"
 
 

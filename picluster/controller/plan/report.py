@@ -115,12 +115,12 @@ def _columns(nodes: Sequence[NodeReport]) -> tuple[list[str], list[str]]:
     return [node.node for node in nodes], [node.result for node in nodes]
 
 
-def _line(one: NodeReport, names: int, results: int) -> str:
-    sign = "✗" if one.state is State.FAILED else "·" if one.state is State.NOTHING else "✓"
-    first, *rest = one.text.splitlines() or [""]
-    waits = "waits for a reboot" if one.awaits_reboot else ""
+def _line(node: NodeReport, names: int, results: int) -> str:
+    sign = "✗" if node.state is State.FAILED else "·" if node.state is State.NOTHING else "✓"
+    first, *rest = node.text.splitlines() or [""]
+    waits = "waits for a reboot" if node.awaits_reboot else ""
     words = "; ".join(filter(None, (first, waits)))
-    line = f"{sign} {one.node:<{names}}  {one.result:<{results}}  {one.took_s:>6.1f} s  {words}".rstrip()
+    line = f"{sign} {node.node:<{names}}  {node.result:<{results}}  {node.took_s:>6.1f} s  {words}".rstrip()
     return "\n".join([line, *(f"    {more}" for more in rest)])
 
 

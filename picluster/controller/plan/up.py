@@ -18,10 +18,12 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from picluster.agent.clients.agent_client import ask_account, ask_agent, ask_status
-from picluster.agent.clients.health import ClusterHealth, judge, sees_all_well
+from picluster.agent.clients.cluster import AGENTS_S, Cluster
+from picluster.agent.clients.health import ClusterHealth, account_of, sees_all_well
+from picluster.agent.requests import RestartService
 from picluster.controller.cluster.epoch_order import waves
 from picluster.controller.edits.guard import EditGuard
 from picluster.controller.plan.node_planner import Blueprint
@@ -30,17 +32,17 @@ from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.reasons import by_reason
-from picluster.errors import AccessError, PiclusterError, ProvisionError
-from picluster.power.rolling import AGENTS_S, Rolling, reboot
+from picluster.errors import AccessError, ControlError, PiclusterError, ProvisionError
+from picluster.power.reboots import reboot
 from picluster.provision.facts import Facts
-from picluster.provision.nodes.node_client import FACTS_S, Applied, ask_facts, labelled, obey
+from picluster.provision.nodes.node_client import FACTS_S, Applied, apply_steps, ask_facts, labelled
 from picluster.provision.nodes.pool import NodePool, Outcome
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change, NodePlan, Plan
 from picluster.provision.steps import ChangeUnit
 from picluster.services.answering import Silent, last_lines, until_all_answer
-from picluster.services.control import OneAgent, broken, move_address_away, until_back
+from picluster.services.control import broken
 from picluster.services.updates.of_plan import PlanUpdates
 from picluster.services.updates.rollout import Ending
 from picluster.sites.acme.waiting import until_certified
@@ -91,7 +93,7 @@ class Up:
         self._inventory, self._pool, self._blueprint = inventory, pool, blueprint
         self._who, self._reach, self._pause = who, reach, pause
         self._allow_downgrade = allow_downgrade
-        self._rolling = Rolling(pool, inventory, pause, patience_s)
+        self._cluster = Cluster(pool, inventory, pause, patience_s)
         self._began_s = time.monotonic()
 
     # ── survey ──────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -103,17 +105,17 @@ class Up:
 
     def _survey(self, nodes: Sequence[Node], only: tuple[str, ...]) -> Survey:
         outcomes = self._pool.each(nodes, self._ask, FACTS_S, "asking")
-        self._rolling.leave_out(name for name, one in outcomes.items() if isinstance(one.failure, AccessError))
+        self._cluster.leave_out(name for name, outcome in outcomes.items() if isinstance(outcome.failure, AccessError))
         facts = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
         why_not = self._prepare(facts)
-        problems = {**doubles(facts), **{name: str(one.failure) for name, one in outcomes.items() if not one.ok}}
+        problems = {**doubles(facts), **{name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}}
         plans = [self._plan(node, facts.get(node.name), problems.get(node.name, why_not)) for node in nodes]
         plan = Plan(tuple(plans)).only(only) if only else Plan(tuple(plans))
         if not self._allow_downgrade:
             plan = plan.without_downgrades()
         if self._updates is not None:
-            plan = self._updates.with_notes(plan, facts)
-        took_s = {name: one.took_s for name, one in outcomes.items()}
+            plan = self._updates.with_notes(plan)
+        took_s = {name: outcome.took_s for name, outcome in outcomes.items()}
         return Survey(facts, plan, only, took_s)
 
     def _ask(self, node: Node, shell: Shell) -> Facts:
@@ -152,8 +154,8 @@ class Up:
         ready = [name for name, result in results.items() if result.state is not State.FAILED]
         endings = updates.carry_out(ready) if updates else []
         unfinished = self._edits.end(ready) if self._edits else ()
-        touched = [name for name in ready if name in done or (updates and name in updates.nodes)]
-        for name in updates.nodes & {*ready} if updates else ():
+        touched = [name for name in ready if name in done or (updates and name in updates.left_out)]
+        for name in updates.left_out.keys() & ready if updates else ():
             results[name] = _without(results[name], len(self._left_out(name)))
         results |= self._checked(touched, survey, results)
         if with_reboots:
@@ -165,10 +167,21 @@ class Up:
             report = self._with_services(report, survey)
         return _with_endings(report, endings)
 
+    def write_only(self, names: Iterable[str], paths: tuple[str, ...]) -> dict[str, str]:
+        """Bring the files up to date whose paths begin like these, and nothing else. Returns the failures by node."""
+        survey = self._survey([self._node(name) for name in names], ())
+        plans = (
+            replace(plan, changes=tuple(change for change in plan.changes if change.what.startswith(paths)))
+            for plan in survey.plan.nodes
+        )
+        done = self._carry_out(replace(survey, plan=Plan(tuple(plans))))
+        failures = {name: str(outcome.failure) for name, outcome in done.items() if not outcome.ok}
+        return failures | {plan.node: plan.problem for plan in survey.plan.nodes if plan.problem}
+
     def _after_stop(self, survey: Survey) -> Survey:
         """The plan anew. The stopped services get their changes directly, since their old version could not come back."""
         if self._updates is not None and self._edits is not None:
-            others = tuple(one for one in self._inventory.services if one.name not in self._edits.verdict.stops)
+            others = tuple(service for service in self._inventory.services if service.name not in self._edits.verdict.stops)
             self._updates = replace(self._updates, inventory=replace(self._inventory, services=others))
         again = self._survey([self._node(plan.node) for plan in survey.plan.nodes if not plan.problem], survey.only)
         plans = {plan.node: plan for plan in (*survey.plan.nodes, *again.plan.nodes)}
@@ -176,7 +189,7 @@ class Up:
 
     def _left_out(self, node: str) -> set[str]:
         """What the node has not got, since an update was undone."""
-        return {change.what for change in self._updates.left_out(node)} if self._updates else set()
+        return {change.what for change in self._updates.left_out.get(node, ())} if self._updates else set()
 
     def _carry_out(self, survey: Survey) -> dict[str, Outcome[Applied]]:
         """Apply the changes in parallel; those that stop an agent or a service come last, on one node after the other."""
@@ -190,7 +203,7 @@ class Up:
         outcomes: dict[str, Outcome[Applied]] = {}
         agents = {name: facts.agent for name, facts in survey.facts.items()}
         for wave in waves(first, agents, self._inventory.configuration):
-            outcomes |= self._pool.each(wave, self._obeying(at_once, survey), STEPS_S, "applying")
+            outcomes |= self._pool.each(wave, self._applying(at_once, survey), STEPS_S, "applying")
         well = [name for name, changes in later.items() if changes and (name not in outcomes or outcomes[name].ok)]
         return outcomes | self._roll(survey, {name: later[name] for name in well}, outcomes)
 
@@ -203,38 +216,35 @@ class Up:
         if why_not := self._spoiled(survey, changes):
             error = ProvisionError(f"left as it was: {why_not}")
             rolling = [name for name, some in changes.items() if any(change.rolls for change in some)]
-            outcomes = {name: self._rolling.refusal(self._node(name), error) for name in rolling}
+            outcomes = {name: self._cluster.refusal(self._node(name), error) for name in rolling}
         nodes = [self._node(name) for name in changes if name not in outcomes]
         if nodes:
             awake = [name for name, some in changes.items() if not any(map(_stops_the_agent, some))]
-            task = self._waiting_for_services(changes, self._obeying(changes, survey))
-            rolled = self._rolling.one_by_one(nodes, task, STEPS_S, "restarting", awake)
+            task = self._waiting_for_services(changes, self._applying(changes, survey))
+            rolled = self._cluster.one_by_one(nodes, task, STEPS_S, "restarting", awake)
             outcomes |= {name: _added(before.get(name), outcome) for name, outcome in rolled.items()}
         return outcomes
 
-    def _obeying(self, changes: Mapping[str, Sequence[Change]], survey: Survey) -> Callable[[Node, Shell], Applied]:
+    def _applying(self, changes: Mapping[str, Sequence[Change]], survey: Survey) -> Callable[[Node, Shell], Applied]:
         def task(node: Node, shell: Shell) -> Applied:
             there = survey.facts[node.name].blobs
-            return obey(shell, node.name, labelled(changes[node.name]), there, self._who, self._pool.prompts.tell)
+            return apply_steps(shell, node.name, labelled(changes[node.name]), there, self._who, self._pool.prompts.emit)
 
         return task
 
     def _waiting_for_services(
-        self, changes: Mapping[str, Sequence[Change]], obey_there: Callable[[Node, Shell], Applied]
+        self, changes: Mapping[str, Sequence[Change]], apply_there: Callable[[Node, Shell], Applied]
     ) -> Callable[[Node, Shell], Applied]:
         """The same task, which also waits until the changed services are healthy again."""
 
         def task(node: Node, shell: Shell) -> Applied:
             units = {change.rolls for change in changes[node.name]}
             restarted = {change.rolls for change in changes[node.name] if _restarts(change, change.rolls)}
-            for service in (one for one in self._inventory.services if one.unit in restarted and one.address):
-                move_address_away(OneAgent(shell), service.name, node.name, self._pause)
-            applied = obey_there(node, shell)
-            for service in self._inventory.services:
-                if service.unit in units:
-                    self._pool.prompts.tell(Progress(node.name, Kind.STAGE, f"waiting until {service.name} is healthy"))
-                    until_back(shell, node.name, service, self._pause)
-            return applied
+            services = [service for service in self._inventory.services if service.unit in units]
+            with self._cluster.restarting(
+                node.name, [service for service in services if service.unit in restarted], services
+            ):
+                return apply_there(node, shell)
 
         return task
 
@@ -248,9 +258,8 @@ class Up:
                     changing.setdefault(change.rolls, set()).add(name)
         if not changing:
             return ""
-        first = [self._node(next(iter(changes)))]
-        [seen] = self._pool.each(first, lambda _, shell: ask_status(shell).cluster, AGENTS_S, quietly=True).values()
-        return broken(seen.value, changing, survey.facts) if seen.value is not None else ""
+        seen = self._snapshot(self._node(next(iter(changes))))
+        return broken(seen, changing, survey.facts) if seen is not None else ""
 
     # ── check ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -269,7 +278,9 @@ class Up:
 
     def _plans(self, nodes: Sequence[Node], only: tuple[str, ...]) -> dict[str, NodePlan]:
         return {
-            plan.node: replace(plan, changes=tuple(one for one in plan.changes if one.what not in self._left_out(plan.node)))
+            plan.node: replace(
+                plan, changes=tuple(change for change in plan.changes if change.what not in self._left_out(plan.node))
+            )
             for plan in self._survey(nodes, only).plan.nodes
         }
 
@@ -283,7 +294,7 @@ class Up:
         def task(node: Node, shell: Shell) -> None:
             reboot(self._pool, node, shell, self._pause)
 
-        outcomes = self._rolling.one_by_one(waiting, task, STEPS_S, "rebooting")
+        outcomes = self._cluster.one_by_one(waiting, task, STEPS_S, "rebooting")
         after = {name: _after_reboot(results[name], outcome) for name, outcome in outcomes.items()}
         return after | self._checked([name for name, outcome in outcomes.items() if outcome.ok], survey, after)
 
@@ -329,16 +340,15 @@ class Up:
         changed = {(plan.node, change.what) for plan in survey.plan.nodes for change in plan.changes}
         for view in seen.services if seen else ():
             what = view.unit.removesuffix(".service")
-            failed = [one.node for one in view.nodes if one.state is ServiceState.FAILED and (one.node, what) in changed]
-            self._pool.each(
-                [self._node(name) for name in failed],
-                lambda _, shell, name=view.name: ask_agent(shell, do="restart-service", service=name),  # type: ignore[misc]
-                AGENTS_S,
-                quietly=True,
-            )
+            for report in view.nodes:
+                if report.state is ServiceState.FAILED and (report.node, what) in changed:
+                    with suppress(ControlError):  # the wait for its answer tells the rest
+                        self._cluster.ask(report.node, RestartService(view.name))
 
     def _snapshot(self, node: Node) -> ClusterSnapshot | None:
-        return self._pool.each([node], lambda _, shell: ask_status(shell).cluster, AGENTS_S, quietly=True)[node.name].value
+        with suppress(ControlError):
+            return self._cluster.snapshot(node.name)
+        return None
 
     def _explained(self, silent: Silent) -> str:
         """With the last lines of its program."""
@@ -349,39 +359,37 @@ class Up:
     def _standing(self, nodes: Sequence[NodeReport], *, changed: bool) -> ClusterHealth | None:
         """The health of the whole cluster. If nothing was changed, one agent that reports all nodes as healthy is
         enough."""
-        fine = [self._node(one.node) for one in nodes if one.state is not State.FAILED]
+        fine = [self._node(node.node) for node in nodes if node.state is not State.FAILED]
         if not fine:
             return None
         if not changed:
-            first = fine[0]
-            [outcome] = self._pool.each(
-                [first], lambda node, shell: ask_account(shell, node.name), AGENTS_S, quietly=True
-            ).values()
-            if outcome.value is not None and sees_all_well(self._inventory, outcome.value):
-                return ClusterHealth({}, dict(outcome.value.holders), 1, 1)
+            seen = self._snapshot(fine[0])
+            if seen is not None and sees_all_well(self._inventory, account := account_of(fine[0].name, seen)):
+                return ClusterHealth({}, dict(account.holders), 1, 1)
             # An address may have been moving at that moment.
             self._pause(SETTLING_S)
-            return judge(self._inventory, self._rolling.accounts())
+            return self._cluster.health()
         return self._waited_for(fine)
 
     def _waited_for(self, nodes: Sequence[Node]) -> ClusterHealth:
         hear = self._pool.prompts.watcher.hear
         for node in nodes:
             hear(Progress(node.name, Kind.STAGE, "waiting until its agent has joined"))
-        standing = self._rolling.until_well(nodes)
+        standing = self._cluster.until_well(nodes)
         for node in nodes:
             hear(Progress(node.name, Kind.ENDED, ""))
         return standing
 
     def _troubles(self, standing: ClusterHealth) -> tuple[str, ...]:
-        addresses = [one for one in self._inventory.configuration.addresses if standing.holders.get(one.name)]
-        holders = {one.name: self._node(str(standing.holders[one.name])) for one in addresses}
-        silent = [one for one in addresses if not self._reach(one, holders[one.name].access.port)]
+        addresses = [address for address in self._inventory.configuration.addresses if standing.holders.get(address.name)]
+        holders = {address.name: self._node(str(standing.holders[address.name])) for address in addresses}
+        silent = [address for address in addresses if not self._reach(address, holders[address.name].access.port)]
         unreached = (
-            f"{one.name} ({one.address}) does not answer this machine, though {holders[one.name].name} holds it"
-            for one in silent
+            f"{floating.name} ({floating.address}) does not answer this machine, "
+            f"though {holders[floating.name].name} holds it"
+            for floating in silent
         )
-        return (*by_reason(self._rolling.silent), *standing.troubles(), *unreached)
+        return (*by_reason(self._cluster.silent), *standing.troubles(), *unreached)
 
     def _node(self, name: str) -> Node:
         node = self._inventory.node(name)
@@ -402,21 +410,22 @@ def split(changes: Sequence[Change]) -> tuple[tuple[Change, ...], tuple[Change, 
 
 def doubles(facts: Mapping[str, Facts]) -> dict[str, str]:
     """Nodes whose addresses lead to the same machine: they have the same boot id."""
-    count = Counter(one.boot_id for one in facts.values() if one.boot_id)
+    count = Counter(node_facts.boot_id for node_facts in facts.values() if node_facts.boot_id)
     return {
-        name: f"{_names(name, facts)} lead to the same machine (host name {one.host_name}); give each node its own address"
-        for name, one in facts.items()
-        if count[one.boot_id] > 1
+        name: f"{_names(name, facts)} lead to the same machine (host name {node_facts.host_name}); "
+        "give each node its own address"
+        for name, node_facts in facts.items()
+        if count[node_facts.boot_id] > 1
     }
 
 
 def _names(name: str, facts: Mapping[str, Facts]) -> str:
-    return " and ".join(other for other, one in facts.items() if one.boot_id == facts[name].boot_id)
+    return " and ".join(other for other, node_facts in facts.items() if node_facts.boot_id == facts[name].boot_id)
 
 
 def _stops_the_agent(change: Change) -> bool:
     units = [step for step in change.steps if isinstance(step, ChangeUnit)]
-    return any(one.name == AGENT and one.state in {"restarted", "stopped"} for one in units)
+    return any(unit.name == AGENT and unit.state in {"restarted", "stopped"} for unit in units)
 
 
 def _restarts(change: Change, unit: str) -> bool:

@@ -4,7 +4,7 @@
 also keeps its old software until its turn: so if the new software is faulty, only one node has it.
 
 Unhealthy nodes go first: they have nothing to lose, and the upgrade may fix them. Then nodes that do not vote, then voters,
-then holders of addresses. No voter restarts while a majority needs it (`picluster.power.rolling`). The nodes
+then holders of addresses. No voter restarts while a majority needs it (`Cluster.one_by_one`). The nodes
 report their versions, so an interrupted or stopped run is simply repeated.
 """
 
@@ -14,12 +14,12 @@ import time
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 
-from picluster.agent.clients.health import ClusterHealth, judge
+from picluster.agent.clients.cluster import Cluster, in_order
+from picluster.agent.clients.health import ClusterHealth
 from picluster.agent.install.agent import UNIT
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.up import Survey, Up
 from picluster.core.model.inventory import Inventory, Node
-from picluster.power.rolling import Rolling, holders_of, in_order
 from picluster.provision.plan import NodePlan, Plan
 
 __all__ = ["Upgrade"]
@@ -28,8 +28,8 @@ __all__ = ["Upgrade"]
 class Upgrade:
     """One run. `up` has made the survey, and upgrades each node."""
 
-    def __init__(self, inventory: Inventory, up: Up, rolling: Rolling) -> None:
-        self._inventory, self._up, self._rolling = inventory, up, rolling
+    def __init__(self, inventory: Inventory, up: Up, cluster: Cluster) -> None:
+        self._inventory, self._up, self._cluster = inventory, up, cluster
 
     def apply(self, survey: Survey) -> Report:
         """Apply the plan to one node after the other, and report the results."""
@@ -37,7 +37,7 @@ class Upgrade:
         survey = _without_fresh(survey)
         if not any(plan.steps for plan in survey.plan.nodes if not plan.problem):
             return self._up.apply(survey)
-        before = judge(self._inventory, self._rolling.accounts())
+        before = self._cluster.health()
         turns = _Turns(self._up, survey, before)
         for node in self._order(survey, before):
             turns.take(node)
@@ -46,7 +46,7 @@ class Upgrade:
 
     def _order(self, survey: Survey, before: ClusterHealth) -> list[Node]:
         nodes = [node for plan in survey.plan.nodes if (node := self._inventory.node(plan.node)) is not None]
-        ordered = in_order(self._inventory, nodes, holders_of(before))
+        ordered = in_order(self._inventory, nodes, before.holders.values())
         return sorted(ordered, key=lambda node: node.name not in before.unheard)
 
 

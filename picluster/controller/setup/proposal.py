@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
 from picluster.controller.setup.draft import Draft, NewAddress, NewNode
@@ -11,10 +11,11 @@ from picluster.controller.setup.questions import FLOATING_NAME
 from picluster.core.model.local_network import Uplink, high_addresses
 from picluster.discovery.scan.hosts import DEFAULT_NAMES, Affiliation, Host, is_pi, standing
 
-__all__ = ["FEWEST", "free_addresses", "fresh_pis", "nodes_of", "proposed", "with_address"]
+__all__ = ["FEWEST", "free_addresses", "fresh_pis", "nodes_of", "proposed", "settled_hosts", "with_address"]
 
 FEWEST = 3
 """Nodes that are proposed where no Pi was found: the smallest cluster that tolerates the loss of any node."""
+MOST_SCANS = 6
 CANDIDATES = 12
 """The number of addresses that are tried for a floating one."""
 UNNAMED = (*DEFAULT_NAMES, "localhost", "")
@@ -25,6 +26,20 @@ boot."""
 def fresh_pis(hosts: Iterable[Host]) -> tuple[Host, ...]:
     """Pis that belong to no cluster yet."""
     return tuple(host for host in hosts if is_pi(host) and standing(host, "") is Affiliation.FRESH)
+
+
+def settled_hosts(scan: Callable[[], tuple[Host, ...]]) -> tuple[Host, ...]:
+    """Scan until two scans agree. New Pis all have one name, and mDNS shows each only when it has found a free one (RFC 6762
+    section 9). So while there are too few for a cluster, or one name has several addresses, more may appear."""
+    best = scan()
+    for _ in range(MOST_SCANS - 1):
+        hosts = scan()
+        pis, count_before = fresh_pis(hosts), len(fresh_pis(best))
+        best = hosts if len(pis) >= count_before else best
+        is_shared = any(pi.name in UNNAMED and sum("." in address for address in pi.addresses) > 1 for pi in pis)
+        if len(pis) == count_before and not 0 < len(pis) < FEWEST and not is_shared:
+            break
+    return best
 
 
 def nodes_of(pis: Sequence[Host]) -> tuple[NewNode, ...]:

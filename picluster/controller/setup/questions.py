@@ -84,12 +84,12 @@ def address_of(word: str) -> NewAddress:
 
 def enough(found: Sequence[NewNode], number: int) -> list[NewNode]:
     """`number` Pis: first those that were found, then names for cards that are still to be written."""
-    more = (node for node in named_by_number(number + len(found)) if node.name not in {one.name for one in found})
+    more = (node for node in named_by_number(number + len(found)) if node.name not in {known.name for known in found})
     return [*found, *more][:number]
 
 
 def named_by_number(number: int) -> list[NewNode]:
-    return [NewNode(f"pi{one}") for one in range(1, number + 1)]
+    return [NewNode(f"pi{index}") for index in range(1, number + 1)]
 
 
 def with_members(draft: Draft, members: Sequence[NewNode]) -> Draft:
@@ -102,7 +102,7 @@ def with_witnesses(draft: Draft, witnesses: Sequence[NewNode]) -> Draft:
 
 def _each(line: str, kept: Sequence[Item], read: Callable[[str], Item]) -> tuple[Item, ...]:
     """Several items in one line. An item that was proposed keeps its other values, such as the serial number."""
-    known = {one.answer: one for one in kept}
+    known = {item.answer: item for item in kept}
     return tuple(known.get(word) or read(word) for word in words_of(line))
 
 
@@ -138,7 +138,7 @@ def _members(line: str, kept: Sequence[NewNode]) -> Sequence[NewNode]:
 
 
 def _shown(items: Iterable[Item]) -> str:
-    return " ".join(one.answer for one in items)
+    return " ".join(item.answer for item in items)
 
 
 QUESTIONS = (
@@ -174,7 +174,7 @@ QUESTIONS = (
     ),
     SetupQuestion(
         "--address",
-        "The floating address: free in your network, and answered by one Pi at a time",
+        "The floating address for names such as https://photos.home, free in your network",
         ("addresses",),
         lambda draft: _shown(draft.addresses),
         lambda draft, line: replace(draft, addresses=_each(line, draft.addresses, address_of)),

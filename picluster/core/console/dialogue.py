@@ -11,7 +11,7 @@ import sys
 from picluster.core.portable.console import HIDDEN_MARK, answers_by_pipe, has_keyboard
 from picluster.errors import AccessError, PiclusterError
 
-__all__ = ["SIGN", "SIGNS", "confirmed", "painted", "show_lines", "tell", "typed"]
+__all__ = ["SIGN", "SIGNS", "confirmed", "painted", "show_lines", "show_message", "typed"]
 
 SIGNS = {"✓": 32, "✗": 31, "!": 33, "→": 36, "OLDER": 31}
 """The colours of signs in a line."""
@@ -65,7 +65,7 @@ def _paint(found: re.Match[str]) -> str:
     return f"\x1b[{colour}m{sign}\x1b[0m{rest}" if sign == "✓" else f"\x1b[{colour}m{sign}{rest}\x1b[0m"
 
 
-def tell(text: str) -> None:
+def show_message(text: str) -> None:
     print(_visible(text), file=sys.stderr, flush=True)
 
 

@@ -67,7 +67,7 @@ class DiffRenderer:
         if len(old) != len(new):  # some character is wider than one cell
             yield f"\x1b[{row};1H{self._written([Segment(*cell) for cell in new])}"
             return
-        for start, end in _stretches([one != other for one, other in zip(old, new, strict=True)]):
+        for start, end in _stretches([first != other for first, other in zip(old, new, strict=True)]):
             column = 1 + cell_len("".join(text for text, _ in new[:start]))
             yield f"\x1b[{row};{column}H{self._written(Segment.simplify(Segment(*cell) for cell in new[start:end]))}"
 

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import itertools
+import os
 import sys
 
 __all__ = ["show_qr_code"]
 
 BLOCKS = " ▀▄█"
 """A character holds two rows of the code."""
+LINES_BELOW = 4
+"""For the caller's explanation, and the prompt."""
 
 
 def show_qr_code(text: str) -> None:
@@ -20,3 +23,7 @@ def show_qr_code(text: str) -> None:
     lines = ["".join(BLOCKS[bool(top) + 2 * bool(bottom)] for top, bottom in zip(*pair, strict=True)) for pair in pairs]
     colour = "\x1b[30;107m{}\x1b[0m" if sys.stdout.isatty() else "{}"
     print("\n".join(colour.format(line) for line in lines))
+    columns, height = len(lines[0]), len(lines) + LINES_BELOW
+    window = os.get_terminal_size(sys.stdout.fileno()) if sys.stdout.isatty() else None
+    if window and (window.columns < columns or window.lines < height):
+        print(f"The code needs {columns} columns and {height} lines: enlarge the window, or make its font smaller.")

@@ -115,7 +115,7 @@ class Past:
             before = kept[-1].worst
             seen = {name: _worse(readings, before.get(name)) for name, readings in seen.items()}
             kept = kept[:-1]
-        slices = tuple(one for one in kept if one.number > number - SLICES_KEPT)
+        slices = tuple(period for period in kept if period.number > number - SLICES_KEPT)
         moves = {floating.name: self._moves(floating, now_ns) for floating in snapshot.addresses}
         return replace(self, at_ns=now_ns, slices=(*slices, _Slice(number, seen)), moves=moves)
 
@@ -142,7 +142,7 @@ class Past:
     def peak(self, node: str, measure: Measure) -> float | None:
         """The worst reading of one node in the whole history."""
         index = MEASURES.index(measure)
-        readings = (one.worst[node][index] for one in self.slices if node in one.worst)
+        readings = (period.worst[node][index] for period in self.slices if node in period.worst)
         return max((reading for reading in readings if reading is not None), default=None)
 
     def highest(self, measure: Measure) -> float:
@@ -157,9 +157,9 @@ def _course(past: Past, node: str, measure: Measure, parts: int) -> tuple[float 
     length = -(-SLICES_KEPT // parts)
     last = past.at_ns // SLICE_NS // length
     worst: list[float | None] = [None] * parts
-    for one in past.slices:
-        part = parts - 1 - (last - one.number // length)
-        reading = one.worst.get(node, ())[index : index + 1]
+    for period in past.slices:
+        part = parts - 1 - (last - period.number // length)
+        reading = period.worst.get(node, ())[index : index + 1]
         if part >= 0 and reading and reading[0] is not None:
             worst[part] = max(reading[0], worst[part] or 0.0)
     return tuple(worst)
@@ -168,7 +168,7 @@ def _course(past: Past, node: str, measure: Measure, parts: int) -> tuple[float 
 @lru_cache(maxsize=64)
 def _highest(past: Past, measure: Measure) -> float:
     index = MEASURES.index(measure)
-    readings = (readings[index] for one in past.slices for readings in one.worst.values())
+    readings = (readings[index] for period in past.slices for readings in period.worst.values())
     return max((reading for reading in readings if reading is not None), default=measure.low)
 
 
@@ -176,5 +176,6 @@ def _worse(now: Readings, before: Readings | None) -> Readings:
     if before is None:
         return now
     return tuple(
-        one if other is None else other if one is None else max(one, other) for one, other in zip(now, before, strict=True)
+        value if other is None else other if value is None else max(value, other)
+        for value, other in zip(now, before, strict=True)
     )

@@ -7,7 +7,7 @@ import shlex
 import sys
 from typing import NoReturn
 
-from picluster.core.console.dialogue import tell
+from picluster.core.console.dialogue import show_message
 from picluster.core.system.sudo_user import by_sudo
 from picluster.errors import PiclusterError
 
@@ -21,7 +21,7 @@ def go_on_as_root(why: str) -> NoReturn:
     command = shlex.join(words)
     if sys.stdin is None or not sys.stdin.isatty():
         raise PiclusterError(f"{why}. Run: {command}")
-    tell(f"{why}, so this continues by sudo: {command}")
+    show_message(f"{why}, so this continues by sudo: {command}")
     try:
         os.execvp(words[0], words)  # noqa: S606  restarts this command
     except FileNotFoundError as error:

@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-__all__ = ["LATE_S", "RECORDS", "RESTORING", "SHARED_RECORDS", "Backup", "restore_conditions"]
+from picluster.core.conditions.reasons import Code
+from picluster.core.model.service_notes import start_check
+
+__all__ = ["LATE_S", "RECORDS", "REFILLING", "RESTORING", "SHARED_RECORDS", "Backup", "restore_conditions"]
 
 RECORDS = "/var/lib/picluster/backups.json"
 """What this node noted of the backups and rehearsals of each service."""
@@ -16,14 +19,15 @@ LATE_S = 2 * 86_400
 RESTORING = ".picluster-restoring"
 """A file in a volume from before a restore changes anything until it has finished. It is copied with the data, and while it
 exists no service starts and no backup is made."""
+REFILLING = ".picluster-refilling"
+"""A file in a mirrored volume while an update puts earlier data back. No service starts while it exists."""
 
 
-def restore_conditions(service: str, paths: Iterable[str]) -> Iterator[str]:
-    """The lines of a unit that skip a start while a restore of these volumes is unfinished (man 5 systemd.service)."""
-    told = f"its restore was interrupted. Run: picluster restore {service}"
-    for path in paths:
-        marker = f"{path}/{RESTORING}".replace("%", "%%").replace("$", "$$")
-        yield f"""ExecCondition=+/bin/sh -c 'test ! -e "$$0" || ! echo "{told}" >&2' "{marker}\""""
+def restore_conditions(service: str, paths: Iterable[str], *, is_last: bool = True) -> Iterator[str]:
+    """The line of a unit that skips a start while a restore of these volumes is unfinished (man 5 systemd.service)."""
+    if markers := [f"{path}/{RESTORING}" for path in paths]:
+        message = f"its restore was interrupted. Run: picluster restore {service}"
+        yield f"ExecCondition=+{start_check(service, markers, Code.RESTORE_UNFINISHED, message, is_last=is_last)}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,7 +45,7 @@ class Document:
 def decode(data: bytes, source: str, *, lenient: bool = False) -> Document:
     """The text of the file `source`. Raises InventoryError where its encoding cannot be recognised; `lenient` keeps such
     bytes as surrogates instead, which `Document.encode` turns back."""
-    mark, encoding = next((one for one in MARKS if data.startswith(one[0])), (b"", _unmarked(data)))
+    mark, encoding = next((mark for mark in MARKS if data.startswith(mark[0])), (b"", _unmarked(data)))
     body = data[len(mark) :]
     try:
         return Document(body.decode(encoding), encoding, mark)

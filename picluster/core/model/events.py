@@ -5,6 +5,9 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass
 
+LAST_SECONDS = "last-seconds"
+"""The reason of `DATA_KEPT` for the changes since the last copy, which `keep` allows a power cut to cost."""
+
 
 class EventKind(enum.Enum):
     STARTED = "started"

@@ -95,6 +95,8 @@ class Access:
 
     user: str = DEFAULT_USER
     port: int = DEFAULT_SSH_PORT
+    sudo_password: bool | None = None
+    """False: `up` lets the user run sudo without a password. None: the owner has not been asked yet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +126,7 @@ class Node:
     """The settings that features read for this node: one value of each kind."""
 
     def setting(self, kind: type[Kind]) -> Kind | None:
-        return next((one for one in self.settings if isinstance(one, kind)), None)
+        return next((setting for setting in self.settings if isinstance(setting, kind)), None)
 
 
 @dataclass(frozen=True)
@@ -192,7 +194,7 @@ class Inventory:
     """None: nothing is backed up."""
 
     def setting(self, kind: type[Kind]) -> Kind | None:
-        return next((one for one in self.settings if isinstance(one, kind)), None)
+        return next((setting for setting in self.settings if isinstance(setting, kind)), None)
 
     def services_of(self, address: str, run: Run | None = None) -> tuple[Service, ...]:
         """The services that run with this floating address."""
@@ -221,7 +223,7 @@ class Inventory:
             if floating.fence and node in floating.candidate_names
             for name in floating.candidate_names
         }
-        return tuple(one for one in self.nodes if one.name in rivals - {node})
+        return tuple(other for other in self.nodes if other.name in rivals - {node})
 
     @property
     def heartbeat_ns(self) -> int:

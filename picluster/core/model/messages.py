@@ -7,10 +7,10 @@ Durations are whole microseconds; no absolute time is ever sent, since no two cl
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from picluster.core.conditions.notes import is_lossy, unable_in
 from picluster.core.model.inventory import Role
 from picluster.core.model.services import MaintenanceOrder, ServiceOrder, ServiceReport
 from picluster.core.model.vitals import Vitals
@@ -158,23 +158,12 @@ class Heartbeat:
     def unable(self) -> frozenset[str]:
         """Addresses that the sender cannot hold, though it is fit for others. They are part of the note, because agents of
         release 0.1.0 would refuse a datagram with another field."""
-        if not self.fit or not self.note.startswith(UNABLE):
-            return frozenset()
-        return frozenset(self.note.removeprefix(UNABLE).partition(": ")[0].split(", "))
+        return unable_in(self.note) if self.fit else frozenset()
 
     @property
     def lossy(self) -> bool:
         """Whether the sender's own link loses packets. This is part of the note too."""
-        return LOSSY_LINK in self.note
-
-
-UNABLE = "cannot hold "
-LOSSY_LINK = "its link loses"
-
-
-def unable_note(reasons: Mapping[str, str]) -> str:
-    """The note in the heartbeat of a node that cannot hold these addresses."""
-    return f"{UNABLE}{', '.join(reasons)}: {'; '.join(dict.fromkeys(reasons.values()))}"
+        return is_lossy(self.note)
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,6 +194,8 @@ class DataReport:
     """Of the last backup that the sender made; None: it made none."""
     failure_age_s: int | None = None
     """Of the sender's last attempt, if that failed."""
+    memory_mb: int | None = None
+    """What the service uses on the sender."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,6 +203,17 @@ class DataReports:
     """For users only: no decision depends on it."""
 
     reports: tuple[DataReport, ...] = ()
+    free_memory_mb: int | None = None
+    """Of the sender."""
+
+
+@dataclass(frozen=True, slots=True)
+class Fragment:
+    """A piece of `Services` or `DataReports` (`picluster.failover.wire.fragments`)."""
+
+    number: int
+    count: int
+    data: bytes
 
 
 class TcpClient(NamedTuple):
@@ -251,7 +253,7 @@ LeaseMessage = Claim | Grant | Refusal | Offer | Release
 """The messages that decide about the lease of an address."""
 FencingMessage = Unheard | Dead
 """The messages about a holder that has fallen silent (`picluster.failover.fencing`)."""
-Message = Heartbeat | Services | DataReports | Connected | LeaseMessage | FencingMessage
+Message = Heartbeat | Services | DataReports | Fragment | Connected | LeaseMessage | FencingMessage
 
 
 @dataclass(frozen=True, slots=True)

@@ -58,7 +58,7 @@ def _field_readers(kind: Any) -> Mapping[str, Reader]:
 def _reader(kind: Any) -> Reader:
     """Examining a type takes far longer than reading a value of it, and daemons read a snapshot every few seconds."""
     if isinstance(kind, types.UnionType) or get_origin(kind) is Union:
-        read = _reader(next(one for one in get_args(kind) if one is not type(None)))
+        read = _reader(next(argument for argument in get_args(kind) if argument is not type(None)))
         return lambda words: None if words is None else read(words)
     if get_origin(kind) is tuple:
         return partial(_tuple, kind, _reader(get_args(kind)[0]))

@@ -2,11 +2,34 @@
 
 from __future__ import annotations
 
-__all__ = ["NOTE_BYTES", "note_path"]
+from collections.abc import Iterable
+from posixpath import dirname
 
-NOTE_BYTES = 100
-"""So much of the file is read: as much as a datagram carries of a note."""
+from picluster.core.conditions.reasons import Code
+
+__all__ = ["NOTE_BYTES", "note_path", "start_check", "start_note"]
+
+NOTE_BYTES = 2_000
+"""So much of the file is read."""
 
 
 def note_path(service: str) -> str:
     return f"/run/picluster-notes/{service}/note"
+
+
+def start_note(service: str) -> str:
+    """The name under which `start_check` notes a refusal, as `picluster.core.model.volume_notes.opening_text`."""
+    return f"{service}.start"
+
+
+def start_check(service: str, markers: Iterable[str], code: Code, message: str, *, is_last: bool = True) -> str:
+    """A command for a unit, where $ and % are doubled. While one of these files exists it fails, and tells the executor why,
+    so that this counts as no crash. The last check of a unit removes that note."""
+    note = note_path(start_note(service))
+    now = "$${up%%.*}$${up#*.}9999999"  # /proc/uptime has hundredths of a second
+    noting = f"read up rest </proc/uptime; mkdir -p {dirname(note)} && echo {now} refused {code.value} >{note}"
+    script = f'for marker; do test ! -e "$$marker" || {{ echo "{message}" >&2; {noting}; exit 1; }}; done'
+    if is_last:
+        script += f"; test ! -e {note} || rm -f {note}"
+    files = " ".join(f'"{marker}"' for marker in markers).replace("%", "%%").replace("$", "$$")
+    return f"/bin/sh -c '{script}' - {files}"

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from picluster.core.conditions.notes import Noted
+from picluster.core.conditions.reasons import Code, Reason, reason
 from picluster.core.model.containers import Container, Port, Volume
 
 __all__ = [
     "LEASES",
     "LEAVING",
-    "NEEDED_SIGKILL",
-    "NOT_ANSWERING_YET",
     "ORDERS_FILE_NAME",
     "Check",
     "CheckKind",
@@ -22,6 +22,7 @@ __all__ = [
     "ServiceReport",
     "ServiceState",
     "drain_unit",
+    "drop_in_path",
     "slice_of",
     "start_condition",
 ]
@@ -148,10 +149,14 @@ class Service:
         """The names of its volumes that are copied to another node."""
         return tuple(volume.name for volume in self.volumes if volume.is_copied and len(volume.nodes) > 1)
 
-    def data_elsewhere(self, node: str) -> str:
-        """Why the service cannot run on this node for want of its data: `its data is only on pi1`. Empty where it can."""
+    def data_only_on(self, node: str) -> Reason | None:
+        """Why the service cannot run on this node for want of its data."""
         away = next((volume for volume in self.volumes if node not in volume.nodes), None)
-        return f"its data is only on {' and '.join(away.nodes)}" if away else ""
+        return reason(Code.DATA_ONLY_ON, " and ".join(away.nodes)) if away else None
+
+    def data_elsewhere(self, node: str) -> str:
+        """The same as text; empty where it can run."""
+        return str(self.data_only_on(node) or "")
 
 
 class ServiceState(enum.Enum):
@@ -182,7 +187,7 @@ class ServiceState(enum.Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class ServiceReport:
+class ServiceReport(Noted):
     """One service on one node."""
 
     service: str
@@ -190,9 +195,20 @@ class ServiceReport:
     for_s: int = 0
     """How long it has had this state."""
     note: str = ""
-    """The reason, where there is one to report."""
+    """The reasons as a sentence, for people and for earlier releases."""
     passed_s: float | None = None
     """How long ago it last passed its check; None: never, or the report came from another node."""
+    reasons: tuple[Reason, ...] = ()
+    start_ms: int | None = None
+    """How long after its address had come to this node it first answered."""
+    version: int = 0
+    """The number of the version that is installed on the node; 0: not known."""
+    digest: str = ""
+    """Equal on nodes that have the same version. It must tell nothing of a secret."""
+
+    def having(self, state: ServiceState, *reasons: Reason | None) -> ServiceReport:
+        """The same report with this state and these reasons."""
+        return replace(self, state=state, note="", reasons=tuple(dict.fromkeys(filter(None, reasons))))
 
     @property
     def able(self) -> bool:
@@ -229,14 +245,15 @@ def slice_of(service: str) -> str:
     return f"picluster-{service.replace('-', '_')}.slice"
 
 
+def drop_in_path(unit: str) -> str:
+    return f"/etc/systemd/system/{unit}.d/picluster.conf"
+
+
 def drain_unit(service: str) -> str:
     """The unit that lets requests to a service end when it stops (`picluster.services.install.draining`)."""
     return f"picluster-drain-{service}.service"
 
 
-NOT_ANSWERING_YET = "it has not passed its check yet"
-"""The note of a service that has just started."""
-NEEDED_SIGKILL = "its last stop needed SIGKILL"
 LEAVING = "/run/picluster-drain"
 """Here is a file for each service that is about to stop, and waits until its requests have ended."""
 LEASES = "/run/picluster-executor/leases"

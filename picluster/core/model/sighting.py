@@ -9,7 +9,7 @@ from picluster.core.model.inventory import Role
 
 
 @dataclass(frozen=True, slots=True)
-class Sighting:
+class DiscoveredAgent:
     """An agent announced by mDNS. The announcement is not authenticated, and the agent may have ended since."""
 
     node: str

@@ -8,11 +8,20 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass
 
+from picluster.core.conditions.notes import Noted, reasons_in
+from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Role
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.timing import Timing
 from picluster.core.model.vitals import Vitals
+
+VERBS = {
+    ServiceState.STARTING: "starts on",
+    ServiceState.UNWELL: "unwell on",
+    ServiceState.STOPPING: "stops on",
+    ServiceState.FAILED: "failed on",
+}
 
 
 class NodeState(enum.Enum):
@@ -81,6 +90,14 @@ class NodeView:
     """How long it has been in maintenance, as it reports itself; None: it is not."""
     unwell_services: tuple[str, ...] = ()
     """The services that should run there, and have failed or do not pass their check."""
+    free_memory_mb: int | None = None
+
+    @property
+    def reasons(self) -> tuple[Reason, ...]:
+        return reasons_in(self.note)
+
+    def because(self, code: Code) -> bool:
+        return any(found.code is code for found in self.reasons)
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +110,8 @@ class MoveView:
     """A `picluster.core.model.messages.Cause` value, such as `silence`."""
     outage_ms: float
     ago_s: float
+    start_ms: float | None = 0.0
+    """How long its services took after that until they answered; None: they do not yet, or their node does not tell."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +130,7 @@ class FloatingView:
 
 
 @dataclass(frozen=True, slots=True)
-class ServiceNodeView:
+class ServiceNodeView(Noted):
     """A service on one node, as that node reports it."""
 
     node: str
@@ -120,6 +139,16 @@ class ServiceNodeView:
     note: str = ""
     passed_s: float | None = None
     """How long ago it last passed its check. Only the agent of that node knows."""
+    reasons: tuple[Reason, ...] = ()
+
+    def __str__(self) -> str:
+        """`failed on pi1: …`, `pi2 has no /dev/ttyUSB0`."""
+        if self.state in VERBS:
+            return f"{VERBS[self.state]} {self.node}{f': {self.note}' if self.note else ''}"
+        if self.because(Code.DATA_ONLY_ON, Code.DATA_ELSEWHERE, Code.NEWEST_DATA_LOST, Code.DATA_LOST, Code.DATA_WAITS):
+            return self.note  # the same on all nodes
+        joint = {Code.NO_DEVICE: " has ", Code.OUTDATED: " "}.get(self.reasons[0].code, ": ") if self.reasons else ": "
+        return f"{self.node}{joint}{self.note or self.state.value}"
 
 
 class BackupState(enum.Enum):
@@ -146,6 +175,8 @@ class DataView:
     """Of the fullest volume that has a size."""
     backup: BackupState = BackupState.OFF
     backup_age_s: int | None = None
+    absent_repository: str = ""
+    """The node that has the only repository, while it is down."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,6 +196,16 @@ class ServiceView:
     """None: it has no volumes."""
     link: str = ""
     """Where a browser opens it; empty if that is not known."""
+    app: str = ""
+    """The app that it is a part of."""
+    memory_mb: int | None = None
+    """The most that it uses on one node."""
+
+    @property
+    def running_reasons(self) -> tuple[Reason, ...]:
+        """What to know of it where it runs, such as that its data has one copy."""
+        running = (report for report in self.nodes if report.state is ServiceState.RUNNING)
+        return tuple(dict.fromkeys(found for report in running for found in report.reasons))
 
     @property
     def runs_on(self) -> tuple[str, ...]:
@@ -237,13 +278,16 @@ class ClusterSnapshot:
     outdated: bool = False
     """Whether its source has stopped answering, so that this is only the last known state."""
 
+    def floating(self, name: str | None) -> FloatingView | None:
+        return next((floating for floating in self.addresses if floating.name == name), None)
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether nothing is known yet, since no heartbeats have arrived."""
+        return bool(self.nodes) and all(node.state is NodeState.STARTING for node in self.nodes)
+
     @property
     def health(self) -> Health:
-        if any(floating.holder is None for floating in self.addresses) or not self.quorum.held:
-            return Health.DOWN
-        calm = {NodeState.HOLDER, NodeState.READY, NodeState.WITNESS}
-        if any(node.state not in calm or node.note for node in self.nodes):
-            return Health.DEGRADED
-        if any(not service.runs_on for service in self.services):
-            return Health.DEGRADED
-        return Health.HEALTHY
+        from picluster.core.conditions.cluster import health_of  # noqa: PLC0415  it imports this module
+
+        return health_of(self)

@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import os
 import re
-import subprocess
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -15,6 +14,7 @@ from pathlib import Path
 
 from picluster.core.model.local_network import Neighbour
 from picluster.core.portable.host import is_wsl2
+from picluster.core.portable.processes import capture
 
 if sys.platform == "win32":
     from picluster.core.portable import windows_network
@@ -93,9 +93,6 @@ def _said(*words: str) -> str:
     """The output of a program; empty if it is missing or hangs."""
     environment = {**os.environ, "PATH": os.pathsep.join([*os.get_exec_path(), "/usr/sbin"])}
     try:
-        done = subprocess.run(
-            words, env=environment, stdin=subprocess.DEVNULL, capture_output=True, timeout=COMMAND_S, check=False
-        )
-    except (OSError, subprocess.TimeoutExpired):
+        return capture(words, COMMAND_S, environment=environment).output
+    except OSError:
         return ""
-    return done.stdout.decode(errors="replace")

@@ -1,4 +1,4 @@
-"""Starts and ends other programs, and knows the user who runs this one."""
+"""Starts and ends other programs, and knows the user who runs this one. Only this package imports `subprocess`."""
 
 from __future__ import annotations
 
@@ -8,14 +8,29 @@ import socket
 import subprocess
 import sys
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import IO, Any, NoReturn
+from typing import IO, Any, NamedTuple, NoReturn
 
 if sys.platform == "linux":
     import fcntl
 
-__all__ = ["APART", "END_SIGNALS", "ShellOnSocket", "become", "enlarge_pipe", "kill_tree", "succeeds", "user_number"]
+__all__ = [
+    "APART",
+    "END_SIGNALS",
+    "Done",
+    "Process",
+    "ShellOnSocket",
+    "become",
+    "capture",
+    "ends_within",
+    "enlarge_pipe",
+    "interact",
+    "kill_tree",
+    "start",
+    "succeeds",
+    "user_number",
+]
 
 APART: dict[str, Any]
 """Arguments of `Popen` for a program that Ctrl-C does not reach, and that `kill_tree` can end."""
@@ -29,6 +44,76 @@ else:
     END_SIGNALS = (signal.SIGHUP, signal.SIGTERM)
 ENDING_S = 1.0
 CHUNK_BYTES = 65_536
+Process = subprocess.Popen[bytes]
+
+
+class Done(NamedTuple):
+    """A program that has ended."""
+
+    code: int
+    output: str
+    errors: str
+
+    @property
+    def reason(self) -> str:
+        """Its last line of errors that is not indented, since mount indents a general hint; or else its exit code."""
+        return next((line for line in reversed(self.errors.splitlines()) if line[:1].strip()), f"exit code {self.code}")
+
+
+def capture(
+    words: Sequence[str],
+    most_s: float | None,
+    *,
+    text: str | None = None,
+    environment: Mapping[str, str] | None = None,
+    apart: bool = False,
+) -> Done:
+    """Run a program to its end, with that text as its input. Raises OSError if it cannot be started, and TimeoutError, which
+    is one too, if it had to be killed; one that runs `APART` is killed with its children."""
+    with start(words, fed=text is not None, environment=environment, apart=apart) as process:
+        try:
+            outputs = process.communicate(None if text is None else text.encode(errors="surrogateescape"), most_s)
+        except BaseException as error:
+            (kill_tree if apart else subprocess.Popen.kill)(process)
+            if isinstance(error, subprocess.TimeoutExpired):
+                raise TimeoutError(f"{words[0]} did not end within {most_s:g} s") from None
+            raise
+    return Done(process.returncode, *(output.decode(errors="replace").replace("\r\n", "\n") for output in outputs))
+
+
+def start(
+    words: Sequence[str],
+    *,
+    fed: bool | IO[bytes] = False,
+    errors: bool | IO[bytes] = True,
+    environment: Mapping[str, str] | None = None,
+    folder: str | None = None,
+    apart: bool = False,
+    buffered: bool = True,
+) -> Process:
+    """Start a program whose output is a pipe. Its input `fed` and its `errors` are a file, or a pipe if True. Otherwise it
+    has no input, and its errors go where those of this program do. Raises OSError."""
+    return subprocess.Popen(
+        words,
+        stdin=(subprocess.PIPE if fed else subprocess.DEVNULL) if isinstance(fed, bool) else fed,
+        stdout=subprocess.PIPE,
+        stderr=(subprocess.PIPE if errors else None) if isinstance(errors, bool) else errors,
+        env=environment,
+        cwd=folder,
+        bufsize=-1 if buffered else 0,
+        **(APART if apart else {}),
+    )
+
+
+def ends_within(process: Process, most_s: float) -> bool:
+    with suppress(subprocess.TimeoutExpired):
+        process.wait(most_s)
+    return process.returncode is not None
+
+
+def interact(words: Sequence[str]) -> int:
+    """Run a program on this one's terminal; returns its exit code. Raises OSError."""
+    return subprocess.call(words)
 
 
 def user_number() -> int:
@@ -43,7 +128,7 @@ def become(words: Sequence[str]) -> NoReturn:
     sys.stdout.flush()
     if sys.platform == "win32":
         signal.signal(signal.SIGINT, lambda _number, _frame: None)  # Ctrl-C is for the program
-        sys.exit(subprocess.call(words))
+        sys.exit(interact(words))
     else:
         os.execvp(words[0], list(words))  # noqa: S606  the caller names it
 

@@ -66,13 +66,13 @@ class ChildCommand:
         """Its exit code; None while it runs."""
         return self._child.process.poll()
 
-    def wait(self, tell: Callable[[str], None], ask: Ask) -> int:
+    def wait(self, emit: Callable[[str], None], ask: Ask) -> int:
         """Wait for its end, passing on all output; returns the exit code. From now on Ctrl-C is sent to the command."""
         told = 0
         while True:
             code, lines = self.code, self.said()
             for line in lines[told:]:
-                tell(line)
+                emit(line)
             told = len(lines)
             if code is not None:
                 return code

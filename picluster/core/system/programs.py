@@ -1,10 +1,9 @@
-"""Runs programs of the system, most of them for disks and file systems."""
+"""Runs the programs for disks and file systems. Other work names the kind of its errors."""
 
 from __future__ import annotations
 
 import os
 import signal
-import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import suppress
@@ -12,6 +11,8 @@ from pathlib import Path
 
 from picluster.core.model.containers import disk_label
 from picluster.core.model.volume_space import Space
+from picluster.core.portable.processes import capture
+from picluster.core.system.mounts import mount_at
 from picluster.errors import DiskMissingError, PiclusterError, VolumeError
 
 __all__ = ["COMMAND_S", "device_of", "end_users", "find_disk", "run", "space_of", "unmount"]
@@ -24,15 +25,12 @@ OPENED = ("cwd", "root", "exe")
 def run(*words: str, most_s: float = COMMAND_S, kind: type[PiclusterError] = VolumeError) -> str:
     """Returns its standard output. Raises an error of this kind with what it said."""
     try:
-        done = subprocess.run(
-            words, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", timeout=most_s, check=False
-        )
-    except (OSError, subprocess.TimeoutExpired) as error:
+        done = capture(words, most_s)
+    except OSError as error:
         raise kind(f"{' '.join(words)} failed: {error}") from error
-    if done.returncode != 0:
-        said = [line for line in done.stderr.strip().splitlines() if line[:1].strip()]  # mount indents a general hint
-        raise kind(f"{' '.join(words)} failed: {said[-1] if said else f'exit code {done.returncode}'}")
-    return done.stdout
+    if done.code != 0:
+        raise kind(f"{' '.join(words)} failed: {done.reason}")
+    return done.output
 
 
 def find_disk(serial: str) -> str:
@@ -44,9 +42,9 @@ def find_disk(serial: str) -> str:
 
 
 def device_of(place: Path) -> Path:
-    """The device that is mounted there (man 5 proc, mounts)."""
-    mounts = (line.split() for line in Path("/proc/mounts").read_text(encoding="utf-8").splitlines())
-    return Path(next((words[0] for words in mounts if words[1] == str(place)), "/"))
+    """The device that is mounted there."""
+    mount = mount_at(place)
+    return mount.source if mount else Path("/")
 
 
 def space_of(place: Path) -> Space:

@@ -47,8 +47,12 @@ class Supervisor:
     def alive(self, now_ns: int) -> None:
         """Send a watchdog message, twice per timeout. Only the agent's loop must call this, in every turn; usually it just
         compares two numbers."""
-        if now_ns >= self._due_ns and self._say("WATCHDOG=1"):
+        if now_ns >= self._due_ns and self.reset_watchdog():
             self._due_ns = now_ns + self._period_ns
+
+    def reset_watchdog(self) -> bool:
+        """Send a watchdog message now, so that the whole timeout is left. False if it could not be sent."""
+        return self._say("WATCHDOG=1")
 
     def close(self) -> None:
         self._socket.close()

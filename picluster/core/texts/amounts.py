@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 NUMBERS = ("no", "one", "two", "three", "four", "five", "six")
 
 
@@ -36,3 +38,9 @@ def bytes_per_second(rate: float) -> str:
 def number(count: int) -> str:
     """Up to six in words: `one`, `12`."""
     return NUMBERS[count] if count < len(NUMBERS) else str(count)
+
+
+def listed(names: Iterable[str]) -> str:
+    """`pi1`, `pi1 and pi2`, `pi1, pi2 and pi3`."""
+    *first, last = list(names) or [""]
+    return f"{', '.join(first)} and {last}" if first else last

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from picluster.core.model.snapshot import NodeView
-from picluster.core.texts.amounts import duration
+from picluster.core.texts.amounts import duration, listed
 
-__all__ = ["FORGOTTEN_S", "told_change", "told_maintenance"]
+__all__ = ["FORGOTTEN_S", "told_change", "told_maintenance", "told_since"]
 
 FORGOTTEN_S = 86_400
 """Maintenance that lasts longer may have been forgotten."""
@@ -19,15 +19,15 @@ def told_change(node: str, *, on: bool) -> str:
 
 def told_maintenance(nodes: Sequence[NodeView]) -> str:
     """Empty where no node is in maintenance."""
+    since = told_since(nodes)
+    return since and f"{since}: picluster leaves the services there alone. To end it: picluster maintenance off"
+
+
+def told_since(nodes: Sequence[NodeView]) -> str:
     since = {node.name: node.maintenance_s for node in nodes if node.maintenance_s is not None}
     if not since:
         return ""
-    who = "all nodes have" if len(since) == len(nodes) > 1 else f"{_listed(since)} {'has' if len(since) == 1 else 'have'}"
+    who = "all nodes have" if len(since) == len(nodes) > 1 else f"{listed(since)} {'has' if len(since) == 1 else 'have'}"
     longest_s = max(since.values())
     forgotten = ", perhaps forgotten" if longest_s > FORGOTTEN_S else ""
-    told = f"{who} been in maintenance for {duration(longest_s)}{forgotten}: picluster leaves the services there alone"
-    return f"{told}. To end it: picluster maintenance off"
-
-
-def _listed(names: Iterable[str]) -> str:
-    return " and ".join(part for part in ", ".join(names).rsplit(", ", 1) if part)
+    return f"{who} been in maintenance for {duration(longest_s)}{forgotten}"

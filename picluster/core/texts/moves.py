@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from picluster.core.model.messages import Cause
 from picluster.core.model.snapshot import FloatingView, MoveView
+from picluster.core.texts.amounts import milliseconds
 
 _CAUSES = {
     Cause.FIRST.value: "nobody held it before",
@@ -34,3 +35,13 @@ def told_cause(move: MoveView) -> str:
     """Why the address moved. A cause that this version does not know is shown as received."""
     words = _CAUSES.get(move.cause)
     return move.cause if words is None else words.format(previous=move.previous or "the holder before", holder=move.holder)
+
+
+def told_move_time(move: MoveView) -> str:
+    """` in 24 s`: how long clients had no answer, with the start of the services. Before a planned move these have also
+    stopped, which the new holder cannot time. Empty while it is not known."""
+    if move.start_ms is None:
+        return ""
+    if move.start_ms and move.cause not in (Cause.SILENCE.value, Cause.EXPIRED.value):
+        return f", started in {milliseconds(move.start_ms)}"
+    return f" in {milliseconds(move.outage_ms + move.start_ms)}"

@@ -6,12 +6,16 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 
+from picluster.core.conditions.cluster import of_kind
+from picluster.core.conditions.condition import Kind
+from picluster.core.conditions.successors import keeps_majority
 from picluster.core.model.events import Severity
-from picluster.core.model.snapshot import ClusterSnapshot, NodeState
+from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.core.texts.amounts import listed
 from picluster.core.texts.links import AWAY
-from picluster.core.texts.workloads import STOPPED, Workload, keeps_majority, workloads
+from picluster.core.texts.workloads import STOPPED, Workload, workloads
 
-__all__ = ["Outlook", "fates", "listed", "outlook", "stops_without", "told_counts"]
+__all__ = ["Outlook", "fates", "outlook", "stops_without", "told_counts"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,21 +30,23 @@ def outlook(snapshot: ClusterSnapshot) -> Outlook:
     """SAFE only if everything runs, and would do so after the death of any one node."""
     if snapshot.outdated:
         return Outlook(Severity.BAD, "UNKNOWN", "The agent does not answer. This is the last known state.")
-    if all(node.state is NodeState.STARTING for node in snapshot.nodes):
+    if snapshot.is_waiting:
         return Outlook(Severity.WARNING, "WAIT", "Waiting for the first heartbeats.")
     if not snapshot.quorum.held:
         quorum = snapshot.quorum
         count = f"{len(quorum.alive)} of {len(quorum.voters)} voters alive, {quorum.needed} needed"
         return Outlook(Severity.BAD, "DOWN", f"No quorum: {count}. No Pi may hold an address.")
-    wanted = [one for one in workloads(snapshot) if one.state != STOPPED]
-    down = [one.name for one in wanted if not one.runs and one.severity is Severity.BAD]
-    risk = _risk(snapshot, [one for one in wanted if one.runs])
+    wanted = [workload for workload in workloads(snapshot) if workload.state != STOPPED]
+    down = [workload.name for workload in wanted if not workload.runs and workload.severity is Severity.BAD]
+    risk = _risk(snapshot, [workload for workload in wanted if workload.runs])
     if down:
         text = f"{listed(down)} {'is' if len(down) == 1 else 'are'} down."
         return Outlook(Severity.BAD, "DOWN", f"{text} {risk.text}" if risk else text)
     if risk:
         return risk
-    if changing := [f"{one.name} is {one.state}" for one in wanted if not one.runs]:
+    if wrong := of_kind(snapshot, Kind.ADDRESS_OUTSIDE, Kind.OUTDATED):
+        return Outlook(wrong[0].severity, "AT RISK", f"{wrong[0].text}.")
+    if changing := [f"{workload.name} is {workload.state}" for workload in wanted if not workload.runs]:
         return Outlook(Severity.WARNING, "WAIT", f"{listed(changing)}.")
     if not wanted:
         return Outlook(Severity.INFO, "SAFE", "Any one Pi may die. Nothing is set to run.")
@@ -69,27 +75,24 @@ def fates(snapshot: ClusterSnapshot) -> Mapping[str, tuple[str, Severity]]:
 
 
 def _fate(snapshot: ClusterSnapshot, node: str) -> tuple[str, Severity]:
-    running, stopping = [one for one in workloads(snapshot) if one.runs], stops_without(snapshot, node)
+    running, stopping = [workload for workload in workloads(snapshot) if workload.runs], stops_without(snapshot, node)
     if stopping:
         is_all = len(stopping) == len(running) > 1
         return ("everything stops", Severity.BAD) if is_all else (_stop(stopping), Severity.WARNING)
     if node in snapshot.quorum.alive and not snapshot.quorum.may_fail:
         return "no quorum", Severity.BAD
-    heirs = list(dict.fromkeys(one.successor for one in running if one.floating and one.floating.holder == node))
-    return f"{listed(heirs)} take{'s' * (len(heirs) == 1)} over" if heirs else "nothing stops", Severity.INFO
+    heirs = list(
+        dict.fromkeys(workload.successor for workload in running if workload.floating and workload.floating.holder == node)
+    )
+    return f"{listed(heirs)} {'takes' if len(heirs) == 1 else 'take'} over" if heirs else "nothing stops", Severity.INFO
 
 
 def told_counts(snapshot: ClusterSnapshot) -> str:
     """`2 of 3 Pis up, 4 of 4 services running`."""
     up = sum(node.state not in AWAY for node in snapshot.nodes)
-    services = [one for one in workloads(snapshot) if one.service]
-    running = f", {sum(one.runs for one in services)} of {len(services)} services running" if services else ""
+    services = [workload for workload in workloads(snapshot) if workload.service]
+    running = f", {sum(workload.runs for workload in services)} of {len(services)} services running" if services else ""
     return f"{up} of {len(snapshot.nodes)} Pis up{running}"
-
-
-def listed(names: Sequence[str]) -> str:
-    """`home`, `home and dns`, `home, dns and photos`."""
-    return " and ".join(part for part in (", ".join(names[:-1]), *names[-1:]) if part)
 
 
 def _risk(snapshot: ClusterSnapshot, running: Sequence[Workload]) -> Outlook | None:
@@ -97,7 +100,7 @@ def _risk(snapshot: ClusterSnapshot, running: Sequence[Workload]) -> Outlook | N
     if not quorum.may_fail:
         alive = [node.name for node in snapshot.nodes if node.state not in AWAY]
         who = "another Pi" if set(alive) <= set(quorum.alive) and alive[1:] else " or ".join(quorum.alive)
-        what = "everything" if all(one.floating for one in running) else "everything with an address"
+        what = "everything" if all(workload.floating for workload in running) else "everything with an address"
         return Outlook(Severity.BAD, "AT RISK", f"No failover left: if {who} dies, {what} stops.")
     by_effect: dict[str, list[str]] = {}
     for node in snapshot.nodes:
@@ -109,4 +112,4 @@ def _risk(snapshot: ClusterSnapshot, running: Sequence[Workload]) -> Outlook | N
 
 def _stop(names: Sequence[str]) -> str:
     shown = [*names[:3], f"{len(names) - 3} more"] if len(names) > 4 else names
-    return f"{listed(shown)} stop{'s' * (len(names) == 1)}"
+    return f"{listed(shown)} {'stops' if len(names) == 1 else 'stop'}"

@@ -14,10 +14,11 @@ from collections.abc import Callable
 
 from picluster.agent.commands.agent_commands import add_run_dir, agent_status, asks_here
 from picluster.agent.commands.observer_session import add_cluster, observed, seconds
+from picluster.core.conditions.cluster import as_json
 from picluster.core.model.serialization import Plain, plain
 from picluster.core.model.snapshot import ClusterSnapshot, Health
-from picluster.core.texts.summary import summary
-from picluster.core.vitals import Reading, judge, troubles
+from picluster.core.vitals import Reading, judge
+from picluster.dashboard.summary import summary
 
 EXIT_CODES = {Health.HEALTHY: 0, Health.DEGRADED: 1, Health.DOWN: 2}
 
@@ -35,11 +36,11 @@ def run(arguments: argparse.Namespace) -> int:
     prepare = (lambda: None) if arguments.json else drawing
     snapshot, not_believed = told(arguments) if asks_here(arguments) else observed(arguments, meanwhile=prepare)
     if arguments.json:
-        whole = {"health": snapshot.health.value, "cluster": plain(snapshot), "not_believed": not_believed}
+        whole = {**as_json(snapshot), "not_believed": not_believed}
         print(json.dumps({**whole, "readings": plain(readings_of(snapshot))}, indent=2))
     else:
         print(drawn(snapshot), end="")
-        print("", *filter(None, (unheard(snapshot), *unwell(snapshot), waiting_updates(snapshot))), sep="\n")
+        print("", *filter(None, (unheard(snapshot), waiting_updates(snapshot))), sep="\n")
     return EXIT_CODES[snapshot.health]
 
 
@@ -53,16 +54,6 @@ def unheard(snapshot: ClusterSnapshot) -> str:
     if any(node.heard_s is not None or node.version for node in snapshot.nodes):
         return ""
     return f"no node of {snapshot.cluster} answered. To set them up: picluster up. To find out why: picluster doctor"
-
-
-def unwell(snapshot: ClusterSnapshot) -> list[str]:
-    """A line for each board that does not feel well. It changes no exit code: the addresses are held nevertheless."""
-    found = {name: troubles(readings) for name, readings in readings_of(snapshot).items()}
-    return [
-        f"{name}: {', '.join(f'{reading.name} {reading.value}' for reading in readings)}"
-        for name, readings in found.items()
-        if readings
-    ]
 
 
 def waiting_updates(snapshot: ClusterSnapshot) -> str:

@@ -20,10 +20,11 @@ from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.agent.commands.agent_commands import add_run_dir, tell_agent
+from picluster.agent.commands.agent_commands import add_run_dir, request_agent
 from picluster.agent.commands.observer_session import add_cluster, joined, observed, seconds
-from picluster.core.console.dialogue import tell, typed
-from picluster.core.model.serialization import plain
+from picluster.agent.requests import GetOwnNode
+from picluster.core.conditions.cluster import as_json
+from picluster.core.console.dialogue import show_message, typed
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.system.child_command import ChildCommand
 from picluster.dashboard.actions import ClusterActions, Words
@@ -71,8 +72,8 @@ def run(arguments: argparse.Namespace) -> int:
         actions = ClusterActions(lambda words: ChildCommand(command(words, arguments)))
         show(source, actions, tape)
     if actions.busy and isinstance(actions.command, ChildCommand):
-        tell("waiting for the last command:")
-        actions.command.wait(tell, lambda question, secret: typed(question, secret=secret))
+        show_message("waiting for the last command:")
+        actions.command.wait(show_message, lambda question, secret: typed(question, secret=secret))
     return 0
 
 
@@ -98,7 +99,7 @@ def look(snapshot: ClusterSnapshot, arguments: argparse.Namespace) -> int:
 
 
 def as_line(snapshot: ClusterSnapshot) -> str:
-    return json.dumps({"health": snapshot.health.value, "cluster": plain(snapshot)})
+    return json.dumps(as_json(snapshot))
 
 
 def stream(source: Source) -> int:
@@ -112,7 +113,7 @@ def command(words: Words, arguments: argparse.Namespace) -> Words:
     if arguments.inventory is None:
         if words[0] == "logs" or words[:2] == ("services", "logs"):
             return words  # reports that it needs an inventory
-        own = tell_agent(arguments, do="self")["node"]
+        own = request_agent(arguments, **GetOwnNode())["node"]
         is_own = isinstance(own, dict) and words[1:] == (own["name"],)
         return *(words[:1] if is_own else words), "--run-dir", str(arguments.run_dir)
     where = str(arguments.inventory)

@@ -58,12 +58,14 @@ def _running(entry: Entry, everything: Sequence[Workload], width: int) -> list[R
         heard = "not heard yet" if node.heard_s is None else f"last heard {duration(node.heard_s)} ago"
         return [[(heard, word_style(node.state))]]
     words = [
-        (one.name, NAME if one.nodes[0] == node.name else PLAIN) if one.runs else (one.name, SEVERITIES[one.severity])
-        for one in everything
-        if node.name in one.nodes
+        (workload.name, NAME if workload.nodes[0] == node.name else PLAIN)
+        if workload.runs
+        else (workload.name, SEVERITIES[workload.severity])
+        for workload in everything
+        if node.name in workload.nodes
     ]
     if jobs := JOBS.read(node):
-        words.append((f"{jobs:.0f} job{'s' * (jobs > 1)}", PLAIN))
+        words.append((f"{jobs:.0f} {'jobs' if jobs > 1 else 'job'}", PLAIN))
     if node.identifying:
         words.append(("(blinks)", QUIET))
     return _flowed(words or [("runs nothing", QUIET)], width, 2)
@@ -153,7 +155,7 @@ def _cards(snapshot: ClusterSnapshot, frame: Frame, size: int) -> list[Line]:
             (
                 _running(entry, everything, inner),
                 _fate(fate_of.get(entry.node.name), frame, inner),
-                [[]] * bool(size) + list(_readings(entry, frame, inner, size)),
+                ([[]] if size else []) + list(_readings(entry, frame, inner, size)),
                 _details(entry, inner) if size else [],
             )
             for entry in group

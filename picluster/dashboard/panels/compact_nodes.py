@@ -12,8 +12,8 @@ from rich.cells import cell_len
 from picluster.core.console.canvas import Frame, Line, Piece
 from picluster.core.console.palette import QUIET
 from picluster.core.model.snapshot import NodeState
-from picluster.core.texts.summary_sentence import tally
 from picluster.dashboard.panels.node_rows import Entry
+from picluster.dashboard.summary_sentence import tally
 from picluster.lights.lamp_glyphs import lamp, word_style
 
 __all__ = ["STATE_CELLS", "crowd", "rows_needed"]

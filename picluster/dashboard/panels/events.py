@@ -75,8 +75,10 @@ def _latest(events: Sequence[EventView], snapshot: ClusterSnapshot, frame: Frame
 
 
 def about(snapshot: ClusterSnapshot, name: str, frame: Frame, height: int) -> list[Line]:
-    """The events that name this node."""
-    return _latest([event for event in snapshot.events if _names(event.text, name)], snapshot, frame, height)
+    """The events that name this node, service or app."""
+    names = (name, *(service.name for service in snapshot.services if service.app == name))
+    events = [event for event in snapshot.events if any(_names(event.text, word) for word in names)]
+    return _latest(events, snapshot, frame, height)
 
 
 def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:

@@ -7,7 +7,7 @@ from rich.style import Style
 from picluster.core.console.canvas import Frame, Line, Panel, Piece
 from picluster.core.console.palette import BAD, GOOD, PLAIN, QUIET, STRONG, WARNING
 from picluster.core.model.snapshot import ClusterSnapshot, QuorumView
-from picluster.core.texts.summary_sentence import told_reserve
+from picluster.dashboard.summary_sentence import told_reserve
 
 
 def verdict(quorum: QuorumView) -> tuple[str, Style]:

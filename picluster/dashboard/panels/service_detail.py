@@ -2,29 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from rich.style import Style
 
 from picluster.core.console.canvas import Frame, Line
 from picluster.core.console.palette import BAD, GOOD, PLAIN, STRONG, WARNING
-from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.core.model.readable_sizes import size
+from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import duration
 from picluster.core.texts.workloads import Workload
+from picluster.core.units import MEGABYTE
 from picluster.dashboard.panels import addresses, events
 from picluster.dashboard.panels.services import COLUMNS
 
 __all__ = ["service_page"]
 
 TERM_CELLS = 12
-TERMS = {"copy": "age of copy", "volume": "volume fill", "backup": "last backup", "link": "link"}
+TERMS = {"copy": "age of copy", "volume": "volume fill", "backup": "last backup", "memory": "memory", "link": "link"}
 
 
 def service_page(workload: Workload, snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
     """In at most so many lines."""
     lines = [frame.rule(workload.name)]
-    for term, text, style in _facts(workload):
+    parts = [view for view in snapshot.services if workload.name in (view.app, view.name)] if workload.service else []
+    for term, text, style in _facts(workload, parts):
         for number, part in enumerate(frame.wrap(text, max(8, frame.inner - TERM_CELLS - 1))):
             lines.append(frame.row((frame.fit("" if number else term, TERM_CELLS) + " ", STRONG), (part, style)))
     if workload.floating is not None:
@@ -34,7 +37,7 @@ def service_page(workload: Workload, snapshot: ClusterSnapshot, frame: Frame, he
     return [*lines, frame.blank(), *events.about(snapshot, workload.name, frame, rest)] if rest > 1 else lines[:height]
 
 
-def _facts(workload: Workload) -> Iterator[tuple[str, str, Style]]:
+def _facts(workload: Workload, parts: Sequence[ServiceView]) -> Iterator[tuple[str, str, Style]]:
     yield "state", workload.state, PLAIN
     if workload.runs:
         yield "successor", workload.successor or f"none: {workload.hindrance}", GOOD if workload.successor else WARNING
@@ -42,7 +45,11 @@ def _facts(workload: Workload) -> Iterator[tuple[str, str, Style]]:
         text, style = column.cell(workload)
         if text and column.title in TERMS:
             yield TERMS[column.title], text, style
-    for report in workload.service.nodes if workload.service else ():
-        since = f" for {duration(report.for_s)}" if report.for_s else ""
-        note = f": {report.note}" if report.note else ""
-        yield f"on {report.node}", f"{report.state.value}{since}{note}", BAD if report.state.is_trouble else PLAIN
+    for part in parts:
+        if len(parts) > 1:
+            memory = f", {size(part.memory_mb * MEGABYTE)}" if part.memory_mb else ""
+            yield "container", f"{part.name}{memory}", STRONG
+        for report in part.nodes:
+            since = f" for {duration(report.for_s)}" if report.for_s else ""
+            note = f": {report.note}" if report.note else ""
+            yield f"on {report.node}", f"{report.state.value}{since}{note}", BAD if report.state.is_trouble else PLAIN

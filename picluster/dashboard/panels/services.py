@@ -7,14 +7,17 @@ from dataclasses import dataclass
 
 from rich.style import Style
 
+from picluster.core.conditions.successors import LAST_MAJORITY
 from picluster.core.console.canvas import Align, Frame, Line, Panel, Piece, width_of
 from picluster.core.console.palette import BAD, CHOSEN, GOOD, NAME, PLAIN, QUIET, SEVERITIES, STATES, STRONG, WARNING
 from picluster.core.model.events import Severity
+from picluster.core.model.readable_sizes import size
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.core.texts.amounts import duration, milliseconds
-from picluster.core.texts.moves import told_cause
+from picluster.core.texts.amounts import duration
+from picluster.core.texts.moves import told_cause, told_move_time
 from picluster.core.texts.service_data import Cell, told_backup, told_copy, told_fill
-from picluster.core.texts.workloads import NO_MAJORITY, Workload, workloads
+from picluster.core.texts.workloads import Workload, workloads
+from picluster.core.units import MEGABYTE
 from picluster.dashboard.navigation import row_key
 
 __all__ = ["COLUMNS", "PANEL", "shown"]
@@ -35,20 +38,25 @@ class ServiceColumn:
 
 def _place(workload: Workload) -> Piece:
     nodes = workload.nodes
-    return "".join((*nodes[:1], f" +{len(nodes) - 1}" * (len(nodes) > 1))), NAME
+    return f"{nodes[0]} +{len(nodes) - 1}" if nodes[1:] else "".join(nodes), NAME
 
 
 def _successor(workload: Workload) -> Piece:
     if workload.successor or not workload.runs:
         return workload.successor, GOOD
-    return "NONE", BAD if workload.hindrance == NO_MAJORITY else WARNING + STRONG
+    return "NONE", BAD if LAST_MAJORITY in workload.succession.reasons else WARNING + STRONG
 
 
 def _last_move(workload: Workload) -> Piece:
     move = workload.floating.last_move if workload.floating else None
     if move is None or not move.previous:
         return "", PLAIN
-    return f"from {move.previous} in {milliseconds(move.outage_ms)}: {told_cause(move)}", QUIET
+    return f"from {move.previous}{told_move_time(move)}: {told_cause(move)}", QUIET
+
+
+def _memory(workload: Workload) -> Piece:
+    used_mb = workload.service.memory_mb if workload.service else None
+    return size(used_mb * MEGABYTE) if used_mb else "", PLAIN
 
 
 def _data(told: Callable[[Workload], Cell]) -> Callable[[Workload], Piece]:
@@ -60,16 +68,17 @@ def _data(told: Callable[[Workload], Cell]) -> Callable[[Workload], Piece]:
 
 
 COLUMNS = (
-    ServiceColumn("state", 2, lambda one: (one.state, PLAIN if one.runs else SEVERITIES[one.severity]), least=8),
+    ServiceColumn("state", 2, lambda row: (row.state, PLAIN if row.runs else SEVERITIES[row.severity]), least=8),
     ServiceColumn("on", 0, _place),
-    ServiceColumn("for", 3, lambda one: ("" if one.for_s is None else duration(one.for_s), PLAIN), "right", 6),
+    ServiceColumn("for", 3, lambda row: ("" if row.for_s is None else duration(row.for_s), PLAIN), "right", 6),
     ServiceColumn("successor", 1, _successor),
     ServiceColumn("copy", 4, _data(told_copy), "right", 6),
     ServiceColumn("volume", 5, _data(told_fill), "right"),
     ServiceColumn("backup", 6, _data(told_backup), "right"),
-    ServiceColumn("address", 7, lambda one: (one.floating.address if one.floating else "", QUIET)),
-    ServiceColumn("link", 8, lambda one: (one.service.link if one.service else "", QUIET)),
-    ServiceColumn("last move", 9, _last_move),
+    ServiceColumn("memory", 7, _memory, "right"),
+    ServiceColumn("address", 8, lambda row: (row.floating.address if row.floating else "", QUIET)),
+    ServiceColumn("link", 9, lambda row: (row.service.link if row.service else "", QUIET)),
+    ServiceColumn("last move", 10, _last_move),
 )
 
 
@@ -77,7 +86,7 @@ def shown(snapshot: ClusterSnapshot, words: str) -> list[Workload]:
     """The rows that have all of these words in their name, state or nodes."""
     wanted = words.lower().split()
     return [
-        one for one in workloads(snapshot) if all(word in " ".join((one.name, one.state, *one.nodes)) for word in wanted)
+        row for row in workloads(snapshot) if all(word in " ".join((row.name, row.state, *row.nodes)) for word in wanted)
     ]
 
 
@@ -98,7 +107,8 @@ def _layout(rows: Sequence[Workload], title: str, frame: Frame) -> tuple[int, di
 def _mark(workload: Workload) -> Severity:
     """The worst of its row."""
     levels = [workload.severity, *(told(workload)[1] for told in (told_copy, told_fill, told_backup))]
-    levels += [Severity.WARNING] * bool(workload.hindrance)
+    if workload.hindrance:
+        levels.append(Severity.WARNING)
     return max(levels, key=list(Severity).index)
 
 

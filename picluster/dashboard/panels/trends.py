@@ -34,15 +34,15 @@ AFTER_OTHERS = (0,) * 6
 
 def _nodes(snapshot: ClusterSnapshot, frame: Frame) -> list[NodeView]:
     """The nodes with readings."""
-    known = (node for node in snapshot.nodes if any(frame.past.peak(node.name, one) is not None for one in SHOWN))
+    known = (node for node in snapshot.nodes if any(frame.past.peak(node.name, measure) is not None for measure in SHOWN))
     return list(known) if frame.past.slices else []
 
 
 def _widths(nodes: list[NodeView], frame: Frame) -> tuple[int, int, Sequence[Measure]]:
     """The widths of the names and of a graph (0 if none fits), and the measures that are shown."""
     name = min(16, max(cell_len(node.name) for node in nodes)) + GAP
-    known = [one for one in WIDE if any(frame.past.peak(node.name, one) is not None for node in nodes)]
-    for shown in (known, [one for one in known if one in SHOWN]):
+    known = [measure for measure in WIDE if any(frame.past.peak(node.name, measure) is not None for node in nodes)]
+    for shown in (known, [measure for measure in known if measure in SHOWN]):
         room = (frame.inner - name) // len(shown) - VALUE_CELLS - 1 - GAP
         cells = next((cells for cells in WIDTHS if cells <= room), 0)
         if cells:
@@ -56,16 +56,16 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
     if rows < 1:
         return []
     name, cells, shown = _widths(nodes, frame)
-    titles = "".join(frame.fit(one.title, VALUE_CELLS + 1 + cells + GAP) for one in shown)
+    titles = "".join(frame.fit(measure.title, VALUE_CELLS + 1 + cells + GAP) for measure in shown)
     title = "trends"
     lines = [frame.rule(title, " " * max(1, name + VALUE_CELLS - len(title)) + titles.rstrip())]
     for node in nodes:
-        charts = {one: chart(node.name, one, frame, cells, rows) for one in shown}
+        charts = {measure: chart(node.name, measure, frame, cells, rows) for measure in shown}
         for row in range(rows):
             last = row == rows - 1
             pieces: list[Piece] = [(frame.fit(node.name if last else "", name), STRONG)]
-            for one, drawn in charts.items():
-                pieces.append((frame.fit(_value(node, one) if last else "", VALUE_CELLS, "right") + " ", PLAIN))
+            for measure, drawn in charts.items():
+                pieces.append((frame.fit(_value(node, measure) if last else "", VALUE_CELLS, "right") + " ", PLAIN))
                 pieces.append((drawn[row] + " " * GAP, QUIET))
             lines.append(frame.row(*pieces))
     return lines

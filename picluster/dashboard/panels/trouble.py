@@ -5,10 +5,11 @@ Texts are wrapped and never shortened. Problems that do not fit are counted, and
 
 from __future__ import annotations
 
+from picluster.core.conditions.cluster import problems
+from picluster.core.conditions.condition import Condition
 from picluster.core.console.canvas import Frame, Line, Panel
 from picluster.core.console.palette import BARS, GOOD, SEVERITIES, STRONG
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.core.texts.problems import Problem, problems
 from picluster.core.texts.survival import outlook
 
 __all__ = ["PANEL", "page"]
@@ -24,9 +25,9 @@ def _bar(snapshot: ClusterSnapshot, frame: Frame) -> list[Line]:
     ]
 
 
-def _problem(problem: Problem, frame: Frame) -> list[Line]:
+def _problem(problem: Condition, frame: Frame) -> list[Line]:
     style, mark = SEVERITIES[problem.severity], frame.glyphs.mark(problem.severity)
-    texts = frame.wrap(problem.text, max(8, frame.inner - 2))
+    texts = frame.wrap(str(problem), max(8, frame.inner - 2))
     return [frame.row(("  " if number else f"{mark} ", style), (text, style)) for number, text in enumerate(texts)]
 
 
@@ -37,7 +38,7 @@ def _list(snapshot: ClusterSnapshot, frame: Frame, height: int, advice: str) -> 
         while drawn and sum(map(len, drawn)) >= height:
             drawn.pop()
         count, worst = len(found) - len(drawn), found[len(drawn)].severity
-        text = f"{count} {'more ' * bool(drawn)}problem{'s' * (count > 1)}: {advice}"
+        text = f"{count} {'more ' if drawn else ''}{'problems' if count > 1 else 'problem'}: {advice}"
         drawn.append([frame.row((f"{frame.glyphs.mark(worst)} {text}", SEVERITIES[worst] + STRONG))])
     return [line for lines in drawn for line in lines][:height]
 

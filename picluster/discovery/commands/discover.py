@@ -23,7 +23,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.core.console.dialogue import confirmed, tell
+from picluster.core.console.dialogue import confirmed, show_message
 from picluster.core.console.time_arguments import length_s
 from picluster.core.model.inventory import Inventory
 from picluster.core.portable.console import has_keyboard
@@ -118,7 +118,7 @@ def write(path: Path, offered: Sequence[Offer], arguments: argparse.Namespace) -
     if not offered:
         return
     if not (arguments.write or (has_keyboard() and sys.stdout.isatty() and not arguments.json)):
-        tell(f"to have this written: picluster discover {path} --write")
+        show_message(f"to have this written: picluster discover {path} --write")
         return
     before = read_document(path)
     text = before.text
@@ -126,7 +126,7 @@ def write(path: Path, offered: Sequence[Offer], arguments: argparse.Namespace) -
         question = f"Write {offer.words} of {offer.node}, recognised by {offer.sign.value}, into {path}?"
         if confirmed(question, argparse.Namespace(yes=arguments.write)):
             text = with_board(text, str(path), offer.node, offer.settings)
-            tell(f"{path}: {offer.node} has {offer.words}")
+            show_message(f"{path}: {offer.node} has {offer.words}")
     if text == before.text:
         return
     if read_document(path) != before:
@@ -184,7 +184,7 @@ class ChangeLog:
     def _warn(self, sentences: set[str]) -> None:
         """Print each warning once while it lasts."""
         for sentence in sorted(sentences - self._said):
-            tell(f"! {sentence}")
+            show_message(f"! {sentence}")
         self._said = sentences
 
 
@@ -192,7 +192,7 @@ class Page:
     """The whole list, redrawn in place."""
 
     def __init__(self) -> None:
-        from picluster.core.console.live_text import Page as Drawn  # noqa: PLC0415  loaded only for a terminal
+        from picluster.discovery.commands.live_text import Page as Drawn  # noqa: PLC0415  loaded only for a terminal
 
         self._page = Drawn()
 

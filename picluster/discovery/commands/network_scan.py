@@ -49,7 +49,7 @@ class NetworkScan:
         services, failure = self._heard()
         nudge(_addresses(services), ARP_S)
         around = neighbours()
-        self._known = frozenset(one.address for one in around)
+        self._known = frozenset(neighbour.address for neighbour in around)
         hosts = gathered(services, around)
         if is_hidden_by_wsl(hosts, is_behind_wsl):
             failure = (BEHIND_WSL, *failure)

@@ -52,13 +52,13 @@ class Onlooker:
         """Add the machines of one more scan; returns the changes since the earlier ones."""
         changes = []
         heard = _by_key(found)
-        for key, one in heard.items():
+        for key, machine in heard.items():
             before = self._seen.get(key)
             if before is None:
-                changes.append(Change(Kind.APPEARED, one))
-            elif _sight(before.found) != _sight(one):
-                changes.append(Change(Kind.CHANGED, one))
-            self._seen[key] = _Seen(one)
+                changes.append(Change(Kind.APPEARED, machine))
+            elif _sight(before.found) != _sight(machine):
+                changes.append(Change(Kind.CHANGED, machine))
+            self._seen[key] = _Seen(machine)
         for key in self._seen.keys() - heard.keys():
             self._seen[key].missed += 1
             if self._seen[key].missed >= self._patience:
@@ -69,8 +69,8 @@ class Onlooker:
 def _by_key(found: Iterable[Found]) -> dict[str, Found]:
     """By name; where two machines have the same name, the second by name and serial number."""
     heard: dict[str, Found] = {}
-    for one in found:
-        heard[one.called if one.called not in heard else f"{one.called} {one.host.serial}"] = one
+    for machine in found:
+        heard[machine.called if machine.called not in heard else f"{machine.called} {machine.host.serial}"] = machine
     return heard
 
 

@@ -29,48 +29,50 @@ def doubts(found: Sequence[Found], inventory: Inventory | None) -> tuple[str, ..
 
 
 def _same_serial(found: Sequence[Found]) -> Iterator[str]:
-    for serial, those in _groups(found, lambda one: (one.host.serial,)):
+    for serial, those in _groups(found, lambda machine: (machine.host.serial,)):
         yield f"{_listed(those)} announce one serial number, {serial}: it is unique, so a card was copied while in use"
 
 
 def _same_node(found: Sequence[Found]) -> Iterator[str]:
-    surely = [one for one in found if one.match is not None and one.match.sign is not Sign.NAME]
-    for node, those in _groups(surely, lambda one: (one.node,)):
-        signs = " and ".join(dict.fromkeys(one.match.sign.value for one in those if one.match is not None))
+    surely = [machine for machine in found if machine.match is not None and machine.match.sign is not Sign.NAME]
+    for node, those in _groups(surely, lambda machine: (machine.node,)):
+        signs = " and ".join(dict.fromkeys(machine.match.sign.value for machine in those if machine.match is not None))
         yield f"{_listed(those)} both claim to be {node}, by {signs}: unplug the wrong one"
 
 
 def _same_address(found: Sequence[Found]) -> Iterator[str]:
-    for address, those in _groups(found, lambda one: one.host.addresses):
-        names = " and ".join(one.called for one in those)
+    for address, those in _groups(found, lambda machine: machine.host.addresses):
+        names = " and ".join(machine.called for machine in those)
         yield f"{names} announce one address, {address}: either two machines use it, or one machine has two names"
 
 
 def _same_name(found: Sequence[Found], inventory: Inventory | None) -> Iterator[str]:
     """Two boards with one name, and names that avahi changed because another machine already had them."""
-    for name, those in _groups(found, lambda one: (one.host.name,)):
-        yield f"two boards are called {name}, with the serial numbers {' and '.join(one.host.serial for one in those)}"
+    for name, those in _groups(found, lambda machine: (machine.host.name,)):
+        serials = " and ".join(machine.host.serial for machine in those)
+        yield f"two boards are called {name}, with the serial numbers {serials}"
     nodes = inventory.node_names if inventory is not None else ()
-    names = {one.host.name for one in found}
-    for one in found:
-        renamed = RENAMED.fullmatch(one.host.name)
-        if renamed is None or one.host.name in nodes or one.host.name in DEFAULT_NAMES:
+    names = {machine.host.name for machine in found}
+    for machine in found:
+        renamed = RENAMED.fullmatch(machine.host.name)
+        if renamed is None or machine.host.name in nodes or machine.host.name in DEFAULT_NAMES:
             continue
         if renamed[1] in names or renamed[1] in nodes:
-            yield f"{one.host.name} ({one.host.address}) was renamed by avahi: another machine is called {renamed[1]}"
+            host = machine.host
+            yield f"{host.name} ({host.address}) was renamed by avahi: another machine is called {renamed[1]}"
 
 
 def _other_board(found: Sequence[Found], inventory: Inventory) -> Iterator[str]:
-    for one in found:
-        node, serial, board = inventory.node(one.node), one.host.serial, f"{one.called} ({one.host.address})"
-        if node is None or one.match is None or not serial or node.serial == serial:
+    for machine in found:
+        node, serial, board = inventory.node(machine.node), machine.host.serial, f"{machine.called} ({machine.host.address})"
+        if node is None or machine.match is None or not serial or node.serial == serial:
             continue
         owner = next((other.name for other in inventory.nodes if other.serial == serial), "")
         if owner:
             yield f"{board}: the card of {node.name} is in the board of {owner}, by its serial number {serial}"
         elif node.serial is not None:
             yield (
-                f"{board} is {node.name} by {one.match.sign.value}, and a board with the serial number {serial}; the "
+                f"{board} is {node.name} by {machine.match.sign.value}, and a board with the serial number {serial}; the "
                 f"inventory has {node.serial} for {node.name}, and its agent will not start there. If the board is new: "
                 f"picluster node replace {node.name}"
             )
@@ -79,12 +81,12 @@ def _other_board(found: Sequence[Found], inventory: Inventory) -> Iterator[str]:
 def _groups(found: Sequence[Found], keys: Callable[[Found], Sequence[str]]) -> Iterator[tuple[str, list[Found]]]:
     """The machines that share a key, for each key that is not empty."""
     groups: dict[str, list[Found]] = defaultdict(list)
-    for one in found:
-        for key in filter(None, keys(one)):
-            groups[key].append(one)
+    for machine in found:
+        for key in filter(None, keys(machine)):
+            groups[key].append(machine)
     return ((key, those) for key, those in groups.items() if len(those) > 1)
 
 
 def _listed(those: Sequence[Found]) -> str:
     """`pi1 (192.168.1.21) and pi1-2 (192.168.1.22)`."""
-    return " and ".join(f"{one.called} ({one.host.address or 'no address'})" for one in those)
+    return " and ".join(f"{machine.called} ({machine.host.address or 'no address'})" for machine in those)

@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 
 from picluster.core.model.inventory import Role
 from picluster.core.model.local_network import Neighbour, Service
-from picluster.core.model.sighting import Sighting
+from picluster.core.model.sighting import DiscoveredAgent
 from picluster.discovery.fresh_card import FRESH_KIND, FreshCard, printable, read_card, serial_of
 from picluster.discovery.records import SERVICE_TYPE, decode_text, read
 
@@ -65,7 +65,7 @@ class Host:
     """The first one found; a Pi with cable and Wi-Fi has two."""
     model: str = ""
     serial: str = ""
-    agent: Sighting | None = None
+    agent: DiscoveredAgent | None = None
     card: FreshCard | None = None
     """What the card announces, if picluster has written it."""
     announced: bool = False
@@ -96,16 +96,16 @@ def gathered(services: Iterable[Service], neighbours: Sequence[Neighbour]) -> tu
     hosts: list[Host] = []
     for host in filter(None, map(_heard, services)):
         merged = host
-        for one in [one for one in hosts if _is_same(one, host)]:
-            hosts.remove(one)
-            merged = _merged(one, merged)
+        for other in [known for known in hosts if _is_same(known, host)]:
+            hosts.remove(other)
+            merged = _merged(other, merged)
         hosts.append(merged)
-    macs = {str(one.address): one.mac for one in neighbours}
-    hosts = [replace(one, mac=one.mac or _first(macs, one.addresses)) for one in hosts]
+    macs = {str(neighbour.address): neighbour.mac for neighbour in neighbours}
+    hosts = [replace(host, mac=host.mac or _first(macs, host.addresses)) for host in hosts]
     # A second address of a known machine, such as a floating one, has the same MAC.
-    known = {word for one in hosts for word in (*one.addresses, one.mac)}
-    unheard = [one for one in neighbours if known.isdisjoint((str(one.address), one.mac))]
-    silent = (Host(addresses=(str(one.address),), mac=one.mac) for one in unheard)
+    known = {word for host in hosts for word in (*host.addresses, host.mac)}
+    unheard = [neighbour for neighbour in neighbours if known.isdisjoint((str(neighbour.address), neighbour.mac))]
+    silent = (Host(addresses=(str(neighbour.address),), mac=neighbour.mac) for neighbour in unheard)
     hosts += [host for host in silent if is_pi(host)]
     return tuple(sorted(hosts, key=lambda host: (not host.name, host.name, host.addresses)))
 

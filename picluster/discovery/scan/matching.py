@@ -109,14 +109,14 @@ class Offer:
 def offers(found: Sequence[Found], inventory: Inventory) -> tuple[Offer, ...]:
     """Missing settings of nodes that exactly one machine matches. Values that another node has already are left out."""
     made = []
-    for one in found:
-        node = inventory.node(one.node)
-        rivals = [other for other in found if other.node == one.node]
-        if node is None or one.match is None or len(rivals) > 1 or one.standing is Affiliation.FOREIGN:
+    for machine in found:
+        node = inventory.node(machine.node)
+        rivals = [other for other in found if other.node == machine.node]
+        if node is None or machine.match is None or len(rivals) > 1 or machine.standing is Affiliation.FOREIGN:
             continue
         taken = {value for other in inventory.nodes for value in (other.serial, other.mac)}
-        heard = {"serial": (node.serial, one.host.serial), "mac": (node.mac, one.host.mac)}
+        heard = {"serial": (node.serial, machine.host.serial), "mac": (node.mac, machine.host.mac)}
         settings = {key: new for key, (old, new) in heard.items() if old is None and new and new not in taken}
         if settings:
-            made.append(Offer(node.name, settings, one.match.sign))
+            made.append(Offer(node.name, settings, machine.match.sign))
     return tuple(made)

@@ -20,8 +20,8 @@ def next_steps(found: Sequence[Found], inventory: Inventory | None, place: str) 
     """A command for each machine, in their order; empty where there is nothing to do, or it belongs to another cluster.
     `place` is the inventory as users type it."""
     taken = set(inventory.node_names) if inventory is not None else set()
-    taken |= {one.host.name for one in found}
-    return tuple(_next_step(one, inventory, shlex.quote(place), taken) for one in found)
+    taken |= {machine.host.name for machine in found}
+    return tuple(_next_step(machine, inventory, shlex.quote(place), taken) for machine in found)
 
 
 def _next_step(one: Found, inventory: Inventory | None, place: str, taken: set[str]) -> str:

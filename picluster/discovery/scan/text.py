@@ -53,11 +53,11 @@ class ScanResult:
 
     def as_json(self) -> dict[str, object]:
         return {
-            "found": [as_json(one, step) for one, step in zip(self.found, self.steps, strict=True)],
+            "found": [as_json(machine, step) for machine, step in zip(self.found, self.steps, strict=True)],
             "others": list(self.others),
             "doubts": list(self.doubts),
             "hindrances": list(self.hindrances),
-            "offers": [{"node": one.node, "by": one.sign.value, **one.settings} for one in self.offers],
+            "offers": [{"node": offer.node, "by": offer.sign.value, **offer.settings} for offer in self.offers],
         }
 
     def lines(self) -> list[str]:
@@ -72,13 +72,13 @@ class ScanResult:
 
     def _groups(self) -> Iterator[str]:
         """The heading once; then each group's title at the margin and its rows."""
-        rows = [_cells(one) for one in self.found]
+        rows = [_cells(machine) for machine in self.found]
         # A longer name makes its column wider only where the line has room for it.
         names = min(max(len(row[0]) for row in rows), WIDTHS[0])
         widths = (max(names, len(HEADING[0])), *WIDTHS[1:])
         yield _row(HEADING, widths)
         for standing, title in TITLES.items():
-            those = [index for index, one in enumerate(self.found) if one.standing is standing]
+            those = [index for index, machine in enumerate(self.found) if machine.standing is standing]
             if those:
                 yield title.format(cluster=self.cluster)
             for index in those:
@@ -154,7 +154,7 @@ def _row(cells: Sequence[str], widths: Sequence[int]) -> str:
             line, gap = "", INDENT
         line += gap + cell
         at += width + 2
-    return "\n".join(f"{INDENT}{one}".rstrip() for one in [*lines, line])
+    return "\n".join(f"{INDENT}{text}".rstrip() for text in [*lines, line])
 
 
 def _wrapped(sentence: str, further: str = "") -> list[str]:

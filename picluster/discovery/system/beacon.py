@@ -15,7 +15,7 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from picluster.core.model.inventory import IPAddress
-from picluster.core.model.sighting import Sighting
+from picluster.core.model.sighting import DiscoveredAgent
 from picluster.discovery.records import Announcement
 
 CLOSING_S = 0.5
@@ -46,7 +46,7 @@ class ZeroconfBeacon:
     def fileno(self) -> int:
         return self._mailbox.fileno()
 
-    def sightings(self) -> list[Sighting]:
+    def sightings(self) -> list[DiscoveredAgent]:
         """Sightings since the last call, oldest first; only the latest of each agent's run."""
         return self._mailbox.take()
 
@@ -75,7 +75,7 @@ class Mailbox:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._waiting: dict[tuple[str, str, int], Sighting] = {}
+        self._waiting: dict[tuple[str, str, int], DiscoveredAgent] = {}
         self._reading, self._writing = socket.socketpair()
         self._reading.settimeout(0)
         self._writing.settimeout(0)
@@ -83,7 +83,7 @@ class Mailbox:
     def fileno(self) -> int:
         return self._reading.fileno()
 
-    def put(self, sighting: Sighting) -> None:
+    def put(self, sighting: DiscoveredAgent) -> None:
         key = sighting.cluster, sighting.node, sighting.incarnation
         with self._lock:
             self._waiting.pop(key, None)
@@ -94,7 +94,7 @@ class Mailbox:
             with suppress(OSError):
                 self._writing.send(b"\0")
 
-    def take(self) -> list[Sighting]:
+    def take(self) -> list[DiscoveredAgent]:
         with self._lock:
             with suppress(BlockingIOError):
                 while self._reading.recv(4_096):

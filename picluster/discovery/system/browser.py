@@ -75,16 +75,20 @@ async def _browse(kinds: list[str], seconds: float, names: Sequence[str]) -> lis
         await browser.async_cancel()
         found: list[ServiceInfo] = [AsyncServiceInfo(kind, name) for name, kind in instances.items()]
         await _resolve(network, found, seconds * (1 - LISTENING))
-        return [_service(one) for one in found if one.server] + [_named(one) for one in named if one.parsed_addresses()]
+        return [_service(info) for info in found if info.server] + [
+            _named(info) for info in named if info.parsed_addresses()
+        ]
     finally:
         await network.async_close()
 
 
 async def _resolve(network: AsyncZeroconf, wanted: Iterable[ServiceInfo], seconds: float) -> None:
     """Ask for the missing records."""
-    asked = [one for one in wanted if not one.load_from_cache(network.zeroconf)]
+    asked = [info for info in wanted if not info.load_from_cache(network.zeroconf)]
     left_ms = seconds * 1_000
-    await asyncio.gather(*(one.async_request(network.zeroconf, left_ms, question_type=DNSQuestionType.QM) for one in asked))
+    await asyncio.gather(
+        *(info.async_request(network.zeroconf, left_ms, question_type=DNSQuestionType.QM) for info in asked)
+    )
 
 
 def _service(found: ServiceInfo) -> Service:

@@ -25,6 +25,8 @@ from picluster.errors import KernelError
 __all__ = ["near", "neighbours", "nudge", "occupied", "uplink"]
 
 DISCARD_PORT = 9
+SECOND_QUERY_S = 1.3
+"""The kernel repeats a lost ARP query after a second (man 7 arp, retrans_time_ms)."""
 ROUNDS = 3
 MOST_NEAR = 256
 """The largest network whose addresses are checked one by one: a home network."""
@@ -50,7 +52,7 @@ def near() -> tuple[ipaddress.IPv4Address, ...]:
         for own in adapter.ips
         if isinstance(own.ip, str)
     )
-    small = {one for one in networks if not one.is_loopback and one.num_addresses <= MOST_NEAR}
+    small = {network for network in networks if not network.is_loopback and network.num_addresses <= MOST_NEAR}
     return tuple(address for network in sorted(small) for address in network.hosts())
 
 
@@ -68,7 +70,7 @@ def occupied(
     if LINUX:
         with suppress(KernelError):
             return frozenset(_asked(interface, addresses, seconds)), True
-    return frozenset(_poked(addresses, seconds)), False
+    return frozenset(_poked(addresses, max(seconds, SECOND_QUERY_S))), False
 
 
 def _asked(interface: str, addresses: Sequence[ipaddress.IPv4Address], seconds: float) -> Collection[ipaddress.IPv4Address]:
@@ -108,7 +110,7 @@ def _poked(addresses: Collection[ipaddress.IPv4Address], seconds: float) -> Coll
             own.sendto(b"", (str(address), DISCARD_PORT))
     deadline = time.monotonic() + seconds
     while True:
-        found = {one.address for one in neighbours()}.intersection(addresses)
+        found = {neighbour.address for neighbour in neighbours()}.intersection(addresses)
         if len(found) == len(addresses) or time.monotonic() >= deadline:
             return found
         time.sleep(0.02)

@@ -36,7 +36,7 @@ from zeroconf import Error as ZeroconfError
 from zeroconf.asyncio import AsyncServiceInfo, AsyncZeroconf
 
 from picluster.core.model.inventory import IPAddress, Role
-from picluster.core.model.sighting import Sighting
+from picluster.core.model.sighting import DiscoveredAgent
 from picluster.core.system.network.own_addresses import AddressWatch, OwnInterface, own_interfaces
 from picluster.discovery.records import SERVICE_TYPE, Announcement, is_instance, read, worth_announcing
 
@@ -86,7 +86,7 @@ def question_pauses(between: Callable[[float, float], float]) -> Iterator[float]
 class Report(Protocol):
     """Receives all sightings, in the mDNS thread."""
 
-    def put(self, sighting: Sighting) -> None: ...
+    def put(self, sighting: DiscoveredAgent) -> None: ...
 
 
 def run(
@@ -196,7 +196,7 @@ class Sessions:
 class Instance:
     """The last reported sighting of an instance, and when it was reported, in milliseconds of zeroconf's clock."""
 
-    sighting: Sighting
+    sighting: DiscoveredAgent
     told_ms: float
 
 
@@ -297,7 +297,7 @@ class Session(RecordUpdateListener):
         if heard:
             self._settle_later(name)
 
-    def _is_news(self, name: str, sighting: Sighting, now_ms: float, *, heard: bool) -> bool:
+    def _is_news(self, name: str, sighting: DiscoveredAgent, now_ms: float, *, heard: bool) -> bool:
         """After a later run of the same node, an earlier one is only reported if it has just answered: then both exist."""
         known = self._instances.get(name)
         if known is None:
@@ -307,7 +307,7 @@ class Session(RecordUpdateListener):
             return heard or is_latest
         return heard and (not is_latest or now_ms - known.told_ms > AGAIN_S * 1_000)
 
-    def _sighting(self, name: str) -> Sighting | None:
+    def _sighting(self, name: str) -> DiscoveredAgent | None:
         """The sighting of an instance according to the cache; None if it is incomplete, or no agent."""
         if self._zeroconf is None:
             return None
@@ -337,7 +337,7 @@ class Session(RecordUpdateListener):
         if known is not None:
             self._report.put(replace(known.sighting, endpoints=()))
 
-    def _latest(self, sighting: Sighting) -> str | None:
+    def _latest(self, sighting: DiscoveredAgent) -> str | None:
         """The name of the run of this node that was reported last."""
         who = sighting.cluster, sighting.node
         same = (name for name, known in self._instances.items() if (known.sighting.cluster, known.sighting.node) == who)
@@ -402,7 +402,7 @@ class Session(RecordUpdateListener):
         service = zeroconf.cache.get_by_details(pointer.alias, SRV, IN)
         return service is not None and not service.is_expired(now_ms)
 
-    def _ask_rival(self, sighting: Sighting) -> None:
+    def _ask_rival(self, sighting: DiscoveredAgent) -> None:
         """Called before a new run of a node is stored: ask the previous run whether it still exists."""
         rival = self._latest(sighting)
         if rival is not None:

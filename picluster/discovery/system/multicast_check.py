@@ -40,12 +40,15 @@ def ears(most_s: float) -> tuple[Ear, ...]:
     except OSError as error:
         raise KernelError(f"cannot read this system's addresses: {error.strerror}") from error
     first = {
-        one.name: address for one in interfaces for address in reversed(one.addresses) if isinstance(address, IPv4Address)
+        interface.name: address
+        for interface in interfaces
+        for address in reversed(interface.addresses)
+        if isinstance(address, IPv4Address)
     }
     deadline = time.monotonic() + most_s
     with ExitStack() as sockets:
         listening = [_Listening(name, address, sockets) for name, address in first.items()]
-        return tuple(one.ear(deadline) for one in listening)
+        return tuple(listener.ear(deadline) for listener in listening)
 
 
 class _Listening:
@@ -85,5 +88,5 @@ class _Listening:
 def _question(label: str) -> bytes:
     """A query for the address of a random name (RFC 1035 section 4.1.2)."""
     labels = [f"picluster-{label}".encode(), b"local", b""]
-    name = b"".join(bytes([len(one)]) + one for one in labels)
+    name = b"".join(bytes([len(label)]) + label for label in labels)
     return HEADER.pack(0, 0, 1, 0, 0, 0) + name + struct.pack("!2H", A, IN)

@@ -31,6 +31,7 @@ from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 
+from picluster.core.conditions.reasons import Code, reason
 from picluster.core.model.inventory import FloatingAddress, IPAddress
 from picluster.core.model.local_network import NetworkInterface
 from picluster.core.ports import EVERYTHING, AddressRemoved, Clock, ForeignClaim, GateRestored, GatewayAnswered, Observation
@@ -106,12 +107,7 @@ class KernelAddressKeeper:
         self._own_changed = False
 
     def not_covered(self) -> tuple[str, ...]:
-        if not self._gateless:
-            return ()
-        return (
-            "If this agent hangs or is killed, the kernel continues to answer for its addresses for up to three seconds:  "
-            f"{self._gateless}",
-        )
+        return (str(reason(Code.NO_GATE, self._gateless)),) if self._gateless else ()
 
     def incapable(self) -> str:
         try:
@@ -244,12 +240,16 @@ class KernelAddressKeeper:
             if self._addresses.fewer():
                 self._withdraw_lonely()
                 self._own_changed = True
-            seen += [one for one in found if not isinstance(one, AddressRemoved) or one.address not in self._alone_ns]
+            seen += [
+                observation
+                for observation in found
+                if not isinstance(observation, AddressRemoved) or observation.address not in self._alone_ns
+            ]
         if self._back:
             seen += [AddressRemoved(name) for name in self._back]
             self._back.clear()
         if readable and (speeches := self._neighbours.heard(readable)):
-            seen += self._without_own([one for speech in speeches for one in self._understood(speech)])
+            seen += self._without_own([observation for speech in speeches for observation in self._understood(speech)])
         if self._gate is not None and self._gate.restored():
             seen.append(GateRestored())
         return seen
@@ -388,7 +388,9 @@ class KernelAddressKeeper:
         """Remove frames of this machine's own interfaces: a second one in the same network receives them, and some access
         points send frames back. The kernel is asked for the interfaces at most once per call, and only if there is a
         claim."""
-        if not any(isinstance(one, ForeignClaim) for one in said):
+        if not any(isinstance(observation, ForeignClaim) for observation in said):
             return said
         own = self._addresses.own_macs()
-        return [one for one in said if isinstance(one, GatewayAnswered) or one.mac not in own]
+        return [
+            observation for observation in said if isinstance(observation, GatewayAnswered) or observation.mac not in own
+        ]

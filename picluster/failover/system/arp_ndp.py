@@ -230,7 +230,7 @@ class Neighbours:
         if line is not None:
             line.socket.close()
         self._lines[interface, version] = fresh
-        self._filenos = tuple(one.socket.fileno() for one in self._lines.values())
+        self._filenos = tuple(line.socket.fileno() for line in self._lines.values())
         return fresh
 
     def _open(self, interface: str, version: int, addresses: set[IPAddress]) -> Line:

@@ -105,7 +105,7 @@ class FileBootRecord:
 
     def remember_service_orders(self, orders: Iterable[ServiceOrder]) -> None:
         """Raises OSError if they cannot be written."""
-        lines = [f"{one.number} {'stopped' if one.stopped else 'started'} {one.service}" for one in orders]
+        lines = [f"{order.number} {'stopped' if order.stopped else 'started'} {order.service}" for order in orders]
         _replace(self._orders_file, "\n".join([self._boot_id, *lines, ""]))
 
     def maintenance(self) -> tuple[MaintenanceOrder, ...]:
@@ -124,7 +124,7 @@ class FileBootRecord:
     def remember_maintenance(self, orders: Iterable[MaintenanceOrder]) -> None:
         """Raises OSError if it cannot be written."""
         now_s = self._now_s()
-        lines = [f"{one.number} {'on' if one.on else 'off'} {now_s - one.for_s} {one.node}" for one in orders]
+        lines = [f"{order.number} {'on' if order.on else 'off'} {now_s - order.for_s} {order.node}" for order in orders]
         _replace(self._maintenance_file, "\n".join([self._boot_id, *lines, ""]))
 
     def _now_s(self) -> int:

@@ -55,6 +55,7 @@ from picluster.failover.tuning.gate_time import gate_holds_ms
 __all__ = ["Finding", "examine", "examine_gate", "examine_place", "examine_timing", "gate_holds_ms"]
 
 TABLE = "picluster-check"
+SOCK_DIAG = ("sock_diag", "TCP clients that wait for an answer are disconnected when an address moves")
 AS_ROOT = "run it as root, or give it CAP_NET_ADMIN and CAP_NET_RAW"
 
 
@@ -68,9 +69,13 @@ class Finding:
     why_not: str = ""
     """Empty if it is supported."""
     mend: str = ""
+    note: str = ""
+    """What differs on this kernel, without harm."""
 
     @property
     def line(self) -> str:
+        if self.note:
+            return f"· {self.part}: {self.note}"
         if not self.why_not:
             return f"✓ {self.part}: {self.covers}"
         return f"✗ {self.part}: {self.why_not}. {self.mend}. Without it, this fails: {self.covers}"
@@ -208,7 +213,7 @@ def _generation() -> Finding:
 
 
 def _connections() -> Finding:
-    part, covers = "sock_diag", "TCP clients that wait for an answer are disconnected when an address moves"
+    part, covers = SOCK_DIAG
     try:
         connections = Connections()
     except (AttributeError, KernelError) as error:
@@ -221,4 +226,10 @@ def _connections() -> Finding:
     with suppress(OSError, ValueError):
         if not why_not and "CAP_NET_ADMIN" in missing_capabilities():
             return Finding(part, covers, "needs CAP_NET_ADMIN", f"To fix it, {AS_ROOT}")
-    return Finding(part, covers, why_not, "It needs CONFIG_INET_DIAG_DESTROY; without it, clients need TCP keepalives")
+    return reset_finding(why_not)
+
+
+def reset_finding(why_not: str) -> Finding:
+    """Raspberry Pi's kernels lack the option (raspberrypi/linux, bcm2711_defconfig and bcm2712_defconfig)."""
+    note = f"no CONFIG_INET_DIAG_DESTROY ({why_not}), as on Raspberry Pi OS. The next holder disconnects waiting TCP clients"
+    return Finding(*SOCK_DIAG, note=note if why_not else "")

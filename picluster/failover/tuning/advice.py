@@ -105,14 +105,14 @@ class Adviser:
     """Forecasts for one cluster, from measurements of one or several of its nodes. ValueError if no majority answered."""
 
     def __init__(self, measurements: Sequence[Measurement], configuration: Configuration, gate_holds_ms: GateHolds) -> None:
-        for one in measurements:
-            if not one.waits.count:
+        for measurement in measurements:
+            if not measurement.waits.count:
                 raise ValueError(
-                    f"no majority of the voters ever answered {one.node} during the measurement, so no lease can be "
+                    f"no majority of the voters ever answered {measurement.node} during the measurement, so no lease can be "
                     "recommended; `picluster status` shows which nodes are silent"
                 )
         self._measurements = tuple(measurements)
-        self._tails = [Tail.of(one.waits, one.seconds) for one in measurements]
+        self._tails = [Tail.of(measurement.waits, measurement.seconds) for measurement in measurements]
         self._configuration = configuration
         self._gate_holds_ms = gate_holds_ms
 
@@ -129,9 +129,9 @@ class Adviser:
         configuration = self._configuration
         costs = [
             timing.datagrams_per_second(
-                len(configuration.voters), len(set(one.candidate_names).difference(configuration.voters))
+                len(configuration.voters), len(set(address.candidate_names).difference(configuration.voters))
             )
-            for one in configuration.addresses
+            for address in configuration.addresses
         ]
         pairs = zip(self._measurements, self._tails, strict=True)
         return Forecast(
@@ -139,7 +139,10 @@ class Adviser:
             timing.expected_outage_ms(self._waits_ms(50)),
             timing.longest_outage_ms(self._waits_ms(99)),
             max(costs, default=0.0),
-            max((self._reckon(timing, one, tail) for one, tail in pairs), key=lambda found: found.moves_a_year),
+            max(
+                (self._reckon(timing, measurement, tail) for measurement, tail in pairs),
+                key=lambda found: found.moves_a_year,
+            ),
         )
 
     def _candidates(self) -> Iterator[Timing]:
@@ -158,7 +161,7 @@ class Adviser:
         """Whether the timers are within the inventory's bounds, and leave time for enough rounds."""
         if timing.retry_ms > timing.renewal_ms or timing.rank_step_ms > timing.lease_ms // STEPS_PER_LEASE:
             return False
-        return all(self._rounds(timing, one) >= FEWEST_ROUNDS for one in self._measurements)
+        return all(self._rounds(timing, measurement) >= FEWEST_ROUNDS for measurement in self._measurements)
 
     def _reckon(self, timing: Timing, measured: Measurement, tail: Tail) -> Reckoning:
         left_ms, rounds = self._left_ms(timing, measured), self._rounds(timing, measured)
@@ -188,7 +191,7 @@ class Adviser:
 
     def _waits_ms(self, percent: float) -> float:
         """How long a majority's answer takes, on the slowest node."""
-        return max(one.waits.percentile_us(percent) for one in self._measurements) / 1_000
+        return max(measurement.waits.percentile_us(percent) for measurement in self._measurements) / 1_000
 
 
 def _answer_ms(measured: Measurement) -> float:

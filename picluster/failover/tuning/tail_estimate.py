@@ -57,8 +57,8 @@ class Tail:
 
     def ruling(self, x_us: float) -> Threshold:
         """The threshold with the worst forecast. ValueError without any measured delay."""
-        below = [one for one in self.thresholds if one.over_us <= x_us] or self.thresholds[-1:]
-        return max(below, key=lambda one: one.rate(x_us, self.seconds))
+        below = [threshold for threshold in self.thresholds if threshold.over_us <= x_us] or self.thresholds[-1:]
+        return max(below, key=lambda tail: tail.rate(x_us, self.seconds))
 
     def rate(self, x_us: float) -> float:
         """The expected rate of longer delays, a second: as extrapolated, but at least as measured."""

@@ -78,11 +78,11 @@ def _spread(seen: Distribution) -> list[str]:
 def _compared(advice: Advice) -> Iterator[str]:
     shown = [advice.present, *([advice.recommended] if advice.recommended else [])]
     rows = [["", "now", "recommended"][: 1 + len(shown)]]
-    rows += [[f"failover.{name}", *(str(getattr(one.timing, name)) for one in shown)] for name in TUNED]
-    rows.append(["outage after a power cut, expected", *(f"{one.expected_outage_ms:.1f} ms" for one in shown)])
-    rows.append(["outage after a power cut, longest", *(f"{one.longest_outage_ms:.1f} ms" for one in shown)])
-    rows.append(["unwanted moves a year, expected", *(a_year(one.moves_a_year) for one in shown)])
-    rows.append(["datagrams a second for an address", *(f"{one.datagrams_a_second:.0f}" for one in shown)])
+    rows += [[f"failover.{name}", *(str(getattr(forecast.timing, name)) for forecast in shown)] for name in TUNED]
+    rows.append(["outage after a power cut, expected", *(f"{forecast.expected_outage_ms:.1f} ms" for forecast in shown)])
+    rows.append(["outage after a power cut, longest", *(f"{forecast.longest_outage_ms:.1f} ms" for forecast in shown)])
+    rows.append(["unwanted moves a year, expected", *(a_year(forecast.moves_a_year) for forecast in shown)])
+    rows.append(["datagrams a second for an address", *(f"{forecast.datagrams_a_second:.0f}" for forecast in shown)])
     yield from table(rows)
 
 
@@ -143,4 +143,4 @@ def _limits(advice: Advice) -> Iterator[str]:
 
 def _worst(advice: Advice, forecast: Forecast) -> Measurement:
     """The measurement that the forecast rests on."""
-    return next(one for one in advice.measurements if one.node == forecast.reckoning.node)
+    return next(measurement for measurement in advice.measurements if measurement.node == forecast.reckoning.node)

@@ -1,38 +1,6 @@
 """What is inside a sealed datagram: the fields of an `Envelope`, byte by byte.
 
-All integers are big-endian and unsigned; u8 to u64 have 1 to 8 bytes. Durations are whole microseconds. A `text`
-is one byte of length and so many bytes of UTF-8 without control characters; a `name` is a text of 1 to 32 bytes, a `name?`
-may be empty. The fixed fields of a part come first, so that one precompiled struct reads them all; its texts follow.
-
-    every body    u8 kind, u64 incarnation, u64 sequence (from 1), u64 echo, name sender, name receiver; then, for each kind:
-    1 heartbeat   u8 role, u8 flags, u32 epoch, u64 uptime, u64 challenge, name? version, vitals, text note (up to 100),
-                  u8 count and names: previous holders, u8 count and the helds, u8 count and the hearings
-      held        u32 lease left, u64 held for, u64 outage, u8 cause, u8 previous, name address
-      hearing     u64 sequence, u32 age, u32 round trip, u8 loss percent (0 to 100), name node
-      vitals      `picluster.failover.wire.vitals`
-    2 claim       u64 number, u32 term, u32 epoch, u8 ask, u8 cause, name address
-    3 grant       u64 number, u8 ask, name address
-    4 refusal     u64 number, u32 remaining, u8 reason, name address, name? holder
-    5 release     u64 number, u8 cause, name address, name? successor
-    6 offer       u8 cause, name address
-    7 services    u8 count and names: addresses that other nodes should take; u8 count and the reports, the same for orders
-                  and maintenances
-      report      u8 state, u32 for so many seconds, name service, text note (up to 100)
-      order       u32 number, u8 stopped, name service
-      maintenance u32 number, u8 on, u32 for so many seconds, name? node
-    8 unheard     name node
-    9 dead        u64 incarnation, name node
-    10 data       u8 count, and for each: u8 fill percent, u32 age of the copy, u8 knows backups, u32 age of the backup,
-                  u32 age of a failed one, name service. Ages are seconds; a number with all bits set means none
-    11 connected  name address, u8 count, and for each: u8 length of the client's IP address (4 or 16), u16 its port, u16 the
-                  port of the floating address, the client's IP address
-
-`flags` are the sum of 1 fit, 2 standby, 4 leaving, 8 identifying. `ask` is 0 or 1. `previous` is a place in the list of
-previous holders, counted from 1; 0 is none. That list has every name once, in the order of first use, so that twenty
-addresses taken from one node need its name only once. Ages and round trips of more than 71 minutes are sent as 71 minutes.
-
-Each message has exactly one valid encoding. A body is malformed if it has an unknown code or flag, an unused or repeated
-name, a count that exceeds the data, or extra bytes.
+docs/reference/wire.md has the table. The fixed fields of a part come first, so that one precompiled struct reads them all.
 """
 
 from __future__ import annotations
@@ -46,6 +14,7 @@ from picluster.core.model.messages import (
     DataReports,
     Dead,
     Envelope,
+    Fragment,
     Grant,
     Heartbeat,
     Message,
@@ -69,6 +38,7 @@ from picluster.failover.wire.fields import (
     write_name,
     write_optional_name,
 )
+from picluster.failover.wire.fragments import read_fragment, write_fragment
 from picluster.failover.wire.heartbeat import read_heartbeat, write_heartbeat
 from picluster.failover.wire.services import read_services, write_services
 
@@ -82,7 +52,7 @@ _DEAD = struct.Struct("!Q")
 
 _MOST_U64 = (1 << 64) - 1
 _KIND_HEARTBEAT, _KIND_CLAIM, _KIND_GRANT, _KIND_REFUSAL, _KIND_RELEASE, _KIND_OFFER, _KIND_SERVICES = range(1, 8)
-_KIND_UNHEARD, _KIND_DEAD, _KIND_DATA, _KIND_CONNECTED = 8, 9, 10, 11
+_KIND_UNHEARD, _KIND_DEAD, _KIND_DATA, _KIND_CONNECTED, _KIND_FRAGMENT = range(8, 13)
 
 
 def write_body(envelope: Envelope, room: int) -> bytes:
@@ -134,10 +104,18 @@ def _write_message(message: Message, room: int, sequence: int) -> tuple[int, byt
             return _KIND_OFFER, _OFFER.pack(CAUSE_CODES[message.cause]) + write_name(message.address)
         case Heartbeat():
             return _KIND_HEARTBEAT, write_heartbeat(message, room, sequence)
+        case _:
+            return _write_other(message, room)
+
+
+def _write_other(message: Services | DataReports | Fragment | Connected | Unheard | Dead, room: int) -> tuple[int, bytes]:
+    match message:
         case Services():
             return _KIND_SERVICES, write_services(message, room)
         case DataReports():
             return _KIND_DATA, write_data_reports(message, room)
+        case Fragment():
+            return _KIND_FRAGMENT, write_fragment(message)
         case Connected():
             return _KIND_CONNECTED, write_connected(message)
         case Unheard():
@@ -201,4 +179,5 @@ _READERS: dict[int, Callable[[bytes, int], tuple[Message, int]]] = {
     _KIND_DEAD: _read_dead,
     _KIND_DATA: read_data_reports,
     _KIND_CONNECTED: read_connected,
+    _KIND_FRAGMENT: read_fragment,
 }

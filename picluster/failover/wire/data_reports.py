@@ -1,6 +1,6 @@
-"""Encodes and decodes a node's report on the data of its services (`picluster.failover.wire.body` has the table).
+"""Encodes and decodes a node's report on the data of its services.
 
-Agents before 0.3.0 refuse this kind, so it is sent only to later versions (`picluster.agent.messenger`).
+It is sent to agents of 0.3.0 (`picluster.agent.messenger`).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Encodes and decodes a heartbeat (`picluster.failover.wire.body` has the table), and limits its length.
+"""Encodes and decodes a heartbeat, and limits its length.
 
 If a heartbeat would be too long, hearings are left out first: about 50 fit with short names, 20 with the longest. A hash of
 the sequence number selects them, so that no regular step between the numbers of two heartbeats can omit the same hearing for

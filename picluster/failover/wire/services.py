@@ -1,25 +1,20 @@
-"""Encodes and decodes a node's report on its services (`picluster.failover.wire.body` has the table).
+"""Encodes and decodes a node's report on its services.
 
-Agents of 0.1.0 refuse this kind, so it is sent only to later versions (`picluster.agent.messenger`).
+It is sent to agents of 0.2.0 and 0.3.0, which know reasons only as sentences (`picluster.agent.messenger`).
 """
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
-from itertools import accumulate
 
 from picluster.core.model.messages import Services
 from picluster.core.model.services import MaintenanceOrder, ServiceOrder, ServiceReport, ServiceState
 from picluster.failover.wire.fields import LONGEST_NOTE, read_name, read_text, write_name, write_note, write_optional_name
-from picluster.failover.wire.seal import LONGEST_BODY
 
 _REPORT = struct.Struct("!BI")
 _ORDER = struct.Struct("!IB")
 _MAINTENANCE = struct.Struct("!IBI")
 _MOST_U32 = (1 << 32) - 1
-_OTHER_BYTES = 25 + 2 * 33 + 4
-"""The frame of a body, the longest names of sender and receiver, and the counts."""
 STATE_CODES = {
     ServiceState.STOPPED: 1,
     ServiceState.STARTING: 2,
@@ -38,8 +33,8 @@ def write_services(services: Services, room: int) -> bytes:
     unable = [write_name(address) for address in services.unable]
     orders = [_ORDER.pack(order.number, order.stopped) + write_name(order.service) for order in services.orders]
     maintenance = [
-        _MAINTENANCE.pack(one.number, one.on, min(one.for_s, _MOST_U32)) + write_optional_name(one.node)
-        for one in services.maintenance
+        _MAINTENANCE.pack(order.number, order.on, min(order.for_s, _MOST_U32)) + write_optional_name(order.node)
+        for order in services.maintenance
     ]
     room -= 4  # the counts
     for notes in (True, False):
@@ -49,13 +44,6 @@ def write_services(services: Services, room: int) -> bytes:
     while sum(map(len, [*unable, *reports, *orders, *maintenance])) > room:
         (reports or unable or orders or maintenance).pop()
     return b"".join(part for pieces in (unable, reports, orders, maintenance) for part in (bytes([len(pieces)]), *pieces))
-
-
-def reports_that_fit(services: Sequence[str], addresses: Sequence[str]) -> int:
-    """How many of these services a node can report, even while it is unable to hold any of these addresses."""
-    room = LONGEST_BODY - _OTHER_BYTES - sum(len(write_name(address)) for address in addresses)
-    sizes = (len(_write_report(ServiceReport(name, ServiceState.RUNNING), notes=False)) for name in services)
-    return sum(size <= room for size in accumulate(sizes))
 
 
 def _write_report(report: ServiceReport, *, notes: bool) -> bytes:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import argparse
 
-from picluster.core.console.dialogue import tell
+from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import AUTO, Inventory
 from picluster.core.model.services import Run, Service
 from picluster.inventory.apps import apps_of
@@ -34,7 +34,7 @@ def run(arguments: argparse.Namespace) -> int:
     inventory = read_inventory(path)
     require_places(path)
     for warning in warnings_of(read_document(path).text, str(path)):
-        tell(f"warning: {warning}")
+        show_message(f"warning: {warning}")
     if arguments.expand and not arguments.json:
         for app in apps_of(inventory).values():
             print(f"# [apps.{app.name}] stands for:", *(f"# {note}" for note in app.changed), app.sections, sep="\n")
@@ -89,7 +89,7 @@ def meaning_of(inventory: Inventory, service: Service) -> str:
     if len(homes) < 2:
         return f"{start} where {where} is, only on {nodes or 'a node with all of its data'}"
     away_s = (floating.timing or inventory.configuration.timing).longest_outage_ms() / 1_000
-    sooner = ", or as soon as its silent holder is switched off" * floating.fence
+    sooner = ", or as soon as its silent holder is switched off" if floating.fence else ""
     return (
         f"{start} where {where} is, on one of {nodes}; after a power cut it starts elsewhere within {away_s:.1f} s{sooner}"
     )

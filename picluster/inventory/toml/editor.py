@@ -14,7 +14,6 @@ from collections.abc import Mapping
 
 from picluster.inventory.toml.positions import KeyPath, Statement, items, statements
 from picluster.inventory.toml.syntax import BYTE_ORDER_MARK
-from picluster.inventory.value_reader import spelled_out
 
 Setting = str | int
 
@@ -27,6 +26,11 @@ NOTHING_MORE = re.compile(r"[ \t]*,?[ \t]*(?:#[^\n]*)?\r?$", re.MULTILINE)
 def spelled(value: Setting) -> str:
     """The value as TOML, which accepts the escapes of JSON."""
     return json.dumps(value) if isinstance(value, str) else str(value)
+
+
+def spelled_key(path: KeyPath) -> str:
+    """As TOML; unlike in messages, never shortened."""
+    return ".".join(part if re.fullmatch(r"[A-Za-z0-9_-]+", part) else json.dumps(part) for part in path)
 
 
 class TomlEditor:
@@ -50,22 +54,28 @@ class TomlEditor:
         if found is not None:
             self._replace(found.value, found.end, value)
             return
-        beside = [one for one in self.statements if one.header is not None and one.path[:-1] == section]
+        beside = [
+            statement for statement in self.statements if statement.header is not None and statement.path[:-1] == section
+        ]
         above = beside[-1] if beside else self._header(section)
         if above is None:
-            self._add_section(section, [f"{key} = {value}"], below)
+            self._add_section(section, [f"{spelled_key((key,))} = {value}"], below)
             return
         line = self._line_of(above.begin)
         indent = self.text[line : above.begin].replace(BYTE_ORDER_MARK, "")
         # `failover.lease_ms = 150` is a key of its section that is written without the header.
-        dotted = key if above.header is None else spelled_out((*section[len(above.header) :], key))
+        dotted = spelled_key((key,) if above.header is None else (*section[len(above.header) :], key))
         self._insert_lines(self._line_after(above.end), [f"{indent}{dotted} = {value}"])
 
     def _header(self, path: KeyPath) -> Statement | None:
-        return next((one for one in self.statements if one.path == path and one.header is None), None)
+        return next(
+            (statement for statement in self.statements if statement.path == path and statement.header is None), None
+        )
 
     def _key(self, path: KeyPath) -> Statement | None:
-        return next((one for one in self.statements if one.path == path and one.header is not None), None)
+        return next(
+            (statement for statement in self.statements if statement.path == path and statement.header is not None), None
+        )
 
     # ── lists and inline tables ─────────────────────────────────────────────────────────────────────────────────────
 
@@ -121,7 +131,7 @@ class TomlEditor:
         pairs = [f"{key} = {spelled(value)}" for key, value in settings.items()]
         if self._key(path[:-1]) is not None:
             inner = f"{{ {', '.join(pairs)} }}" if pairs else "{}"
-            self.add_item(path[:-1], f"{spelled_out(path[-1:])} = {inner}")
+            self.add_item(path[:-1], f"{spelled_key(path[-1:])} = {inner}")
         else:
             self._add_section(path, pairs, path[:-1])
 
@@ -130,7 +140,7 @@ class TomlEditor:
         self.remove_item(path[:-1], path[-1])
         while True:
             found = self.statements
-            at = next((index for index, one in enumerate(found) if one.path[: len(path)] == path), None)
+            at = next((index for index, statement in enumerate(found) if statement.path[: len(path)] == path), None)
             if at is None:
                 return
             last = at
@@ -151,12 +161,12 @@ class TomlEditor:
 
     def _add_section(self, path: KeyPath, lines: list[str], below: KeyPath) -> None:
         """Below the last section that begins with `below`, with a blank line if those sections have one; else at the end."""
-        alike = [one for one in self.statements if below and one.path[: len(below)] == below]
-        section = [f"[{spelled_out(path)}]", *lines]
-        if not alike or all(one.header == () for one in alike):
+        alike = [statement for statement in self.statements if below and statement.path[: len(below)] == below]
+        section = [f"[{spelled_key(path)}]", *lines]
+        if not alike or all(statement.header == () for statement in alike):
             self._insert_lines(len(self.text), ["", *section])
             return
-        headers = [one for one in alike if one.header is None and len(one.path) == len(path) > 1]
+        headers = [statement for statement in alike if statement.header is None and len(statement.path) == len(path) > 1]
         tight = len(headers) > 1 and self._touches_what_is_above(headers[-1])
         self._insert_lines(self._paragraph_after(alike[-1].end), section if tight else ["", *section])
 

@@ -2,6 +2,8 @@
 
 Two sections of one name are a syntax error in TOML. That happens when a node is copied and not renamed, so it has its own
 message.
+
+Python 3.15 reads TOML 1.1. Nodes get the same text and read it with their own Python, so only TOML 1.0 is accepted.
 """
 
 from __future__ import annotations
@@ -20,6 +22,12 @@ PLACE = re.compile(r" \(at (?:line (\d+), column (\d+)|end of document)\)$")
 """The end of `tomllib`'s messages, since Python 3.11."""
 TYPOGRAPHIC_QUOTES = re.compile("[\u2018-\u201f\u2032\u2033\u00ab\u00bb]")
 """Characters that word processors, phones and web pages put in place of " and '."""
+TOKEN = re.compile(
+    r"""(?P<escaping>"{3}(?:\\.?|[^\\])*?(?:"{3,5}|\Z)|"(?:\\.?|[^\\"\n])*"?)"""
+    r"|'{3}.*?(?:'{3,5}|\Z)|'[^'\n]*'?|#[^\n]*|,[ \t]*}|[][{}\n]",
+    re.DOTALL,
+)
+"""Strings, comments, brackets and line ends. A string that is never closed matches too, so that the text is read once."""
 NEWER_HELP = "Use the picluster that wrote it, or a newer one; on nodes, `picluster upgrade` installs it"
 SYNTAX_HELP = 'Text needs double quotes, a list [ ], and a section starts with a line such as [nodes.pi1]; comments with "#"'
 
@@ -41,10 +49,12 @@ def parse(text: str, source: str) -> dict[str, Any]:
     except ValueError as error:
         mistake = _described(str(error), text, source)
     else:
-        newer = newer_format(found)
-        if not newer:
+        if newer := newer_format(found):
+            mistake = Mistake(source, None, "", newer, NEWER_HELP)
+        elif later := _later_toml(text, source):
+            mistake = later
+        else:
             return {key: value for key, value in found.items() if key != "format" or type(value) is not int}
-        mistake = Mistake(source, None, "", newer, NEWER_HELP)
     raise InventoryError([mistake])
 
 
@@ -59,10 +69,8 @@ def _described(message: str, text: str, source: str) -> Mistake:
     written = text.split("\n")[line - 1]
     if typed := _typed(written, int(place[2]) if place[2] else 0):
         return Mistake(source, line, "", *typed)
-    if table := _inline_table_over_lines(text, line):
-        key = ".".join(table.path)
-        mend = f"Write it on one line, or as a section [{key}] with a line for each key"
-        return Mistake(source, table.line, key, "an inline table { } must be on one line", mend)
+    if (later := _later_toml(text, source)) and (later.line or 0) <= line:
+        return later
     reason = message[: place.start()]
     return Mistake(source, line, "", f"not valid TOML: {reason[:1].lower()}{reason[1:]}", SYNTAX_HELP)
 
@@ -84,12 +92,32 @@ def _typed(line: str, column: int) -> tuple[str, str] | None:
     return None
 
 
-def _inline_table_over_lines(text: str, line: int) -> Statement | None:
-    """The key on that line, if its value is an inline table of several lines, which TOML 1.0 does not allow."""
-    until = [one for one in KeyLines(text).statements if one.line <= line]
-    if not until or text[until[-1].value : until[-1].value + 1] != "{":
-        return None
-    return until[-1] if "\n" in text[until[-1].value : until[-1].end] else None
+def _later_toml(text: str, source: str) -> Mistake | None:
+    """The first place that only TOML 1.1 allows. Its times without seconds need no check: no key takes a time."""
+    opened: list[str] = []
+    for token in TOKEN.finditer(text):
+        wrong = mend = ""
+        if token[0] in ("[", "{"):
+            opened.append(token[0])
+        elif token[0] in ("]", "}"):
+            del opened[-1:]
+        elif token[0] == "\n" and opened[-1:] == ["{"]:
+            wrong, mend = (
+                "an inline table { } must be on one line",
+                "Write it on one line, or as a section [{}] with a line for each key",
+            )
+        elif token[0].startswith(","):
+            wrong, mend = "an inline table { } must not end with a comma", "Delete the last comma"
+        elif escapes := [one for one in re.findall(r"\\.", token["escaping"] or "", re.DOTALL) if one[1] in "ex"]:
+            wrong, mend = (
+                f"{escapes[0]} is not allowed in double quotes",
+                r"Write \\ for a backslash, or \u001b for that character",
+            )
+        if wrong:
+            before = [statement for statement in KeyLines(text).statements if statement.begin <= token.start()]
+            key = ".".join(before[-1].path) if before else ""
+            return Mistake(source, before[-1].line if before else 1, key, wrong, mend.format(key))
+    return None
 
 
 def _repeated(first: Statement, again: Statement, source: str) -> Mistake:

@@ -124,7 +124,7 @@ def run_example(arguments: argparse.Namespace) -> int:
         job = Job(arguments, Task(str(place), template, [Source(tuple(rows))], len(rows), options(arguments)), nodes)
         return None if job.run() else job.elapsed_s
 
-    lines = make_pictures(place, arguments.example, [one.name for one in chosen(inventory, arguments.limit)], compute)
+    lines = make_pictures(place, arguments.example, [node.name for node in chosen(inventory, arguments.limit)], compute)
     print("\n".join(lines))
     return 0 if lines else 1
 
@@ -161,7 +161,7 @@ def read_task(arguments: argparse.Namespace, here: str) -> Task:
         if "*" in value and not Path(value).exists():
             raise PiclusterError(f"no file matches {value}")
     if not arguments.colsep:
-        sources = [Source(tuple(sent_name(value, here) for value in one.values), one.in_step) for one in sources]
+        sources = [Source(tuple(sent_name(value, here) for value in source.values), source.in_step) for source in sources]
     home = str(Path.home())
     template = [sent_name(word, here) if word.startswith(f"{home}/") else word for word in template]
     count = total(sources, in_step=arguments.link, at_once=arguments.max_args)
@@ -191,7 +191,7 @@ def way_to(
     """Logs in to a node by its name, with the cluster's key and known host keys."""
     secrets, configuration = open_secrets(path), Configuration.load()
     trust = trust_of(inventory, secrets, lambda _node, _fingerprint: False)
-    addresses = {one.name: str(one.address) for one in inventory.configuration.addresses}
+    addresses = {address.name: str(address.address) for address in inventory.configuration.addresses}
     programs = program(template)
     by_name = {node.name: node for node in nodes}
 

@@ -9,7 +9,7 @@ import sys
 import time
 from pathlib import Path
 
-from picluster.core.console.dialogue import tell
+from picluster.core.console.dialogue import show_message
 from picluster.core.texts.amounts import duration
 from picluster.errors import PiclusterError
 from picluster.jobs.commands.spread_progress import LogView, NodeState, State, View
@@ -39,7 +39,9 @@ class Job:
         self._began_s = time.monotonic()
         self.elapsed_s = 0.0
         """How long it took, after its end."""
-        marks = [("::::+" if one.in_step else "::::", os.fsencode("\0".join(one.values)) + b"\0") for one in task.sources]
+        marks = [
+            ("::::+" if source.in_step else "::::", os.fsencode("\0".join(source.values)) + b"\0") for source in task.sources
+        ]
         first = CORES_GUESSED * len(nodes.members)
         self._parallel = Parallel(task.options, task.template, marks, self._runs.run, first)
         self._view = view(arguments)
@@ -57,7 +59,7 @@ class Job:
         except KeyboardInterrupt:
             self._end()
             done = f"{self._runs.done} of {self._count} pieces are done"
-            tell(f"\ninterrupted: {done}, and nothing is left on the nodes. Run it again to continue")
+            show_message(f"\ninterrupted: {done}, and nothing is left on the nodes. Run it again to continue")
             raise
         finally:
             self._end()
@@ -88,15 +90,15 @@ class Job:
         self._runs.clean_up()
 
     def _faster(self, elapsed_s: float) -> float | None:
-        return speed_up([one.share(self._nodes.jobs) for one in self._nodes.members.values()], elapsed_s)
+        return speed_up([member.share(self._nodes.jobs) for member in self._nodes.members.values()], elapsed_s)
 
     def _state(self) -> State:
         now_s = time.monotonic()
         nodes = []
-        for one in self._nodes.members.values():
-            slots, note = one.slots(self._nodes.jobs)
-            running = [(label, now_s - began_s) for label, began_s in list(one.running.values())]
-            nodes.append(NodeState(one.name, slots, one.done, running, note))
+        for member in self._nodes.members.values():
+            slots, note = member.slots(self._nodes.jobs)
+            running = [(label, now_s - began_s) for label, began_s in list(member.running.values())]
+            nodes.append(NodeState(member.name, slots, member.done, running, note))
         runs, elapsed_s = self._runs, now_s - self._began_s
         return State(self._count, runs.done, runs.earlier, len(runs.failed), elapsed_s, self._faster(elapsed_s), nodes)
 
@@ -108,10 +110,10 @@ class Job:
             print(json.dumps(self._as_json(faster), indent=2))
         else:
             for failed in list(runs.failed.values()):
-                tell(f"✗ {failed.command}\n  {failed.node}: {failed.reason}")
+                show_message(f"✗ {failed.command}\n  {failed.node}: {failed.reason}")
             for path in dict.fromkeys(runs.overwritten):
-                tell(f"! more than one piece has made {path}; the last one is kept")
-            tell(self._summary(faster))
+                show_message(f"! more than one piece has made {path}; the last one is kept")
+            show_message(self._summary(faster))
         return 0 if runs.done == self._count else 1 if runs.done else 2
 
     def _summary(self, faster: float | None) -> str:
@@ -129,13 +131,14 @@ class Job:
             "done_before": runs.earlier,
             "began_again": runs.lost,
             "failed": [
-                {"command": one.command, "node": one.node or None, "reason": one.reason}
-                for one in list(runs.failed.values())
+                {"command": failure.command, "node": failure.node or None, "reason": failure.reason}
+                for failure in list(runs.failed.values())
             ],
             "elapsed_s": round(self.elapsed_s, 2),
             "times_as_fast_as_one": None if faster is None else round(faster, 2),
             "nodes": [
-                {"node": one.name, "pieces": one.done, "run_s": round(one.run_s, 2)} for one in self._nodes.members.values()
+                {"node": member.name, "pieces": member.done, "run_s": round(member.run_s, 2)}
+                for member in self._nodes.members.values()
             ],
         }
 
@@ -145,7 +148,7 @@ def view(arguments: argparse.Namespace) -> View:
         return View()
     on_terminal = sys.stderr is not None and sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
     if not on_terminal:
-        return LogView(tell)
+        return LogView(show_message)
     from picluster.jobs.commands.spread_view import LiveView  # noqa: PLC0415  loaded while the nodes are connected
 
     return LiveView()

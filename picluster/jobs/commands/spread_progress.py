@@ -64,8 +64,8 @@ class View:
 class LogView(View):
     """A line for each tenth of the job, and when a node comes or goes."""
 
-    def __init__(self, tell: Callable[[str], None]) -> None:
-        self._tell = tell
+    def __init__(self, emit: Callable[[str], None]) -> None:
+        self._emit = emit
         self._tenth = 0
         self._notes: dict[str, str] = {}
 
@@ -73,8 +73,8 @@ class LogView(View):
         for node in state.nodes:
             if node.note != CONNECTING and self._notes.get(node.name, "") != node.note:
                 self._notes[node.name] = node.note
-                self._tell(f"{node.name}: {node.note or 'well again'}")
+                self._emit(f"{node.name}: {node.note or 'well again'}")
         tenth = TENTHS * state.done // max(1, state.total)
         if tenth > self._tenth:
             self._tenth = tenth
-            self._tell(f"{state.done} of {state.total} done  {state.words}")
+            self._emit(f"{state.done} of {state.total} done  {state.words}")

@@ -186,6 +186,8 @@ class Piece:
             after = listing(self._folder)
             for path in sorted(path for path, known in after.items() if before.get(path) != known):
                 self._return_file(path)
+        if self._cancelled:  # only now, since its folder may have been removed meanwhile
+            return UNABLE, "the piece was cancelled there"
         return END, f"{code if code >= 0 else 128 - code} {took_s} {int(late)}"
 
     def _hand_on_output(self, pid: int, kinds: Mapping[int, bytes], deadline_s: float) -> bool:
@@ -339,7 +341,7 @@ def state(addresses: Sequence[tuple[str, str]]) -> list[str]:
     found = []
     with quiet:
         temperature = content("/sys/class/thermal/thermal_zone0/temp").strip()
-        found += [f"temperature={temperature}"] * temperature.isdigit()
+        found += [f"temperature={temperature}"] if temperature.isdigit() else []
     with quiet:
         lines = content("/proc/net/fib_trie").splitlines()
         own = {lines[at - 1].split()[-1] for at, line in enumerate(lines) if line.endswith(" /32 host LOCAL")}
@@ -391,11 +393,11 @@ class Runner:
     def serve(self) -> None:
         """Until the connection ends."""
         self.say(0, HELLO, os.fsencode("\0".join(hello(self._programs) + state(self._addresses))))
-        start_new_thread(self._tell_state, ())
+        start_new_thread(self._send_state, ())
         with open(0, "rb", closefd=False) as stream:
             while True:
                 signal.alarm(SILENCE_S)
-                self._obey(*receive(stream))
+                self._carry_out(*receive(stream))
 
     def end(self) -> None:
         """Kill all commands, and remove everything."""
@@ -406,7 +408,7 @@ class Runner:
         with quiet:
             os.unlink(self._file)
 
-    def _tell_state(self) -> None:
+    def _send_state(self) -> None:
         while True:
             self._show_sensors()
             time.sleep(STATE_S)
@@ -420,7 +422,7 @@ class Runner:
             os.utime(file)
             os.close(file)
 
-    def _obey(self, number: int, kind: bytes, data: bytes) -> None:
+    def _carry_out(self, number: int, kind: bytes, data: bytes) -> None:
         if kind == ALIVE:
             return
         if kind == CANCEL:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import math
 import os
 import stat
-import subprocess
 import tempfile
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -19,6 +18,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from picluster.core.model.vitals import JOB_FILES
+from picluster.core.portable.processes import ends_within, start
 from picluster.jobs.remote import command
 from picluster.jobs.remote.runner import (
     ALIVE,
@@ -109,13 +109,8 @@ class Connection:
         hear: Callable[[Mapping[str, Any]], None],
     ) -> None:
         self._complaint = tempfile.TemporaryFile()  # noqa: SIM115  closed with this object
-        self._process = subprocess.Popen(
-            [*ssh, command(programs, addresses, JOB_FILES)],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=self._complaint,
-            start_new_session=True,  # Ctrl-C is for us
-            bufsize=0,
+        self._process = start(
+            [*ssh, command(programs, addresses, JOB_FILES)], fed=True, errors=self._complaint, apart=True, buffered=False
         )
         assert self._process.stdin is not None
         assert self._process.stdout is not None
@@ -165,9 +160,7 @@ class Connection:
             self._process.kill()
         with suppress(OSError):
             self._input.close()
-        try:
-            self._process.wait(CLEAN_UP_S)
-        except subprocess.TimeoutExpired:
+        if not ends_within(self._process, CLEAN_UP_S):
             self._process.kill()
             self._process.wait()
 

@@ -77,26 +77,28 @@ class Nodes:
         self._ended = False
         self._somebody_s = time.monotonic()
         """When a node was last connected."""
-        self._threads = [threading.Thread(target=self._keep, args=(one,), daemon=True) for one in self.members.values()]
+        self._threads = [
+            threading.Thread(target=self._keep, args=(member,), daemon=True) for member in self.members.values()
+        ]
         for thread in self._threads:
             thread.start()
         with self._changed:  # what this process does next, such as loading modules, would hold the logins up
-            self._changed.wait_for(lambda: all(one.asked for one in self.members.values()))
+            self._changed.wait_for(lambda: all(member.asked for member in self.members.values()))
 
     def settle(self) -> None:
         """Return when each node was reached or has failed."""
         with self._changed:
-            self._changed.wait_for(lambda: all(one.tries for one in self.members.values()))
+            self._changed.wait_for(lambda: all(member.tries for member in self.members.values()))
 
     def total_slots(self) -> int:
-        return sum(one.slots(self.jobs)[0] for one in self.members.values())
+        return sum(member.slots(self.jobs)[0] for member in self.members.values())
 
     def why_nobody(self) -> str:
         """Why no node can take a piece; empty if one can, or may soon."""
         with self._changed:
-            if any(not one.tries or one.slots(self.jobs)[0] for one in self.members.values()):
+            if any(not member.tries or member.slots(self.jobs)[0] for member in self.members.values()):
                 return ""
-            return "\n".join(f"{one.name}: {one.slots(self.jobs)[1]}" for one in self.members.values())
+            return "\n".join(f"{member.name}: {member.slots(self.jobs)[1]}" for member in self.members.values())
 
     def take(self, number: int, label: str, *, not_on: Collection[str], rather_not_on: Collection[str]) -> Member:
         """Wait for a node with a free slot, and give it this piece. Raises NobodyError."""
@@ -106,15 +108,19 @@ class Nodes:
                 while True:
                     if self._ended:
                         raise NobodyError("interrupted")
-                    able = [one for one in self.members.values() if one.slots(self.jobs)[0] and one.name not in not_on]
-                    free = [one for one in able if len(one.running) < one.slots(self.jobs)[0]]
+                    able = [
+                        member
+                        for member in self.members.values()
+                        if member.slots(self.jobs)[0] and member.name not in not_on
+                    ]
+                    free = [member for member in able if len(member.running) < member.slots(self.jobs)[0]]
                     if free and not self._is_behind(number, free):
-                        best = min(free, key=lambda one: (one.name in rather_not_on, one.load(self.jobs)))
+                        best = min(free, key=lambda member: (member.name in rather_not_on, member.load(self.jobs)))
                         best.running[number] = label, time.monotonic()
                         return best
                     if able:
                         self._somebody_s = time.monotonic()
-                    elif all(one.tries for one in self.members.values()) and self._is_hopeless(not_on):
+                    elif all(member.tries for member in self.members.values()) and self._is_hopeless(not_on):
                         raise NobodyError("no node can run it")
                     self._changed.wait(1.0)
             finally:
@@ -123,11 +129,17 @@ class Nodes:
 
     def _is_behind(self, number: int, free: Sequence[Member]) -> bool:
         """Whether an earlier piece waits, which one of these nodes could take."""
-        return any(other < number and any(one.name not in not_on for one in free) for other, not_on in self._waiting.items())
+        return any(
+            other < number and any(member.name not in not_on for member in free) for other, not_on in self._waiting.items()
+        )
 
     def _is_hopeless(self, not_on: Collection[str]) -> bool:
         """Whether waiting for lost nodes is of no use."""
-        lost = [one for one in self.members.values() if one.connection is None and one.name not in not_on and one.done]
+        lost = [
+            member
+            for member in self.members.values()
+            if member.connection is None and member.name not in not_on and member.done
+        ]
         return not lost or time.monotonic() - self._somebody_s > GIVE_UP_S
 
     def give(self, member: Member, number: int, run_s: float | None) -> None:

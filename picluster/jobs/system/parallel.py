@@ -13,7 +13,6 @@ import select
 import shutil
 import signal
 import socket
-import subprocess
 import sys
 import tempfile
 import threading
@@ -22,6 +21,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from picluster.core.portable.processes import ends_within, start
 from picluster.errors import PiclusterError
 from picluster.jobs.system.runs import Piece
 
@@ -87,14 +87,7 @@ class Parallel:
             place.joinpath(str(number)).write_bytes(content)
             files += [mark, str(place / str(number))]
         words = [find_parallel(), "--plain", "--null", "--jobs", str(self._jobs), *options, *command, *files]
-        self.process = subprocess.Popen(
-            words,
-            env=self._environment(place, address),
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            start_new_session=True,  # Ctrl-C is for us
-        )
+        self.process = start(words, environment=self._environment(place, address), apart=True)
         assert self.process.stdout is not None
         assert self.process.stderr is not None
         self._both = self.process.stdout.fileno(), self.process.stderr.fileno()
@@ -124,9 +117,7 @@ class Parallel:
         if self.process.poll() is None:
             with suppress(ProcessLookupError):
                 os.killpg(self.process.pid, signal.SIGTERM)
-            try:
-                self.process.wait(1.0)
-            except subprocess.TimeoutExpired:
+            if not ends_within(self.process, 1.0):
                 with suppress(ProcessLookupError):
                     os.killpg(self.process.pid, signal.SIGKILL)
                 self.process.wait()

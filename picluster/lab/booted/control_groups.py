@@ -151,7 +151,7 @@ def sweep() -> None:
         unified, *others = _places()
         with _locked(unified):
             for name in {group.name for place in (unified, *others) for group in place.glob(f"{PREFIX}*")}:
-                with suppress(BlockingIOError), _abandoned(unified / name):
+                with suppress(BlockingIOError, FileNotFoundError), _abandoned(unified / name):
                     for place in (unified, *others):
                         _removed(place / name)
 

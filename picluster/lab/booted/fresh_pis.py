@@ -166,9 +166,9 @@ class FreshWorld(MachineWorld):
 def run_fresh(
     stack: Stack,
     body: Callable[[FreshWorld], int],
-    tell: Callable[[str], None],
+    emit: Callable[[str], None],
     cards: Mapping[str, Card] | None = None,
     hardware: Hardware = USUAL,
 ) -> int:
     """As `picluster.lab.booted.machines.run_machines`."""
-    return run_world(lambda place, prepared: FreshWorld(stack, place, prepared, cards or {}), body, tell, hardware)
+    return run_world(lambda place, prepared: FreshWorld(stack, place, prepared, cards or {}), body, emit, hardware)

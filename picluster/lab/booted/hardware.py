@@ -32,11 +32,11 @@ class Hardware:
         """All root systems that are needed. Raises LabError for a release that a Pi cannot boot."""
         return tuple(map(lab_system, sorted({self.debian, *self.releases.values()})))
 
-    def prepare(self, tell: Callable[[str], None]) -> None:
+    def prepare(self, emit: Callable[[str], None]) -> None:
         """Build and download what is not in the cache yet; a running lab has no network for that. Raises LabError."""
         for system in self.systems:
-            root_system(tell, system)
-            software.fetch_wheels(system, tell)
+            root_system(emit, system)
+            software.fetch_wheels(system, emit)
 
 
 USUAL = Hardware()

@@ -57,7 +57,7 @@ def told(**request: str) -> Mapping[str, Any]:
 
 
 def bring_up(
-    size: int, tell: Callable[[str], None], *, fresh: bool = False, hardware: Hardware = USUAL
+    size: int, emit: Callable[[str], None], *, fresh: bool = False, hardware: Hardware = USUAL
 ) -> Mapping[str, Any]:
     """Boot so many Pis, and wait until all are well, or can be reached over SSH where their cards are `fresh`; returns the
     lab's status. Raises LabError where that fails."""
@@ -67,8 +67,8 @@ def bring_up(
         raise LabError(f"this machine cannot boot virtual Pis: {refused}")
     if is_up():
         raise LabError("a lab is up already. Look at it with `picluster lab status`, or end it with `picluster lab down`")
-    hardware.prepare(tell)
-    tell(f"booting {size} Pis …")
+    hardware.prepare(emit)
+    emit(f"booting {size} Pis …")
     RUN_DIR.mkdir(exist_ok=True)
     try:
         wanted = {"size": size, "fresh": fresh, "hardware": asdict(hardware)}

@@ -30,9 +30,9 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
-from picluster.agent.control import read_request
 from picluster.agent.system.control import ControlSocket
 from picluster.core.model.serialization import Plain
+from picluster.core.requests import read_fields
 from picluster.errors import LabError, PiclusterError
 from picluster.lab.booted.control_groups import ControlGroup
 from picluster.lab.booted.fresh_pis import FreshWorld, run_fresh
@@ -88,7 +88,7 @@ class LabDaemon:
 
     def _answer(self, line: bytes) -> dict[str, Plain]:
         try:
-            return {"ok": True, **self._do(read_request(line))}
+            return {"ok": True, **self._do(read_fields(line))}
         except (ValueError, PiclusterError) as error:
             return {"ok": False, "error": str(error)}
 
@@ -107,16 +107,16 @@ class LabDaemon:
                 return self._watched(world.cut_all)
             case "plug-all":
                 return self._watched(world.plug_all, revives=True)
-            case "cut" | "freeze" | "thaw" | "reboot" as deed:
+            case "cut" | "freeze" | "thaw" | "reboot" as operation:
                 self._expect(name, powered=True)
                 freeze = partial(world.freeze, whole=request.get("agent") != "yes")
-                deeds: dict[str, Callable[[str], object]] = {
+                operations: dict[str, Callable[[str], object]] = {
                     "cut": world.cut,
                     "freeze": freeze,
                     "thaw": world.thaw,
                     "reboot": world.reboot,
                 }
-                return self._watched(partial(deeds[deed], name), revives=deed == "thaw")
+                return self._watched(partial(operations[operation], name), revives=operation == "thaw")
             case "flash":
                 self._expect(name)
                 return self._watched(partial(self._flash, name, request.get("secrets", "")))
@@ -146,13 +146,13 @@ class LabDaemon:
                 f"{name} has no power. Run: picluster lab plug {name}" if powered else f"{name} has power already"
             )
 
-    def _watched(self, deed: Callable[[], object], *, revives: bool = False) -> dict[str, Plain]:
+    def _watched(self, operation: Callable[[], object], *, revives: bool = False) -> dict[str, Plain]:
         """The client's results for this action, once a Pi answers again or `MOST_AFTERMATH_S` have passed. Nothing is waited
         for where no Pi has power, or where none had the address, unless the action `revives` one and there was a holder
         earlier."""
         ledger, since_ns = self._world.client.ledger, time.monotonic_ns()
         held, double_ms = self._director.holder, ledger.double_ms
-        deed()
+        operation()
         if self._world.powered and (held or (revives and ledger.answered)):
             self._director.wait(lambda: False, AFTERMATH_S)
             self._director.wait(lambda: bool(self._director.holder), MOST_AFTERMATH_S)
@@ -195,14 +195,14 @@ def main(arguments: Sequence[str]) -> int:
 
     try:
         return (run_fresh if wanted["fresh"] else run_machines)(
-            Stack(wanted["size"]), keep, tell, hardware=Hardware(**wanted["hardware"])
+            Stack(wanted["size"]), keep, emit, hardware=Hardware(**wanted["hardware"])
         )
     finally:
         callers.close()
         shutil.rmtree(RUN_DIR, ignore_errors=True)
 
 
-def tell(text: str) -> None:
+def emit(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 

@@ -186,7 +186,9 @@ class MachineWorld(NamespaceWorld):
         return seen[name] if all(other in seen for other in self.powered) else ""
 
     def crashed(self) -> tuple[str, ...]:
-        return tuple(name for name, (process,) in self._powered.items() if process.poll() not in (None, 0, REBOOTS))
+        # Another thread may cut a Pi's power meanwhile.
+        ended = [name for name, (process,) in list(self._powered.items()) if process.poll() not in (None, 0, REBOOTS)]
+        return tuple(name for name in ended if name in self._powered)
 
     def close(self) -> None:
         super().close()
@@ -294,31 +296,31 @@ def machines_refused(hardware: Hardware = USUAL) -> str:
 def run_machines(
     stack: Stack,
     body: Callable[[MachineWorld], int],
-    tell: Callable[[str], None],
+    emit: Callable[[str], None],
     *,
     network_manager: bool = False,
     hardware: Hardware = USUAL,
 ) -> int:
-    """Start a lab, call `body` with it, end the lab, and return the body's exit code. `tell` receives a text for each step
+    """Start a lab, call `body` with it, end the lab, and return the body's exit code. `emit` receives a text for each step
     that may take long. Raises LabError where this machine cannot run it."""
 
     def made(place: Path, prepared: Hardware) -> MachineWorld:
         return MachineWorld(stack, place, prepared, network_manager=network_manager)
 
-    return run_world(made, body, tell, hardware)
+    return run_world(made, body, emit, hardware)
 
 
 def run_world(
     make: Callable[[Path, Hardware], AnyWorld],
     body: Callable[[AnyWorld], int],
-    tell: Callable[[str], None],
+    emit: Callable[[str], None],
     hardware: Hardware = USUAL,
 ) -> int:
     """The same for any kind of lab. `make` gets a directory for its files, and the prepared hardware."""
     refused = machines_refused(hardware)
     if refused:
         raise LabError(f"this machine cannot boot virtual Pis: {refused}")
-    hardware.prepare(tell)
+    hardware.prepare(emit)
     control_groups.sweep()
 
     def inside() -> int:

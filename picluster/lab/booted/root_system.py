@@ -148,14 +148,14 @@ def lab_system(debian: int) -> System:
     return replace(LAB, debian=debian)
 
 
-def root_system(tell: Callable[[str], None], system: System = LAB) -> Path:
-    """The root file system. If it does not exist yet, it is built first, and `tell` receives each step. Raises LabError."""
+def root_system(emit: Callable[[str], None], system: System = LAB) -> Path:
+    """The root file system. If it does not exist yet, it is built first, and `emit` receives each step. Raises LabError."""
     target = place(system)
     if not is_made(system):
         target.parent.mkdir(parents=True, exist_ok=True)
         with _alone(target.parent / f"{target.name}.lock"):
             if not is_made(system):
-                _make(target, system, tell)
+                _make(target, system, emit)
     return target / "root"
 
 
@@ -189,7 +189,7 @@ def source_lines(indices: str, release: str, wanted: str | None = None) -> list[
     return sorted(found)
 
 
-def _make(target: Path, system: System, tell: Callable[[str], None]) -> None:
+def _make(target: Path, system: System, emit: Callable[[str], None]) -> None:
     if shutil.which("mmdebstrap") is None:
         raise LabError("mmdebstrap is missing, which builds the Pis' root file system. Run: apt install mmdebstrap")
     sources = _sources(system)
@@ -197,7 +197,7 @@ def _make(target: Path, system: System, tell: Callable[[str], None]) -> None:
     _clear(unfinished)
     for part in ("root", "packages"):
         (unfinished / part).mkdir(parents=True)
-    tell(f"building the root file system of the Pis; later labs reuse it: {target}")
+    emit(f"building the root file system of the Pis; later labs reuse it: {target}")
     words: list[str] = []
     with subprocess.Popen(
         _command(unfinished, system), stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True
@@ -210,7 +210,7 @@ def _make(target: Path, system: System, tell: Callable[[str], None]) -> None:
         for line in process.stderr:
             words.append(line)
             if line.startswith("I: "):
-                tell(line[3:].strip())
+                emit(line[3:].strip())
     if process.returncode != 0:
         _clear(unfinished)
         raise LabError(f"mmdebstrap could not build the Pis' root file system:\n{''.join(words[-LAST_LINES:])}")
@@ -231,7 +231,7 @@ def _clear(unfinished: Path) -> None:
 def mounts_below(place: Path, mounts: str) -> list[str]:
     """The mount points below this directory, the latest first. `mounts` is the kernel's mountinfo (man 5 proc)."""
     places = [line.split(" ")[4] for line in mounts.splitlines()]
-    return [one for one in reversed(places) if Path(one).is_relative_to(place)]
+    return [mounted for mounted in reversed(places) if Path(mounted).is_relative_to(place)]
 
 
 def _command(target: Path, system: System) -> Sequence[str]:

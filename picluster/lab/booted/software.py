@@ -35,7 +35,7 @@ COMPILE = (
 """For `sh -ec`, with the root system, the sources, and the directory for compiled files. Those that are current stay."""
 
 
-def fetch_wheels(system: System, tell: Callable[[str], None]) -> None:
+def fetch_wheels(system: System, emit: Callable[[str], None]) -> None:
     """Download the libraries for this system's Python, unless the cache has them. Without a package index the Pis get the
     libraries without their compiled parts, and the next lab tries again."""
     if wheel_directories([system]):
@@ -46,7 +46,7 @@ def fetch_wheels(system: System, tell: Callable[[str], None]) -> None:
         for library in LIBRARIES:
             reason = fetch(library.name, metadata.version(library.name), target, unfinished / str(target), os.environ)
             if reason:
-                tell(f"the Pis get {library.name} without its compiled parts: {reason}")
+                emit(f"the Pis get {library.name} without its compiled parts: {reason}")
                 return
         with suppress(OSError):  # another lab was quicker
             unfinished.rename(_wheels(system))
@@ -59,7 +59,7 @@ def wheel_directories(systems: Collection[System]) -> list[Path]:
 
 def write_library(library: Path, systems: Collection[System]) -> None:
     """Write picluster and its libraries into this directory, compiled for the Python of each system."""
-    for name in (picluster.__name__, *(one.name for one in LIBRARIES)):
+    for name in (picluster.__name__, *(library.name for library in LIBRARIES)):
         shutil.copytree(_package(name), library / name, ignore=shutil.ignore_patterns("__pycache__", "*.so"))
     for directory in wheel_directories(systems):
         for file in directory.glob("*.whl"):

@@ -27,12 +27,11 @@ from picluster.dashboard.live import run as show
 from picluster.dashboard.panels.footer import Key
 from picluster.dashboard.screen import View, lines
 from picluster.errors import KernelError, LabError, PiclusterError
-from picluster.lab import sample_service
 from picluster.lab.backend import Choice, Mode, choose, run_lab
 from picluster.lab.cluster_files import FEWEST_PIS, MOST_PIS, Stack
 from picluster.lab.demo import report as demo_report
 from picluster.lab.demo.keys import DemoOperator
-from picluster.lab.demo.script import SCENES, SERVICE_S, Director, Result, Scene
+from picluster.lab.demo.script import SCENES, Director, Result, Scene
 from picluster.lab.fake_sensors import feeling
 from picluster.lab.world import World
 from picluster.monitoring.web.routes import Routes
@@ -170,9 +169,6 @@ def play_animation(file: Path, world: World, _choice: Choice) -> int:
     view = View(keys=Keyboard(operator).keys)
     screens: list[tuple[float, ClusterSnapshot]] = []
 
-    def service_node() -> str:
-        return sample_service.read(world.diary).running(time.monotonic_ns())
-
     def record(seconds: float) -> None:
         end_s = time.monotonic() + seconds
         while time.monotonic() < end_s:
@@ -180,20 +176,21 @@ def play_animation(file: Path, world: World, _choice: Choice) -> int:
             director.wait(lambda: False, FRAME_S)
 
     try:
-        if not director.wait(lambda: bool(service_node()), SERVICE_S):
+        if not director.awaited_runner():
             raise LabError("the demo's service did not start")
         record(SETTLING_S)
         screens.clear()
         record(BEFORE_CUT_S)
-        unplugged = service_node()
+        if not (unplugged := director.awaited_runner()):
+            raise LabError("the demo's service has stopped")
         operator.press(str(world.stack.pi(unplugged).number % 10))
         record(AFTER_CUT_S)
     finally:
         operator.close()
-    if service_node() in ("", unplugged):
+    if (successor := director.awaited_runner()) in ("", unplugged):
         raise LabError(f"no other Pi took over the service of {unplugged}")
     frames = [Frame(at_s - screens[0][0], lines(seen, PICTURE_WIDTH, ANIMATION_HEIGHT, view)) for at_s, seen in screens]
-    title = f"picluster demo: {unplugged} loses its power, and {service_node()} takes over"
+    title = f"picluster demo: {unplugged} loses its power, and {successor} takes over"
     save(file, animated_svg(frames, frames[-1].at_s + FRAME_S, PICTURE_WIDTH, title))
     print(f"{title}; saved as {file}")
     return 0

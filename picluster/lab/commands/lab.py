@@ -39,7 +39,7 @@ Their network has no internet, and a client that keeps requesting {FLOATING["web
   picluster lab run picluster new lab --address web={FLOATING["web"]}
   picluster lab run picluster up
 To let picluster pull their plugs:  picluster lab plugs >>inventory/lab.toml"""
-DEEDS = ("cut", "plug", "freeze", "thaw", "reboot")
+ACTIONS = ("cut", "plug", "freeze", "thaw", "reboot")
 PLUG = """
 [nodes.{name}.power]
 kind = "command"
@@ -62,16 +62,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     status = verbs.add_parser("status", help="the state of all Pis")
     status.add_argument("pi", nargs="?", help="only whether this one has power: on or off")
     with_json = [up, status]
-    for deed in DEEDS:
-        to_one = verbs.add_parser(deed)
-        if deed in {"cut", "plug"}:
+    for action in ACTIONS:
+        to_one = verbs.add_parser(action)
+        if action in {"cut", "plug"}:
             which = to_one.add_mutually_exclusive_group(required=True)
             which.add_argument("pi", nargs="?", help="such as pi1")
             which.add_argument("--all", action="store_true", help="all Pis at once")
         else:
             to_one.add_argument("pi", help="such as pi1")
         with_json.append(to_one)
-        if deed == "freeze":
+        if action == "freeze":
             to_one.add_argument("--agent", action="store_true", help="stop only its agent; the watchdog restarts it")
     shell = verbs.add_parser("shell", help="open a shell on a Pi")
     shell.add_argument("pi")
@@ -92,9 +92,9 @@ def run(arguments: argparse.Namespace) -> int:
     match arguments.do:
         case "up":
             hardware = Hardware(*read_releases(arguments.debian, Stack(arguments.nodes).names), slow=arguments.slow)
-            show(arguments, lab_client.bring_up(arguments.nodes, tell, fresh=arguments.fresh, hardware=hardware))
+            show(arguments, lab_client.bring_up(arguments.nodes, emit, fresh=arguments.fresh, hardware=hardware))
             if arguments.fresh:
-                tell(HOW_TO_GO_ON)
+                emit(HOW_TO_GO_ON)
         case "down":
             print("the lab is gone" if lab_client.take_down() else "no lab is up")
         case "status":
@@ -115,9 +115,9 @@ def run(arguments: argparse.Namespace) -> int:
             show(arguments, lab_client.told(do="flash", pi=arguments.pi, **more))
         case "cut" | "plug" if arguments.all:
             show(arguments, lab_client.told(do=f"{arguments.do}-all"))
-        case deed:
+        case action:
             agent = {"agent": "yes"} if getattr(arguments, "agent", False) else {}
-            show(arguments, lab_client.told(do=deed, pi=arguments.pi, **agent))
+            show(arguments, lab_client.told(do=action, pi=arguments.pi, **agent))
     return 0
 
 
@@ -126,7 +126,7 @@ def become(command: list[str]) -> NoReturn:
     os.execvp(command[0], command)  # noqa: S606  runs the user's command
 
 
-def tell(text: str) -> None:
+def emit(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 

@@ -5,6 +5,7 @@ delays and repeats datagrams, machines that freeze, crash and lose power, moves 
     picluster simulate --seed 17 --transcript    one of them, line by line
     picluster simulate --services --seeds 100    with services that may not run twice
     picluster simulate --gateway --seeds 100     two nodes, and the gateway breaks their tie
+    picluster simulate --recovery --seeds 100    a majority dies, is given up, and returns
 
 Two nodes must never answer for one address or run such a service, and after the last fault every address has to be held
 within the guaranteed time. Exit code 1 if a simulation violates that; its seed is printed, and repeats it.
@@ -30,6 +31,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--seed", type=int, metavar="N", help="only this simulation")
     parser.add_argument("--services", action="store_true", help="with services that may not run twice")
     parser.add_argument("--gateway", action="store_true", help='two nodes with two_node = "gateway"')
+    parser.add_argument("--recovery", action="store_true", help="with a recovery from a lost majority")
     parser.add_argument("--transcript", action="store_true", help="with --seed: print what happens, line by line")
 
 
@@ -45,22 +47,18 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.transcript and arguments.seed is None:
         raise PiclusterError("--transcript needs one simulation; name it with --seed")
     report = simulation.Report()
+    kind = simulation.Kind(services=arguments.services, gateway=arguments.gateway, recovery=arguments.recovery)
     if arguments.seed is not None:
         play = partial(simulation.transcript, write=print) if arguments.transcript else simulation.play
-        report.add(play(arguments.seed, services=arguments.services, gateway=arguments.gateway))
+        report.add(play(arguments.seed, **kind))
     else:
-        _play_all(arguments, report)
-    print(
-        json.dumps(simulation.as_dictionary(report), indent=2)
-        if arguments.json
-        else simulation.table(report, services=arguments.services, gateway=arguments.gateway)
-    )
+        _play_all(arguments, report, kind)
+    print(json.dumps(simulation.as_dictionary(report), indent=2) if arguments.json else simulation.table(report, **kind))
     return 1 if report.failed else 0
 
 
-def _play_all(arguments: argparse.Namespace, report: simulation.Report) -> None:
+def _play_all(arguments: argparse.Namespace, report: simulation.Report, kind: simulation.Kind) -> None:
     live, began = sys.stderr.isatty(), time.monotonic()
-    kind = {"services": arguments.services, "gateway": arguments.gateway}
     for outcome in simulation.outcomes(arguments.first, arguments.seeds, arguments.jobs, **kind):
         report.add(outcome)
         if live:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from picluster.agent.observation.observer import Feed
+from picluster.agent.requests import Activate, Move, Standby
 from picluster.agent.system.control import ask
 from picluster.core.model.snapshot import ClientView, ClusterSnapshot, NodeState, NodeView
 from picluster.errors import LabError, PiclusterError
@@ -36,7 +37,7 @@ class KeyMeaning:
 
 
 @dataclass(frozen=True, slots=True)
-class Deed:
+class Action:
     """A fault or command whose effects the client is still counting."""
 
     what: str
@@ -52,7 +53,7 @@ class DemoOperator:
         self._notices = notices
         self._prompt = ""
         self._prompt_until = 0.0
-        self._deeds: deque[Deed] = deque()
+        self._pending: deque[Action] = deque()
         self._recent = ""
         self._actions: dict[str, Callable[[], str]] = {
             "s": self._standby,
@@ -70,7 +71,9 @@ class DemoOperator:
         size = self._world.stack.size
         digits = f"1-{size}" if size < 10 else "1-9 0"
         return (
-            KeyMeaning(digits, "power", "pull that Pi's power cable, or put it in again" + (" (0: pi10)" * (size == 10))),
+            KeyMeaning(
+                digits, "power", "pull that Pi's power cable, or put it in again" + (" (0: pi10)" if size == 10 else "")
+            ),
             KeyMeaning("s", "standby", "the holder of web steps aside; again: it takes part again"),
             KeyMeaning("m", "move", "hand web to the next Pi"),
             KeyMeaning("p", "partition", "cut the holder off from the others, carriers up; again: heal"),
@@ -95,11 +98,11 @@ class DemoOperator:
             return
         if what:
             self._say(what)
-            self._deeds.append(Deed(what, now_ns))
+            self._pending.append(Action(what, now_ns))
 
     def expect(self, what: str) -> None:
         """Another program causes this now: count its effects as if a key had caused it."""
-        self._deeds.append(Deed(what, time.monotonic_ns()))
+        self._pending.append(Action(what, time.monotonic_ns()))
 
     def _act(self, key: str) -> str:
         if key.isdecimal() and key not in self._actions:
@@ -108,7 +111,7 @@ class DemoOperator:
 
     def snapshot(self) -> ClusterSnapshot:
         self._world.client.pump()
-        self._settle_deeds()
+        self._settle_actions()
         seen = self._feed.latest()
         nodes = tuple(self._noted(node) for node in seen.nodes)
         return replace(seen, nodes=nodes, client=self._client_view(), notices=(*self._notices, *seen.notices))
@@ -136,10 +139,10 @@ class DemoOperator:
     def _standby(self) -> str:
         resting = [node.name for node in self._feed.latest().nodes if node.state is NodeState.STANDBY]
         if resting:
-            self._command(resting[0], {"do": "active"})
+            self._command(resting[0], Activate())
             return f"{resting[0]}: takes part again"
         holder = self._holder()
-        self._command(holder, {"do": "standby"})
+        self._command(holder, Standby())
         return f"{holder}: on standby"
 
     def _move(self) -> str:
@@ -150,7 +153,7 @@ class DemoOperator:
         target = next((name for name in names[start:] + names[:start] if name in others and name != holder), None)
         if target is None:
             raise LabError("there is no other Pi that web could move to")
-        self._command(holder, {"do": "move", "address": "web", "to": target})
+        self._command(holder, Move("web", target))
         return f"{holder}: hands web to {target}"
 
     def _partition(self) -> str:
@@ -197,23 +200,23 @@ class DemoOperator:
             raise LabError("no Pi holds web at the moment")
         return holder
 
-    def _command(self, name: str, request: dict[str, str]) -> None:
+    def _command(self, name: str, request: Activate | Move | Standby) -> None:
         if name not in self._world.powered or name in self._world.frozen:
             raise LabError(f"{name} does not run, so it cannot receive commands")
         ask(self._world.run_dir(name), request, timeout_s=ANSWER_S)
 
     # ── results ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _settle_deeds(self) -> None:
+    def _settle_actions(self) -> None:
         """Report the results of the faults and commands whose effects are over, oldest first."""
         now_ns = time.monotonic_ns()
-        while self._deeds and now_ns - self._deeds[0].at_ns > WINDOW_NS:
-            deed = self._deeds[0]
-            outage = self._world.client.ledger.aftermath(deed.at_ns, now_ns)
-            if not outage.over and now_ns - deed.at_ns < PATIENCE_NS:
+        while self._pending and now_ns - self._pending[0].at_ns > WINDOW_NS:
+            action = self._pending[0]
+            outage = self._world.client.ledger.aftermath(action.at_ns, now_ns)
+            if not outage.over and now_ns - action.at_ns < PATIENCE_NS:
                 return
-            self._deeds.popleft()
-            self._recent = told(deed.what, outage)
+            self._pending.popleft()
+            self._recent = told(action.what, outage)
 
     def _client_view(self) -> ClientView:
         client, now_ns = self._world.client, time.monotonic_ns()

@@ -59,12 +59,15 @@ def verdict(results: Sequence[Result]) -> str:
     if failed:
         return "FAILED  " + "; ".join(f"{result.title}: {result.failure}" for result in failed)
     services = [result for result in results if result.scene == "service"]
-    moves = [one for one in results if one not in services and not one.skipped and one.took_over != one.held]
+    moves = [
+        result for result in results if result not in services and not result.skipped and result.took_over != result.held
+    ]
     worst = max((result.outage_ms for result in moves), default=0.0)
     times = {1: "Once", 2: "Twice", 3: "Three times"}.get(len(moves), f"{len(moves)} times")
     told = f"{times} another Pi took over, within {worst:.0f} ms, and never did two answer at once."
     away = "".join(
-        f"\nThe service started on another Pi after {one.outage_ms / 1_000:.1f} s, and never ran twice." for one in services
+        f"\nThe service started on another Pi after {service.outage_ms / 1_000:.1f} s, and never ran twice."
+        for service in services
     )
     return told + away
 

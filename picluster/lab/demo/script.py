@@ -21,8 +21,9 @@ from dataclasses import dataclass, replace
 
 from picluster.core.model.snapshot import NodeState
 from picluster.errors import ControlError, LabError
+from picluster.failover.lease_term import LONGEST_NS
 from picluster.lab import sample_service
-from picluster.lab.client_log import Outage
+from picluster.lab.client_log import PERIOD_NS, RATE, Outage
 from picluster.lab.world import Fault, World
 
 __all__ = ["SCENES", "Director", "Result", "Scene"]
@@ -32,8 +33,6 @@ STARTING_S = 60.0
 TAKEOVER_S = 5.0
 SERVICE_S = 15.0
 """The lease of its address takes seconds, so that it can end before another node starts it."""
-WINDOW_S = 1.1
-"""How long a fault lasts, at least: 1,000 requests, and the time that their answers may take."""
 AFTERMATH_S = 0.3
 """How long double answers are counted after the end of a fault."""
 CALM_S = 0.2
@@ -105,6 +104,10 @@ class Director:
         """The Pi that answers, as soon as one does; empty if none does in time."""
         return self._awaited(lambda: self.holder, most_s)
 
+    def awaited_runner(self) -> str:
+        """The Pi on which the service runs, as soon as it does; empty if it does not in time."""
+        return self._awaited(lambda: self._runner, SERVICE_S)
+
     def _awaited(self, look: Callable[[], str], most_s: float) -> str:
         """The first name that a look finds: on a busy machine the next look may find no fresh sign of it."""
         seen = [""]
@@ -141,9 +144,11 @@ class Director:
         title = self.title(scene, holder=held)
         began_ns, doubles_ms = time.monotonic_ns(), self._world.client.ledger.double_ms
         end = self._begin(scene, held)
-        self.wait(lambda: False, WINDOW_S)
         remark = self._world.remarks.get(scene.needs, "") if scene.needs else ""
-        if remark and scene.needs is Fault.FREEZE:
+        thaws = bool(remark) and scene.needs is Fault.FREEZE
+        # A busy machine gets longer leases. An agent that thaws within its lease answers the requests that have waited.
+        self._go_on(LONGEST_NS // PERIOD_NS if thaws else RATE)
+        if thaws:
             end()
             scene = replace(scene, moves=False)
         leaving = held if scene.moves else ""
@@ -155,9 +160,14 @@ class Director:
         doubles_ms = self._world.client.ledger.double_ms - doubles_ms
         return replace(judged(scene, title, held, counted, doubles_ms, well=well), remark=remark)
 
+    def _go_on(self, requests: int) -> None:
+        """The clock would also count the time in which a busy machine sends none."""
+        ledger, since_ns = self._world.client.ledger, time.monotonic_ns()
+        self.wait(lambda: ledger.within(since_ns, time.monotonic_ns()).requests >= requests, STARTING_S)
+
     def _play_service(self, scene: Scene) -> Result:
         """Play the scene of the service. The result comes from what the service has written on all Pis."""
-        if not (held := self._awaited(lambda: self._runner, SERVICE_S)):
+        if not (held := self.awaited_runner()):
             return Result(scene.name, self.title(scene), failure="the service runs nowhere, even before it began")
         title, began_ns = self.title(scene, runner=held), time.monotonic_ns()
         self._world.cut(held)

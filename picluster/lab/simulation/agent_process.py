@@ -49,7 +49,7 @@ class Process:
         self.alive = True
         self.frozen_until_ns = 0
         general = remembered[""]
-        self.votes_from_local_ns = max(one.votes_from_ns for one in remembered.values())
+        self.votes_from_local_ns = max(memory.votes_from_ns for memory in remembered.values())
         self._shared = shared
         self._timeline = shared.timeline
         self._clock = host.clock
@@ -68,7 +68,7 @@ class Process:
             votes_from_ns=general.votes_from_ns,
             remembered_term_us=general.term_us,
             chance=Random(shared.chance.getrandbits(64)),
-            remembered={name: one for name, one in remembered.items() if name},
+            remembered={name: memory for name, memory in remembered.items() if name},
         )
         self.member.report_to(shared.oracle, shared.timeline, host.clock)
         self._peers = PeerViews()
@@ -150,26 +150,26 @@ class Process:
         else:
             self._note(f"◀ {item.sender}: {told(item.message)}" if self._shared.journal else "")
             effects = self.member.receive(local_ns, item.sender, item.incarnation, item.message)
-        self._obey([effects[::-1]])
+        self._carry_out([effects[::-1]])
 
-    def _obey(self, frames: list[list[Effect]]) -> None:
+    def _carry_out(self, frames: list[list[Effect]]) -> None:
         """Carry out effects in order, with a possible delay after each. `frames` are lists of effects in reverse order: the
         next one is the last of the last list. Effects that result from an effect come before the rest of its own list."""
-        if self._must_wait(self._obey, frames):
+        if self._must_wait(self._carry_out, frames):
             return
         sluggishness, random = self._shared.sluggishness, self._shared.chance.random
         while frames:
             if not frames[-1]:
                 frames.pop()
                 continue
-            self._obey_one(frames[-1].pop(), frames)
+            self._carry_out_one(frames[-1].pop(), frames)
             if sluggishness and random() < sluggishness:
-                self._timeline.after(self._hold_up_ns(), self._obey, frames)
+                self._timeline.after(self._hold_up_ns(), self._carry_out, frames)
                 return
         self._busy = False
-        self._obeyed()
+        self._effects_done()
 
-    def _obey_one(self, effect: Effect, frames: list[list[Effect]]) -> None:
+    def _carry_out_one(self, effect: Effect, frames: list[list[Effect]]) -> None:
         if self._shared.journal:
             self._note(f"  ▶ {told(effect)}")
         if not isinstance(effect, LetGo):
@@ -178,7 +178,7 @@ class Process:
             # Giving up other addresses is always safe; sending anything is not.
             frames[-1] = [later for later in frames[-1] if isinstance(later, LetGo)]
 
-    def _obeyed(self) -> None:
+    def _effects_done(self) -> None:
         member = self.member
         if member.stopping and member.finished:
             self.end()
@@ -186,7 +186,7 @@ class Process:
             return
         now_ns = self._timeline.now_ns
         if member.standby and not member.offering and now_ns >= self.effects.stuck_until_ns:
-            self._shared.oracle.obeyed_standby(now_ns, self.host.name, self.host.kernel.open_addresses(now_ns))
+            self._shared.oracle.entered_standby(now_ns, self.host.name, self.host.kernel.open_addresses(now_ns))
         self._set_timer()
         self._turn()
 
@@ -246,7 +246,7 @@ class Process:
         local_ns, member = self._local_ns(), self.member
         heartbeat_ns = member.configuration.timing.heartbeat_ns
         holds = frozenset(held.address for held in member.held(local_ns))
-        beat = Beat(member.fit, member.standby, holds)
+        beat = Beat(member.fit, member.standby, holds, member.configuration.epoch)
         for name in self._shared.post:
             if name != self.host.name:
                 self.effects.send(name, beat)
@@ -258,7 +258,10 @@ class Process:
             self.order("silence", lambda member, local_ns: member.unheard(local_ns, silent))
 
     def _hear(self, local_ns: int, sender: str, beat: Beat) -> list[Effect]:
-        return self._see(self.member, local_ns) if self._peers.learn(sender, local_ns, beat) else []
+        if beat.epoch > self.member.configuration.epoch:
+            self._shared.meet(self.host.name)
+        effects = self.member.hear_epoch(local_ns, beat.epoch)
+        return effects + self._see(self.member, local_ns) if self._peers.learn(sender, local_ns, beat) else effects
 
     def _see(self, member: Member, local_ns: int) -> list[Effect]:
         return member.see(local_ns, self._peers.all())

@@ -17,6 +17,7 @@ from picluster.failover.effects import (
     AskGateway,
     CopyData,
     Effect,
+    Emit,
     EndRequests,
     Hold,
     Probe,
@@ -24,7 +25,6 @@ from picluster.failover.effects import (
     ResumeServices,
     Send,
     StopServices,
-    Tell,
 )
 from picluster.failover.leaving import OPTIONAL
 from picluster.failover.member import Member
@@ -97,7 +97,7 @@ class EffectRunner:
                 self._wind_down(effect)
             case AskGateway() | Probe():
                 self._ask_the_wire(effect)
-            case Tell():
+            case Emit():
                 self._hear_of(effect.event)
             case _:
                 pass

@@ -220,7 +220,7 @@ class Faults:
     def _partition(self) -> bool:
         """Split the nodes into two groups without any link between them."""
         side = set(self._chance.sample(self._names, self._chance.randint(1, len(self._names) - 1)))
-        return self._cut((one, other) for one, other in self._links() if (one in side) != (other in side))
+        return self._cut((first, other) for first, other in self._links() if (first in side) != (other in side))
 
     def _flapping(self) -> bool:
         """Cut and restore all links of one node several times."""
@@ -255,7 +255,7 @@ class Faults:
         return True
 
     def _links(self) -> list[Link]:
-        return [(one, other) for one in self._ends for other in self._ends if one != other]
+        return [(end, other) for end in self._ends for other in self._ends if end != other]
 
     def _foreign_machine(self) -> bool:
         address = self._chance.choice(self._plan.configuration.addresses).name

@@ -29,6 +29,8 @@ class Machine:
         self.terms_us: dict[str, int] = {}
         """The boot record: the longest term of each address; the empty name is for all addresses without an entry."""
         self.powered = True
+        self.is_dead = False
+        """Whether it stays off, whatever its outlet does."""
         self.process: Process | None = None
         self._shared = shared
         self._timeline = shared.timeline
@@ -86,10 +88,14 @@ class Machine:
         self._runs += 1
         self._note(f"starts, run {self._runs}, epoch {self.on_disk.epoch}")
         self.process = Process(self, self._shared, self.on_disk, self._runs, remembered)
+        self._shared.started(self.name)
 
     def _remembered(self, local_ns: int) -> dict[str, Remembered]:
         """What a voter that starts now has to know of its previous run. The boot record is updated."""
-        own = {"": self.on_disk.timing, **{one.name: one.timing for one in self.on_disk.addresses if one.timing}}
+        own = {
+            "": self.on_disk.timing,
+            **{address.name: address.timing for address in self.on_disk.addresses if address.timing},
+        }
         before_us, found = dict(self.terms_us), {}
         for name in {**own, **before_us}:
             earlier_us = max(before_us.get(name, 0), before_us.get("", 0)) or None
@@ -148,7 +154,7 @@ class Machine:
 
     def boot(self, until_agent_ns: int) -> None:
         """Power the machine on; the agent starts after `until_agent_ns`."""
-        if self.powered:
+        if self.powered or self.is_dead:
             return
         if self._timeline.now_ns < self._dark_until_ns:
             self._timeline.at(self._dark_until_ns, self.boot, until_agent_ns)

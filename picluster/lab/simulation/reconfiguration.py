@@ -81,7 +81,10 @@ class Controller:
         if self._confirmed_ns is None:
             newest = self.newest.epoch
             current = {name for name, machine in self._machines.items() if machine.on_disk.epoch >= newest}
-            if all(2 * len(current.intersection(one.voters)) > len(one.voters) for one in (self._before, self.newest)):
+            if all(
+                2 * len(current.intersection(configuration.voters)) > len(configuration.voters)
+                for configuration in (self._before, self.newest)
+            ):
                 self._confirmed_ns = self._timeline.now_ns
             return False
         # Twice the margin: once for the grant, once for the controller's own clock.

@@ -189,7 +189,7 @@ class Calm:
                 self._machines[name].cut_power()
         else:
             ends = [*self._machines, GATEWAY] if tie_breaker else list(self._machines)
-            links = [(one, other) for one in ends for other in ends]
+            links = [(end, other) for end in ends for other in ends]
             self._shared.network.cut(link for link in links if (link[0] in gone) != (link[1] in gone))
 
     def _ask_for_a_move(self) -> None:

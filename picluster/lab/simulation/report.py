@@ -12,11 +12,20 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
+from typing import TypedDict, Unpack
 
 from picluster.lab.simulation.world import Outcome, World
 
 NANOSECONDS_PER_HOUR = 3_600_000_000_000
 SEEDS_AT_ONCE = 8
+
+
+class Kind(TypedDict, total=False):
+    """The options of a `World` that the command line has."""
+
+    services: bool
+    gateway: bool
+    recovery: bool
 
 
 @dataclass(slots=True)
@@ -51,22 +60,20 @@ def dark_share(outcome: Outcome) -> float:
     return outcome.dark_ns / outcome.promised_ns if outcome.promised_ns else 0.0
 
 
-def play(seed: int, *, services: bool = False, gateway: bool = False) -> Outcome:
+def play(seed: int, **kind: Unpack[Kind]) -> Outcome:
     """Run the simulation of one seed."""
-    return World(seed, services=services, gateway=gateway).run()
+    return World(seed, **kind).run()
 
 
-def transcript(seed: int, write: Callable[[str], None], *, services: bool = False, gateway: bool = False) -> Outcome:
+def transcript(seed: int, write: Callable[[str], None], **kind: Unpack[Kind]) -> Outcome:
     """Run one simulation with a transcript. Each line has the true time in ms, the node, and its input (◀ from a peer, ◆
     from its own machine) or output (▶)."""
-    return World(seed, write=write, services=services, gateway=gateway).run()
+    return World(seed, write=write, **kind).run()
 
 
-def outcomes(
-    first: int, seeds: int, jobs: int | None = None, *, services: bool = False, gateway: bool = False
-) -> Iterator[Outcome]:
+def outcomes(first: int, seeds: int, jobs: int | None = None, **kind: Unpack[Kind]) -> Iterator[Outcome]:
     """The results of these seeds, in their order, computed by so many processes (None: one for each processor)."""
-    every, play_one = range(first, first + seeds), partial(play, services=services, gateway=gateway)
+    every, play_one = range(first, first + seeds), partial(play, **kind)
     jobs = jobs or os.cpu_count() or 1
     if jobs == 1:
         yield from map(play_one, every)
@@ -75,7 +82,7 @@ def outcomes(
         yield from pool.map(play_one, every, chunksize=SEEDS_AT_ONCE)
 
 
-def table(report: Report, *, services: bool = False, gateway: bool = False) -> str:
+def table(report: Report, **kind: Unpack[Kind]) -> str:
     """The report as text."""
     lines = [
         f"{report.seeds} worlds, {report.virtual_hours:.2f} virtual hours",
@@ -93,7 +100,7 @@ def table(report: Report, *, services: bool = False, gateway: bool = False) -> s
     for outcome in report.failed:
         lines += [
             f"  seed {outcome.seed}: {outcome.violations[0]}",
-            f"    {replay_command(outcome.seed, services=services, gateway=gateway)}",
+            f"    {replay_command(outcome.seed, **kind)}",
         ]
     return "\n".join(lines)
 
@@ -117,11 +124,10 @@ def as_dictionary(report: Report) -> dict[str, object]:
     }
 
 
-def replay_command(seed: int, *, services: bool = False, gateway: bool = False) -> str:
+def replay_command(seed: int, **kind: Unpack[Kind]) -> str:
     """The command that repeats this simulation with a transcript."""
-    return (
-        f"picluster simulate {'--services ' if services else ''}{'--gateway ' if gateway else ''}--seed {seed} --transcript"
-    )
+    options = "".join(f"--{name} " for name, is_on in kind.items() if is_on)
+    return f"picluster simulate {options}--seed {seed} --transcript"
 
 
 def _columns(title: str, counts: Counter[str]) -> list[str]:

@@ -10,6 +10,7 @@ broken.
     spoke too soon  a release was sent while the gate was open
     still there     a node on standby answers for an address
     two copies      a service that may not run twice runs on two machines at the same true time
+    stays on        a node that a recovery gave up answers or runs a service, one lease after it has met a survivor
 
 The first matters to users. The second is a step of the proof that the first cannot happen; a broken rule violates it much
 earlier and more often.
@@ -29,6 +30,7 @@ class Breach(enum.Enum):
     SPOKE_TOO_SOON = "spoke too soon"
     STILL_THERE = "still there"
     TWO_COPIES = "two copies"
+    STAYS_ON = "stays on"
     DATA_LOST = "data lost"
     """An address was handed over on purpose to a node that lacked some of its data."""
     DARK = "dark"
@@ -80,6 +82,8 @@ class Oracle:
         self.violations: list[Violation] = []
         self.taken_ns: dict[str, int] = {}
         """When the present or latest holder of each address began to answer."""
+        self.apart: set[str] = set()
+        """Nodes that a recovery gave up, and that cannot know it yet. Each side has to be safe only by itself."""
         self._promises: dict[tuple[str, str], Promise] = {}
         self._openings: dict[str, dict[str, Opening]] = {}
         self._running: dict[str, set[str]] = {}
@@ -114,7 +118,7 @@ class Oracle:
         """A kernel opened a gate, or keeps it open for longer."""
         openings = self._openings.setdefault(address, {})
         for other in openings.values():
-            if other.node != opening.node and now_ns < other.until_ns:
+            if self._are_rivals(other.node, opening.node) and now_ns < other.until_ns:
                 text = f"{address} is answered by {other.node} and by {opening.node}"
                 self.violations.append(Violation(Breach.TWO_HOLDERS, now_ns, text))
         if not self.is_open(now_ns, address, opening.node):
@@ -143,7 +147,7 @@ class Oracle:
         running = self._running.setdefault(service, set())
         running.add(node)
         self._complete[service, node] = set()
-        if len(running) > 1:
+        if any(self._are_rivals(other, node) for other in running):
             text = f"{service} runs on {' and on '.join(sorted(running))}"
             self.violations.append(Violation(Breach.TWO_COPIES, now_ns, text))
 
@@ -163,6 +167,16 @@ class Oracle:
         """The node on which the service runs; empty if none."""
         return next(iter(self._running.get(service, ())), "")
 
+    # ── recoveries ──────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def activities(self, now_ns: int, node: str) -> list[str]:
+        """The addresses for which it answers, and the services that it runs."""
+        addresses = [address for address in self._openings if self.is_open(now_ns, address, node)]
+        return addresses + [f"service {service}" for service, nodes in self._running.items() if node in nodes]
+
+    def _are_rivals(self, node: str, other: str) -> bool:
+        return node != other and (node in self.apart) == (other in self.apart)
+
     # ── messages ────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def said_released(self, now_ns: int, address: str, node: str) -> None:
@@ -170,7 +184,7 @@ class Oracle:
             text = f"{node} sent a release of {address}, and still answers for it"
             self.violations.append(Violation(Breach.SPOKE_TOO_SOON, now_ns, text))
 
-    def obeyed_standby(self, now_ns: int, node: str, open_addresses: tuple[str, ...]) -> None:
+    def entered_standby(self, now_ns: int, node: str, open_addresses: tuple[str, ...]) -> None:
         if open_addresses:
             text = f"{node} is on standby, and answers for {', '.join(open_addresses)}"
             self.violations.append(Violation(Breach.STILL_THERE, now_ns, text))

@@ -126,11 +126,11 @@ class Executor:
         for request in waiting:
             match request:
                 case Hold():
-                    self._obey(self._lifecycle.hold(request.address, request.until_ns, request.tasks))
+                    self._carry_out(self._lifecycle.hold(request.address, request.until_ns, request.tasks))
                 case Extend():
-                    self._obey(self._lifecycle.extend(request.address, request.until_ns))
+                    self._carry_out(self._lifecycle.extend(request.address, request.until_ns))
                 case Leave():
-                    self._obey(self._lifecycle.leave(request.address, request.number, request.until_ns, request.tasks))
+                    self._carry_out(self._lifecycle.leave(request.address, request.number, request.until_ns, request.tasks))
         self._look()
 
     def _look(self) -> None:
@@ -139,7 +139,7 @@ class Executor:
         if now_ns < self._frozen_until_ns:
             return
         tasks = [task_of(address) for address in self._programs]
-        self._obey(self._lifecycle.tick(self._clock.local_ns(now_ns), tasks, self._views()))
+        self._carry_out(self._lifecycle.tick(self._clock.local_ns(now_ns), tasks, self._views()))
         pause_ns = self._lifecycle.pause_ns(self._clock.local_ns(now_ns), self._views())
         self._due_ns = now_ns + pause_ns + NS_PER_MS // 100
         self._timeline.at(self._due_ns, self._look_if_due, self._due_ns)
@@ -154,7 +154,7 @@ class Executor:
             for name, program in self._programs.items()
         }
 
-    def _obey(self, effects: list[Effect]) -> None:
+    def _carry_out(self, effects: list[Effect]) -> None:
         for effect in effects:
             self.note(f"executor: {told(effect)}")
             match effect:

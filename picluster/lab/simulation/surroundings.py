@@ -24,6 +24,7 @@ class Beat:
     fit: bool
     standby: bool
     holds: frozenset[str]
+    epoch: int = 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +55,10 @@ class Surroundings:
     """Addresses that a machine outside the cluster uses."""
     cut_power: Callable[[str, Callable[[], None]], None] = lambda _node, _done: None
     """Switches that node's outlet off, and then calls the second argument."""
+    meet: Callable[[str], None] = lambda _node: None
+    """That node has heard one with a newer epoch."""
+    started: Callable[[str], None] = lambda _node: None
+    """That node's agent has started."""
     moves: Counter[str] = field(default_factory=Counter)
     """How often an address was taken, by cause."""
 

@@ -17,8 +17,9 @@ from random import Random
 from typing import cast
 
 from picluster.failover.member import Member
-from picluster.lab.simulation.fault_plan import Plan, draw_plan
+from picluster.lab.simulation.fault_plan import KINDS, Plan, draw_plan
 from picluster.lab.simulation.faults import Faults
+from picluster.lab.simulation.lost_majority import NOT_WITH_RECOVERY, LostMajority
 from picluster.lab.simulation.machine import Machine
 from picluster.lab.simulation.network import Network
 from picluster.lab.simulation.outlets import Outlets
@@ -58,12 +59,17 @@ class World:
         only: Iterable[str] | None = None,
         services: bool = False,
         gateway: bool = False,
+        recovery: bool = False,
         executor_rules: type[Tenancies] = Tenancies,
     ) -> None:
         """`member_kind` and `executor_rules` let a test break a rule. `write` receives the transcript, line by line. `only`
-        restricts the kinds of faults (`picluster.lab.simulation.fault_plan.KINDS`)."""
+        restricts the kinds of faults (`picluster.lab.simulation.fault_plan.KINDS`). With `recovery` a majority dies, is
+        given up, and returns."""
         self.seed = seed
         kinds = None if only is None else frozenset(only)
+        if recovery:
+            kinds = frozenset(KINDS if kinds is None else kinds) - NOT_WITH_RECOVERY
+        self._has_recovery = recovery
         self.plan: Plan = draw_plan(self._chance("plan"), kinds, services=services, gateway=gateway)
         timeline = Timeline()
         self.shared = Surroundings(
@@ -92,6 +98,12 @@ class World:
             self.calm.check_spread()
         self.faults.begin()
         self._run_until(timeline.now_ns + self.plan.terms_of_faults * lease_ns)
+        if self._has_recovery:
+            day = LostMajority(self.shared, self.machines, self.controller, self.faults.done, self._chance("recovery"))
+            for pause_ns in day.play(lease_ns):
+                self._run_until(timeline.now_ns + pause_ns)
+                if self.shared.oracle.violations:
+                    break
         if not self.shared.oracle.violations:
             self._calm_down()
         return Outcome(

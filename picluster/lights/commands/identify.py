@@ -12,7 +12,8 @@ from __future__ import annotations
 
 import argparse
 
-from picluster.agent.commands.agent_commands import add_far, add_run_dir, tell_agent
+from picluster.agent.commands.agent_commands import add_far, add_run_dir, request_agent
+from picluster.agent.requests import Identify
 from picluster.core.console.time_arguments import length_s
 
 
@@ -26,7 +27,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    tell_agent(arguments, arguments.node, do="identify", seconds=f"{arguments.seconds:g}")
+    request_agent(arguments, arguments.node, **Identify(arguments.seconds))
     who = arguments.node or "this board"
     print(f"{who} blinks for {arguments.seconds:g} s" if arguments.seconds else f"{who} shows its state again")
     return 0

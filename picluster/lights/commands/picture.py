@@ -101,7 +101,7 @@ def _board(
     own = LIGHTS[NodeState.SILENT] if is_unknown else light_of(node, unwell=unwell(node.vitals))
     lights = [own] * count
     if wiring.panel and own.colour is not None:
-        lights = list(panel(nodes, count, [one.name for one in nodes if unwell(one.vitals)]))
+        lights = list(panel(nodes, count, [node.name for node in nodes if unwell(node.vitals)]))
     glows = [glow_of(light, colours) for light, colours in zip(lights, face.lamps, strict=True)]
     lit = [glow.colours if now_ns is None else glow.at(now_ns) for glow in glows]
     lamps = list(face.rows(lit, frame))

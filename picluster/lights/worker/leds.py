@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Protocol
 
 from picluster.agent.companion.agent_client import AgentClient
+from picluster.agent.requests import Activate, Identify, Standby
 from picluster.core.model.snapshot import NodeState
 from picluster.core.units import NS_PER_S
 from picluster.core.vitals import unwell
@@ -82,7 +83,7 @@ class LedController:
         (`news`) or a longer time, not for each blink."""
         held_s = self._button.held_s if self._button else None
         for press_s in self._button.presses() if self._button else ():
-            self._obey(stage_of(press_s).press)
+            self._on_press(stage_of(press_s).press)
         if news or now_ns >= self._look_ns:
             self._lights = self._look()
             self._look_ns = now_ns + (LOOK_AT_ALL_NS if self._shows_all else LOOK_NS)
@@ -107,18 +108,18 @@ class LedController:
         node = self._watch.view()
         return [light_of(node, unwell=node is not None and unwell(node.vitals))] * count
 
-    def _obey(self, press: Press | None) -> None:
+    def _on_press(self, press: Press | None) -> None:
         node = self._watch.view()
         match press:
             case Press.SHORT:
                 seconds = 0 if node and node.identifying else IDENTIFYING_S
-                self._tell(do="identify", seconds=str(seconds))
+                self._send(Identify(seconds))
             case Press.LONG:
-                self._tell(do="active" if node and node.state is NodeState.STANDBY else "standby")
+                self._send(Activate() if node and node.state is NodeState.STANDBY else Standby())
             case Press.VERY_LONG:
                 self._shut_down()
 
-    def _tell(self, **request: str) -> None:
+    def _send(self, request: Identify | Activate | Standby) -> None:
         try:
             self._watch.ask(request)
         except ControlError as error:

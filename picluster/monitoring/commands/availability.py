@@ -19,7 +19,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from picluster.core.console.dialogue import tell
+from picluster.core.console.dialogue import show_message
 from picluster.core.console.glyphs import for_encoding
 from picluster.core.console.time_arguments import FORMS, moment
 from picluster.core.model.inventory import Inventory
@@ -56,13 +56,13 @@ def run(arguments: argparse.Namespace) -> int:
     addresses = chosen_addresses(inventory, arguments.address)
     with session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
         outcomes = there.pool.each(inventory.nodes, lambda node, shell: recall(shell, node.name), 2 * PATIENCE_S)
-    for line in outcome_lines({name: one for name, one in outcomes.items() if not one.ok}, ""):
-        tell(line)
+    for line in outcome_lines({name: outcome for name, outcome in outcomes.items() if not outcome.ok}, ""):
+        show_message(line)
     if recollections := [outcome.value for outcome in outcomes.values() if outcome.value is not None]:
         past = together(recollections)
         since_us = past.since_us if arguments.since is None else round(arguments.since.timestamp() * 1e6)
         if past.since_us > since_us + US_PER_S:
-            tell(f"there are no records before {local_time(past.since_us)}; that time is not counted")
+            show_message(f"there are no records before {local_time(past.since_us)}; that time is not counted")
         found = [measure(address, past.story, since_us, past.until_us) for address in addresses]
         if arguments.services:
             absent = {name for name, outcome in outcomes.items() if not outcome.ok}
@@ -96,11 +96,11 @@ def show(found: Sequence[Availability], arguments: argparse.Namespace) -> None:
     if arguments.svg:
         arguments.svg.write_text(picture(found), encoding="utf-8")
     if arguments.json:
-        print(json.dumps([as_json(one) for one in found], indent=2))
+        print(json.dumps([as_json(availability) for availability in found], indent=2))
         return
     width = (os.get_terminal_size().columns if sys.stdout.isatty() else 0) or WIDTH
     glyphs = for_encoding(sys.stdout.encoding)
-    for number, one in enumerate(found):
-        heading, *more = summary(one)
-        lines = [f"{one.address}: {heading}", *drawn(one, width, glyphs), *(f"  {line}" for line in more)]
+    for number, availability in enumerate(found):
+        heading, *more = summary(availability)
+        lines = [f"{availability.address}: {heading}", *drawn(availability, width, glyphs), *(f"  {line}" for line in more)]
         print("\n".join([*([""] if number else []), *map(glyphs.clean, lines)]))

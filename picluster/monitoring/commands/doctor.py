@@ -3,6 +3,7 @@
     picluster doctor                   all nodes, their network, and the secrets on this machine
     picluster doctor pi2 -i home       one node of the cluster home
     picluster doctor --all             also list the checks that passed
+    picluster doctor --report          show a file for a bug report, without secrets, and save it
     sudo picluster doctor              on a Pi without an inventory: that Pi alone, even without a network
 
 It changes nothing. docs/help/doctor.md lists all checks.
@@ -36,11 +37,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("nodes", nargs="*", metavar="NODE", help="only these (default: all)")
     add_inventory_option(parser)
     parser.add_argument("--all", action="store_true", help="also list the checks that passed")
-    parser.add_argument("--json", action="store_true", help="print everything as JSON")
+    output = parser.add_mutually_exclusive_group()
+    output.add_argument("--json", action="store_true", help="print everything as JSON")
+    output.add_argument("--report", action="store_true", help="write versions, boards, events and logs into one file")
+    parser.add_argument("-y", "--yes", action="store_true", help="save the report without asking")
 
 
 def run(arguments: argparse.Namespace) -> int:
-    path = place(arguments)
+    path = find_inventory(arguments.inventory) if arguments.report else place(arguments)
     if path is None:
         from picluster.monitoring.commands.doctor_on_node import of_this_machine  # noqa: PLC0415  it needs Linux
 
@@ -50,7 +54,11 @@ def run(arguments: argparse.Namespace) -> int:
 
         evidence = of_the_cluster(path, arguments.nodes, around, quiet=arguments.json)
     diagnoses = examine(evidence)
-    if arguments.json:
+    if path and arguments.report:
+        from picluster.monitoring.commands.doctor_report import write_report  # noqa: PLC0415  as above
+
+        write_report(path, evidence, diagnoses, arguments)
+    elif arguments.json:
         print(json.dumps(text.as_json(diagnoses), indent=2))
     else:
         print("\n".join(text.lines(diagnoses, painted, everything=arguments.all)))

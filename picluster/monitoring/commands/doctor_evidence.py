@@ -47,7 +47,7 @@ def of_the_cluster(path: Path, names: Sequence[str], around: Callable[[], Networ
         # Secrets that others may read are not used, so no login is possible then.
         outcomes = {} if kept.problem else examined(path, inventory, nodes, scan.result, quiet=quiet)
     return Evidence(
-        patients=[one.value for one in outcomes.values() if one.value is not None],
+        patients=[outcome.value for outcome in outcomes.values() if outcome.value is not None],
         inventory=inventory,
         digest=hashlib.sha256(content).hexdigest(),
         place=str(path),
@@ -84,7 +84,7 @@ def examined(
         asked, about = about, asked_about(inventory, network())
         if about == asked:
             return outcomes
-        first = {name: one.value for name, one in outcomes.items() if one.value is not None}
+        first = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
 
         def look_again(node: Node, shell: Shell) -> ExaminedNode:
             patient = look(node, shell)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import Collection, Mapping
 from dataclasses import asdict, replace
 from pathlib import Path
+from typing import Any
 
 from picluster.agent.system.sensors import Sensors
 from picluster.core.model.inventory import Inventory
@@ -18,7 +20,7 @@ from picluster.provision.facts import read_facts
 from picluster.provision.remote import diagnostics, facts
 from picluster.provision.remote.node import Node
 
-__all__ = ["of_this_machine"]
+__all__ = ["look_around", "of_this_machine"]
 
 
 def of_this_machine(network: Network) -> Evidence:
@@ -27,13 +29,18 @@ def of_this_machine(network: Network) -> Evidence:
         inventory: Inventory | None = read_inventory(Path(COPY))
     except InventoryError:
         inventory = None
-    node = Node()
-    told = facts.look(node, {kind: list(names) for kind, names in asdict(QUESTION).items()})
     about = asked_about(inventory, network)
-    signs = diagnostics.examine(node, told, **about, ranged=about["floating"])
+    told, signs = look_around({**about, "ranged": about["floating"]})
     known = read_facts(told)
     patients = [by_itself(read_examined(known.host_name, known, signs))]
     return Evidence(patients, inventory, network=network, program=shlex.join(program()))
+
+
+def look_around(about: Mapping[str, Collection[str]]) -> tuple[dict[str, Any], dict[str, Any]]:
+    """The facts and signs of this machine, as a controller gets them."""
+    node = Node()
+    told = facts.look(node, {kind: list(names) for kind, names in asdict(QUESTION).items()})
+    return told, diagnostics.examine(node, told, **about)
 
 
 def by_itself(patient: ExaminedNode) -> ExaminedNode:
@@ -42,4 +49,4 @@ def by_itself(patient: ExaminedNode) -> ExaminedNode:
         patient = replace(patient, vitals=Sensors().read(), sensed=True)
     if patient.snapshot is not None or missing_capabilities():
         return patient
-    return replace(patient, gaps=tuple(f"{one.part}: {one.why_not}" for one in examine_gate() if one.why_not))
+    return replace(patient, gaps=tuple(f"{gap.part}: {gap.why_not}" for gap in examine_gate() if gap.why_not))

@@ -20,7 +20,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 
-from picluster.core.console.dialogue import show_lines, tell
+from picluster.core.console.dialogue import show_lines, show_message
 from picluster.core.console.time_arguments import FORMS, count, moment
 from picluster.core.model.inventory import Node
 from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
@@ -71,14 +71,14 @@ def run(arguments: argparse.Namespace) -> int:
     nodes = chosen(inventory, arguments.limit)
     most = 50 if arguments.lines is None and arguments.since is None else arguments.lines
     facts_only = not (arguments.all or arguments.json)
-    teller = Teller(
+    printer = EventPrinter(
         nodes, most, follow=arguments.follow, as_json=arguments.json, since=arguments.since, facts_only=facts_only
     )
     journal = " ".join([JOURNAL, *choice(most, arguments.since, follow=arguments.follow)])
     command = f"{HISTORY}{'' if most is None else f' | tail -n {ECHOES * most}'}; {journal}"
-    with session(path, inventory, teller) as opened:
+    with session(path, inventory, printer) as opened:
         outcomes = run_everywhere(opened.pool, nodes, command, enough=READS_JOURNAL)
-    teller.end()
+    printer.end()
     return worst(outcomes.values())
 
 
@@ -91,7 +91,7 @@ def choice(most: int | None, since: datetime | None, *, follow: bool) -> Iterato
         yield "--follow"
 
 
-class Teller(Quiet):
+class EventPrinter(Quiet):
     """Prints the events of all nodes in order: at the end, or as they come."""
 
     def __init__(
@@ -119,7 +119,7 @@ class Teller(Quiet):
     def hear(self, progress: Progress) -> None:
         super().hear(progress)
         if progress.kind is Kind.FAILED:
-            tell(f"{progress.node}: {progress.text}")
+            show_message(f"{progress.node}: {progress.text}")
         elif progress.kind is Kind.OUTPUT and (told := read_told(progress.node, progress.text)) is not None:
             self._first_us[told.by] = min(told.at_us, self._first_us.get(told.by, told.at_us))
             wanted = self._since_us is None or told.at_us >= self._since_us
@@ -139,11 +139,11 @@ class Teller(Quiet):
         rest = self._news(self._story.rest())
         self._print(rest if self._follow or self._most is None else rest[max(0, len(rest) - self._most) :])
         for line in self._gaps():
-            tell(line)
+            show_message(line)
 
     def _news(self, story: Iterable[Told]) -> list[Told]:
         told = without_echoes(story, self._takings)
-        return told if self._filter is None else [one for one in told if self._filter.is_news(one)]
+        return told if self._filter is None else [event for event in told if self._filter.is_news(event)]
 
     def _gaps(self) -> Iterator[str]:
         """Messages about events that are missing in the requested time."""

@@ -20,7 +20,11 @@ def readings(*names: str) -> Look:
     """A check of the readings of these names."""
 
     def look(patient: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
-        known = [one for one in _judged(patient, evidence) if one.name in names and one.verdict is not Verdict.UNKNOWN]
+        known = [
+            reading
+            for reading in _judged(patient, evidence)
+            if reading.name in names and reading.verdict is not Verdict.UNKNOWN
+        ]
         unwell = troubles(known)
         yield from map(_finding, unwell)
         if known and not unwell:

@@ -8,10 +8,12 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 
 from picluster import __version__
+from picluster.core.conditions.cluster import of_kind
+from picluster.core.conditions.condition import Kind
+from picluster.core.conditions.reasons import told
 from picluster.core.model.inventory import Node
-from picluster.core.model.snapshot import NodeState
 from picluster.monitoring.doctor.evidence import AGENT, LIVED_BY, Evidence, ExaminedNode
-from picluster.monitoring.doctor.findings import Finding, bad, each, good, warning
+from picluster.monitoring.doctor.findings import Finding, bad, each, finding_of, good, latest_snapshot, warning
 from picluster.provision.software.wheels import is_older
 
 __all__ = ["addresses", "agents", "common_fate", "epochs", "files", "host_keys", "reached", "versions"]
@@ -19,20 +21,20 @@ __all__ = ["addresses", "agents", "common_fate", "epochs", "files", "host_keys",
 
 def reached(evidence: Evidence) -> Iterator[Finding]:
     """Nodes without a login."""
-    for name, one in evidence.unreached.items():
-        if not one.distrusted:
+    for name, absence in evidence.unreached.items():
+        if not absence.distrusted:
             mend = "Check its power, its cable and its address: picluster discover"
-            yield bad(f"could not be checked: {one.why}", mend, about=name)
+            yield bad(f"could not be checked: {absence.why}", mend, about=name)
     if evidence.patients and not evidence.unreached and evidence.place:
         yield good(f"all {len(evidence.patients)} were reached")
 
 
 def host_keys(evidence: Evidence) -> Iterator[Finding]:
     """A changed key: the card was flashed again, or another machine has that address."""
-    distrusted = {name: one for name, one in evidence.unreached.items() if one.distrusted}
-    for name, one in distrusted.items():
+    distrusted = {name: absence for name, absence in evidence.unreached.items() if absence.distrusted}
+    for name, absence in distrusted.items():
         command = f"picluster forget-host {name} -i {evidence.place}"
-        yield bad(one.why, "Only if you flashed its card again", command, name)
+        yield bad(absence.why, "Only if you flashed its card again", command, name)
     if evidence.place and evidence.patients and not distrusted:
         yield good("are the known ones")
 
@@ -98,7 +100,7 @@ def files(patient: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
     found = [patient.facts.files.get(path) for path in LIVED_BY]
     if patient.facts.agent is None or None in found:
         return
-    digests = [one.digest for one in found if one is not None]
+    digests = [file.digest for file in found if file is not None]
     if evidence.digest and digests[1] != evidence.digest:
         yield warning("its copy of the inventory differs from this one", command=evidence.up())
     elif patient.facts.agent.configuration != hashlib.sha256("".join(digests).encode()).hexdigest():
@@ -112,20 +114,22 @@ def files(patient: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
 
 def addresses(evidence: Evidence) -> Iterator[Finding]:
     """As the agent with the most living voters reports them."""
-    snapshots = [patient.snapshot for patient in evidence.patients if patient.snapshot is not None]
-    if not snapshots or not any(one.addresses for one in snapshots):
+    seen = latest_snapshot(evidence)
+    if seen is None or not seen.addresses:
         return
-    seen = max(snapshots, key=lambda one: len(one.quorum.alive))
-    free = [one for one in seen.addresses if one.holder is None]
-    for one in free:
-        why = "no majority of the voters is alive" if not seen.quorum.held else "no candidate takes it"
-        yield bad(f"{one.name} ({one.address}) is held by nobody: {why}", "See the agents' logs", _logs(evidence))
-    if not free:
-        yield good(", ".join(f"{one.name} is held by {one.holder}" for one in seen.addresses))
-    for node in seen.nodes:
-        if node.state is NodeState.DEGRADED:
-            why = node.note or "its agent gives no reason"
-            yield warning(f"could hold no address: {why}", "See its log", _logs(evidence), node.name)
+    lost, vacant = of_kind(seen, Kind.NO_MAJORITY), {found.subject for found in of_kind(seen, Kind.ADDRESS_VACANT)}
+    for floating in (floating for floating in seen.addresses if floating.name in vacant):
+        text = f"{floating.name} ({floating.address}) is held by nobody"
+        if lost:
+            yield finding_of(lost[0], evidence, f"{text}: no majority of the voters is alive")
+        else:
+            yield bad(f"{text}: no candidate takes it", "See the agents' logs", _logs(evidence))
+    if not vacant:
+        yield good(", ".join(f"{floating.name} is held by {floating.holder}" for floating in seen.addresses))
+    yield from (finding_of(found, evidence) for found in of_kind(seen, Kind.ADDRESS_OUTSIDE))
+    for found in of_kind(seen, Kind.NODE_UNFIT):
+        why = told(found.reasons) or "its agent gives no reason"
+        yield warning(f"could hold no address: {why}", "See its log", _logs(evidence), found.subject)
 
 
 def _logs(evidence: Evidence) -> str:

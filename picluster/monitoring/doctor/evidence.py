@@ -181,12 +181,16 @@ class ExaminedNode:
 
     @property
     def macs(self) -> frozenset[str]:
-        return frozenset(one.mac for one in self.facts.interfaces)
+        return frozenset(interface.mac for interface in self.facts.interfaces)
 
     @property
     def addresses(self) -> Mapping[str, str]:
         """Its own addresses, without prefix lengths, each with the MAC of the interface that has it."""
-        return {address.partition("/")[0]: one.mac for one in self.facts.interfaces for address in one.addresses}
+        return {
+            address.partition("/")[0]: interface.mac
+            for interface in self.facts.interfaces
+            for address in interface.addresses
+        }
 
 
 @dataclass(frozen=True, slots=True)
@@ -262,12 +266,12 @@ class Evidence:
 
     def owner(self, mac: str) -> str:
         """The node whose interface that is; empty for machines outside the cluster."""
-        return next((one.node for one in self.patients if mac in one.macs), "")
+        return next((patient.node for patient in self.patients if mac in patient.macs), "")
 
     def questionings(self) -> Iterator[tuple[ExaminedNode, Questioning]]:
         """The nodes that asked by ARP, each with its answers."""
         for patient in self.patients:
-            yield from ((patient, one) for one in patient.signs.answers or ())
+            yield from ((patient, probe) for probe in patient.signs.answers or ())
 
     # ── commands that fix ───────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -285,10 +289,10 @@ def asked_about(inventory: Inventory | None, network: Network | None = None) -> 
     float, and the folders that it shares."""
     if inventory is None:
         return {"addresses": (), "floating": (), "shared": ()}
-    floating = [one.address for one in inventory.configuration.addresses]
+    floating = [floating.address for floating in inventory.configuration.addresses]
     written = [node.address for node in inventory.nodes if node.address is not None]
     found = found_among(network.hosts, inventory)[0] if network is not None else ()
-    heard = [host for one in found if one.node for host in one.host.addresses]
+    heard = [host for match in found if match.node for host in match.host.addresses]
     known = dict.fromkeys(map(str, (*written, *heard, *floating)))
     return {
         "addresses": tuple(address for address in known if ":" not in address),
@@ -299,7 +303,7 @@ def asked_about(inventory: Inventory | None, network: Network | None = None) -> 
 
 def shared_folders(inventory: Inventory) -> tuple[str, ...]:
     """The data of services at the ports of SMB and NFS."""
-    serving = (one for one in inventory.services if any(port.number in FILE_PORTS for port in one.ports))
+    serving = (service for service in inventory.services if any(port.number in FILE_PORTS for port in service.ports))
     return tuple(dict.fromkeys(volume.path for service in serving for volume in service.volumes))
 
 

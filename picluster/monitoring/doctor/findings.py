@@ -5,10 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 
+from picluster.core.conditions.condition import Condition
+from picluster.core.conditions.services import UP
+from picluster.core.model.events import Severity
+from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.vitals import Verdict
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 
-__all__ = ["Finding", "Look", "bad", "each", "good", "hint", "unknown", "warning"]
+__all__ = ["Finding", "Look", "bad", "each", "finding_of", "good", "hint", "latest_snapshot", "unknown", "warning"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +52,21 @@ def bad(seen: str, mend: str = "", command: str = "", about: str = "") -> Findin
 def unknown(seen: str, mend: str = "", command: str = "") -> Finding:
     """It could not be checked; `seen` has the reason."""
     return Finding(Verdict.UNKNOWN, seen, mend, command)
+
+
+def finding_of(condition: Condition, evidence: Evidence, seen: str = "") -> Finding:
+    """With its cure, as a command for this inventory."""
+    verdict = {Severity.INFO: Verdict.GOOD, Severity.WARNING: Verdict.WARNING, Severity.BAD: Verdict.BAD}[condition.severity]
+    command = condition.command
+    if command and evidence.place:
+        command += f" {evidence.place}" if command == UP else f" -i {evidence.place}"
+    return Finding(verdict, seen or condition.text, condition.advice, command)
+
+
+def latest_snapshot(evidence: Evidence) -> ClusterSnapshot | None:
+    """That of the agent with the most living voters."""
+    snapshots = [patient.snapshot for patient in evidence.patients if patient.snapshot is not None]
+    return max(snapshots, key=lambda snapshot: len(snapshot.quorum.alive), default=None)
 
 
 def each(look: Callable[[ExaminedNode, Evidence], Iterable[Finding]]) -> Look:

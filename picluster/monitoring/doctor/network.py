@@ -11,6 +11,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from itertools import permutations
 
+from picluster.core.conditions.notes import notices_with
+from picluster.core.conditions.reasons import Code
 from picluster.core.model.snapshot import NodeState
 from picluster.discovery.scan.duplicates import doubts
 from picluster.discovery.scan.matching import found_among
@@ -31,7 +33,7 @@ DEAF = frozenset({NodeState.SILENT, NodeState.STARTING})
 
 def answered_twice(evidence: Evidence) -> Iterator[Finding]:
     """Whether one machine at most answers for each address. A node's own addresses count as answered by it."""
-    asked = [one for _, one in evidence.questionings()]
+    asked = [probe for _, probe in evidence.questionings()]
     if not asked:
         yield from _nobody_asked(evidence)
         return
@@ -39,7 +41,7 @@ def answered_twice(evidence: Evidence) -> Iterator[Finding]:
     for address, macs in doubled.items():
         yield _doubled(evidence, address, macs)
     if not doubled:
-        count = len({address for one in asked for address in one.asked})
+        count = len({address for probe in asked for address in probe.asked})
         yield good(f"{count} addresses, and at most one machine answers for each")
 
 
@@ -52,8 +54,8 @@ def _speakers(evidence: Evidence) -> Mapping[str, set[str]]:
     """By address, the MACs of all machines that claim it."""
     macs: dict[str, set[str]] = defaultdict(set)
     for patient, asked in evidence.questionings():
-        for one in asked.heard:
-            macs[one.address].add(one.mac)
+        for answer in asked.heard:
+            macs[answer.address].add(answer.mac)
         # A node gets no ARP answer from itself.
         for address in set(asked.asked).intersection(patient.addresses):
             if not _floats(evidence, address):
@@ -82,7 +84,7 @@ def _doubled(evidence: Evidence, address: str, macs: set[str]) -> Finding:
 
 def _floats(evidence: Evidence, address: str) -> bool:
     inventory = evidence.inventory
-    return inventory is not None and any(str(one.address) == address for one in inventory.configuration.addresses)
+    return inventory is not None and any(str(floating.address) == address for floating in inventory.configuration.addresses)
 
 
 def dhcp_range(evidence: Evidence) -> Iterator[Finding]:
@@ -90,15 +92,15 @@ def dhcp_range(evidence: Evidence) -> Iterator[Finding]:
     told = [patient.signs.wishes for patient in evidence.patients]
     if told and not any(told) and None in told:
         yield unknown("no node may ask the DHCP server as this user", "Run it as root", f"sudo {evidence.program} doctor")
-    for one in (one for wishes in told for one in wishes or ()):
-        if not any(one.offered):
-            yield good(f"no DHCP server answers in the network of {one.address}")
-        elif one.offered == one.wished:
-            seen = f"{one.address} is in the range of the DHCP server: it offered {' and '.join(one.offered)} at once"
+    for wish in (wish for wishes in told for wish in wishes or ()):
+        if not any(wish.offered):
+            yield good(f"no DHCP server answers in the network of {wish.address}")
+        elif wish.offered == wish.wished:
+            seen = f"{wish.address} is in the range of the DHCP server: it offered {' and '.join(wish.offered)} at once"
             mend = "End the DHCP range of your router before it, or choose a floating address outside"
             yield warning(seen, mend)
         else:
-            yield good(f"DHCP does not hand out {one.address}")
+            yield good(f"DHCP does not hand out {wish.address}")
 
 
 def isolation(evidence: Evidence) -> Iterator[Finding]:
@@ -114,7 +116,7 @@ def isolation(evidence: Evidence) -> Iterator[Finding]:
     apart = [
         (patient.node, other.node, asked.interface)
         for patient, asked, other, address in pairs
-        if address not in {one.address for one in asked.heard}
+        if address not in {answer.address for answer in asked.heard}
     ]
     for node, other, interface in apart:
         seen = f"{node} gets no answer from {other} on {interface}, though this machine reaches both"
@@ -189,11 +191,11 @@ def firewall(evidence: Evidence) -> Iterator[Finding]:
     deaf: dict[str, list[str]] = defaultdict(list)
     for patient, other in permutations(talking, 2):
         assert patient.snapshot is not None
-        states = {one.name: one.state for one in patient.snapshot.nodes}
+        states = {node.name: node.state for node in patient.snapshot.nodes}
         if states.get(other.node) in DEAF:
             deaf[patient.node].append(other.node)
     for node, others in deaf.items():
-        patient = next(one for one in talking if one.node == node)
+        patient = next(patient for patient in talking if patient.node == node)
         yield _deaf(evidence, patient, others)
     if len(talking) > 1 and not deaf:
         yield good("all agents that run receive datagrams from each other")
@@ -201,9 +203,8 @@ def firewall(evidence: Evidence) -> Iterator[Finding]:
 
 def _deaf(evidence: Evidence, patient: ExaminedNode, others: list[str]) -> Finding:
     seen = f"its agent receives nothing from {' and '.join(others)}, whose agents run"
-    disbelief = next((one for one in patient.snapshot.notices if "datagrams came" in one), "") if patient.snapshot else ""
-    if disbelief:
-        return bad(f"{seen}: {disbelief}", command=evidence.up(), about=patient.node)
+    if dropped := notices_with(Code.DATAGRAMS_DROPPED, patient.snapshot.notices if patient.snapshot else ()):
+        return bad(f"{seen}: {dropped[0]}", command=evidence.up(), about=patient.node)
     inventory = evidence.inventory
     node = inventory.node(patient.node) if inventory is not None else None
     port = node.port if node is not None else "the agents' port"

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from picluster.core.conditions.notes import notices_with
+from picluster.core.conditions.reasons import Code
 from picluster.core.texts.amounts import duration
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding, bad, each, good, unknown, warning
@@ -34,8 +36,6 @@ BOOT_ON_POWER = (
     "&& rpi-eeprom-config --apply /run/bootloader'"
 )
 OLD_LISTS_S = 7 * 86_400
-GATELESS = "If this agent hangs or is killed"
-"""The beginning of the agent's notice where its kernel has no nftables (`picluster.failover.system.address_keeper`)."""
 
 
 @each
@@ -126,7 +126,7 @@ def bootloader(patient: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
 def kernel(patient: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
     """Whether the kernel can enforce the lease, as the agent reports it, or a separate test where no agent runs."""
     notices = patient.snapshot.notices if patient.snapshot is not None else ()
-    gaps = [notice for notice in notices if notice.startswith(GATELESS)]
+    gaps = notices_with(Code.NO_GATE, notices)
     if patient.snapshot is None:
         if patient.gaps is None:
             yield unknown("no agent runs there to test its kernel")
@@ -140,16 +140,16 @@ def kernel(patient: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
 
 @each
 def wifi_power(patient: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
-    for one in patient.signs.power_saving:
-        if one.on is None:
+    for setting in patient.signs.power_saving:
+        if setting.on is None:
             yield unknown(
-                f"whether {one.interface} saves power is unknown: iw is not installed there",
+                f"whether {setting.interface} saves power is unknown: iw is not installed there",
                 command=evidence.up("--only", "packages"),
             )
-        elif one.on:
-            yield warning(f"{one.interface} saves power", command=evidence.up("--only", "network"))
+        elif setting.on:
+            yield warning(f"{setting.interface} saves power", command=evidence.up("--only", "network"))
         else:
-            yield good(f"{one.interface} does not save power")
+            yield good(f"{setting.interface} does not save power")
 
 
 @each
@@ -176,8 +176,8 @@ def fixed_addresses(patient: ExaminedNode, evidence: Evidence) -> Iterator[Findi
     """Whether a node's configuration contains a floating address: the node would answer beside the holder."""
     if evidence.inventory is None or not evidence.inventory.configuration.addresses:
         return
-    for one in patient.signs.fixed:
-        seen = f"{one.file} gives it the floating address {one.address} permanently, even when another node holds it"
+    for setting in patient.signs.fixed:
+        seen = f"{setting.file} gives it the floating address {setting.address} permanently, even when another node holds it"
         yield bad(seen, "Delete the address from that file, and from the interface: ip address del")
     if not patient.signs.fixed:
         yield good("no file gives it a floating address")

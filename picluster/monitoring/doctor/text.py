@@ -78,9 +78,9 @@ def as_json(diagnoses: Sequence[Diagnosis]) -> dict[str, object]:
 def _together(findings: Sequence[Finding]) -> Iterator[tuple[Finding, list[str]]]:
     """Equal findings once, with the nodes that they are about."""
     groups: dict[tuple[str, str, str], list[Finding]] = {}
-    for one in findings:
-        groups.setdefault((one.seen, one.mend, one.command), []).append(one)
-    yield from ((those[0], [one.about for one in those if one.about]) for those in groups.values())
+    for finding in findings:
+        groups.setdefault((finding.seen, finding.mend, finding.command), []).append(finding)
+    yield from ((those[0], [finding.about for finding in those if finding.about]) for those in groups.values())
 
 
 def _details(check: Check, finding: Finding, nodes: Sequence[str]) -> Iterator[str]:
@@ -110,7 +110,7 @@ def _count(diagnoses: Sequence[Diagnosis]) -> Counter[Verdict]:
 
 def _sum(diagnoses: Sequence[Diagnosis]) -> str:
     """The summary line. A finding of several nodes counts once, as it is shown once."""
-    found = {verdict: sum(len(list(_together(one.of(verdict)))) for one in diagnoses) for verdict in SIGNS}
+    found = {verdict: sum(len(list(_together(diagnosis.of(verdict)))) for diagnosis in diagnoses) for verdict in SIGNS}
     words = [f"{found[Verdict.BAD]} bad"] if found[Verdict.BAD] else []
     words += [f"{found[Verdict.WARNING]} worth a look"] if found[Verdict.WARNING] else []
     unseen = f"; {found[Verdict.UNKNOWN]} could not be checked" if found[Verdict.UNKNOWN] else ""

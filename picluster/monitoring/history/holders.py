@@ -124,7 +124,8 @@ def _ending(taking: Takeover, story: Sequence[Told], end_us: int) -> tuple[int, 
     holder, held_us = taking.holder, taking.at_us
     later = [told for told in story if told.at_us > taking.at_us and happened_us(told) < end_us]
     for told in later:
-        if told.by != holder or told.event.kind is EventKind.VACANT:
+        # What it reports after the end may come from its next boot.
+        if told.by != holder or told.event.kind is EventKind.VACANT or told.at_us >= end_us:
             continue
         if told.event.kind in LETS_GO:
             # The node to which it was released may have taken it, and lost its journal since.

@@ -101,9 +101,9 @@ def _dated(events: Sequence[Told], booted_us: Mapping[str, int]) -> list[Told]:
 def _present(cluster: ClusterSnapshot, node: str) -> Iterator[Event]:
     """The present holders and running services as events: a full journal may have lost the old ones."""
     for service in cluster.services:
-        for one in service.nodes:
-            if one.node == node and one.state is ServiceState.RUNNING:
-                yield Event(EventKind.SERVICE_UP, Severity.INFO, "", ago_ms=one.for_s * 1e3, service=service.name)
+        for report in service.nodes:
+            if report.node == node and report.state is ServiceState.RUNNING:
+                yield Event(EventKind.SERVICE_UP, Severity.INFO, "", ago_ms=report.for_s * 1e3, service=service.name)
     for floating in cluster.addresses:
         move = floating.last_move
         if floating.holder and move is not None:

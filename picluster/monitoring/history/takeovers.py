@@ -74,10 +74,10 @@ def without_echoes(story: Iterable[Told], takings: Takeovers) -> list[Told]:
     """The story without duplicate reports of takeovers that the new holder reports itself. Adds its takeovers to
     `takings`."""
     told = list(story)
-    for one in told:
-        if one.event.kind is EventKind.TOOK:
-            takings.add(taking_of(one))
-    return [one for one in told if one.event.kind is not EventKind.HELD or takings.learn(taking_of(one))]
+    for entry in told:
+        if entry.event.kind is EventKind.TOOK:
+            takings.add(taking_of(entry))
+    return [entry for entry in told if entry.event.kind is not EventKind.HELD or takings.learn(taking_of(entry))]
 
 
 def taking_of(told: Told) -> Takeover:

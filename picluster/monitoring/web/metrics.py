@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
+from picluster.core.conditions.cluster import conditions
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, Health, NodeState, NodeView, QuorumView, ServiceView
 from picluster.core.texts.links import Way, ways
 from picluster.monitoring.web.board_metrics import board_families
@@ -49,6 +50,11 @@ def families(snapshot: ClusterSnapshot, tally: MoveCounters) -> Iterator[Family]
     named = partial(_labels, snapshot.cluster)
     whole = named()
     yield _gauge("healthy", "Whether nothing is missing.", [(whole, snapshot.health is Health.HEALTHY)])
+    wrong = {
+        named(kind=found.kind.value, subject=found.subject, severity=found.severity.value): 1
+        for found in conditions(snapshot)
+    }
+    yield _gauge("condition", "What is wrong now.", wrong.items())
     for end, (help_text, of_quorum) in QUORUM.items():
         yield _gauge(end, help_text, [(whole, of_quorum(snapshot.quorum))])
     yield from _address_families(snapshot, tally, named)
@@ -62,14 +68,16 @@ def families(snapshot: ClusterSnapshot, tally: MoveCounters) -> Iterator[Family]
 
 def _address_families(snapshot: ClusterSnapshot, tally: MoveCounters, named: Callable[..., Labels]) -> Iterator[Family]:
     addresses = snapshot.addresses
-    information = [(named(address=one.name, ip=one.address), 1) for one in addresses]
+    information = [(named(address=floating.name, ip=floating.address), 1) for floating in addresses]
     yield _gauge("address_info", "Floating addresses: their names, and their IP addresses.", information)
     for end, (help_text, of_address) in ADDRESSES.items():
-        yield _gauge(f"address_{end}", help_text, [(named(address=one.name), of_address(one)) for one in addresses])
+        yield _gauge(
+            f"address_{end}", help_text, [(named(address=floating.name), of_address(floating)) for floating in addresses]
+        )
     holders = [
-        (named(address=one.name, node=candidate), candidate == one.holder)
-        for one in addresses
-        for candidate in one.candidates
+        (named(address=floating.name, node=candidate), candidate == floating.holder)
+        for floating in addresses
+        for candidate in floating.candidates
     ]
     yield _gauge("address_holder", "Whether this candidate holds this address.", holders)
     for end, help_text, counted in (

@@ -7,8 +7,9 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from http import HTTPStatus
 
+from picluster.core.conditions.cluster import as_json
 from picluster.core.model.http_page import Page
-from picluster.core.model.serialization import Plain, plain
+from picluster.core.model.serialization import Plain
 from picluster.core.model.snapshot import ClusterSnapshot, Health
 from picluster.errors import ControlError
 from picluster.monitoring.web.counters import MoveCounters
@@ -26,10 +27,10 @@ HOLDER = "/holder/"
 class Routes:
     """The pages of one node. Not thread-safe: one thread at a time makes a page."""
 
-    def __init__(self, teller: str, look: Callable[[], ClusterSnapshot], now_s: Callable[[], float]) -> None:
-        """`teller` is the node's name; empty for an observer. `look` takes a snapshot, and raises ControlError if it
+    def __init__(self, reporter: str, look: Callable[[], ClusterSnapshot], now_s: Callable[[], float]) -> None:
+        """`reporter` is the node's name; empty for an observer. `look` takes a snapshot, and raises ControlError if it
         cannot; `now_s` are seconds of a monotonic clock."""
-        self._teller = teller
+        self._reporter = reporter
         self._look = look
         self._now_s = now_s
         self._tally = MoveCounters()
@@ -73,9 +74,9 @@ class Routes:
     def _for_people(self, *, whole: bool) -> Page:
         status = HTTPStatus.OK
         try:
-            main = changing_part(self._seen(), self._teller)
+            main = changing_part(self._seen(), self._reporter)
         except ControlError as error:
-            main, status = without_agent(self._teller, str(error)), HTTPStatus.SERVICE_UNAVAILABLE
+            main, status = without_agent(self._reporter, str(error)), HTTPStatus.SERVICE_UNAVAILABLE
         return Page(whole_page(main) if whole else main, HTML, status)
 
     def _health(self) -> Page:
@@ -86,15 +87,15 @@ class Routes:
 
     def _holder(self, address: str) -> Page:
         """For load balancers: 200 from the node that holds this address, 503 from all others."""
-        floating = next((one for one in self._seen().addresses if one.name == address), None)
+        floating = next((floating for floating in self._seen().addresses if floating.name == address), None)
         if floating is None:
             return Page(f"there is no floating address {address}\n", status=HTTPStatus.NOT_FOUND)
-        is_here = floating.holder is not None and floating.holder == self._teller
+        is_here = floating.holder is not None and floating.holder == self._reporter
         return Page(f"{floating.holder or 'nobody'}\n", status=HTTPStatus.OK if is_here else HTTPStatus.SERVICE_UNAVAILABLE)
 
     def _status(self) -> Page:
         snapshot = self._seen()
-        whole = {"teller": self._teller, "health": snapshot.health.value, "cluster": plain(snapshot)}
+        whole = {"teller": self._reporter, **as_json(snapshot)}
         return _as_json(whole)
 
     def _metrics(self) -> Page:

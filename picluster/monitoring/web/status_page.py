@@ -11,12 +11,12 @@ import base64
 import hashlib
 from collections.abc import Sequence
 
+from picluster.core.conditions.cluster import problems
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, QuorumView
-from picluster.core.texts.amounts import duration, milliseconds, number
+from picluster.core.texts.amounts import duration, number
 from picluster.core.texts.links import AWAY
-from picluster.core.texts.moves import told_cause
-from picluster.core.texts.problems import problems
+from picluster.core.texts.moves import told_cause, told_move_time
 from picluster.core.texts.service_data import told_backup, told_copy, told_fill
 from picluster.core.texts.survival import fates, outlook, told_counts
 from picluster.core.texts.workloads import Workload, workloads
@@ -55,8 +55,8 @@ def whole_page(main: Markup) -> str:
     return f"<!doctype html>\n{element('html', head, body, lang='en')}\n"
 
 
-def changing_part(snapshot: ClusterSnapshot, teller: str) -> Markup:
-    """`teller` is the node that answers the request; empty for an observer."""
+def changing_part(snapshot: ClusterSnapshot, reporter: str) -> Markup:
+    """`reporter` is the node that answers the request; empty for an observer."""
     rows = [_workload(workload) for workload in workloads(snapshot)]
     return element(
         "main",
@@ -64,17 +64,17 @@ def changing_part(snapshot: ClusterSnapshot, teller: str) -> Markup:
         _outlook(snapshot),
         element("section", element("ul", *rows), kind="services") if rows else None,
         element("section", _nodes(snapshot), kind="nodes"),
-        _footer(teller, snapshot.notices),
+        _footer(reporter, snapshot.notices),
         kind=snapshot.health.value,
         data_title=f"{outlook(snapshot).word.lower()} · {snapshot.cluster}",
     )
 
 
-def without_agent(teller: str, reason: str) -> Markup:
+def without_agent(reporter: str, reason: str) -> Markup:
     """The changing part where the agent does not answer."""
-    words = element("p", f"{teller or 'This machine'} cannot report the cluster's state: {reason}")
+    words = element("p", f"{reporter or 'This machine'} cannot report the cluster's state: {reason}")
     told = element("section", element("div", element("h2", "UNKNOWN"), words, kind="verdict"), kind="outlook is-bad")
-    return element("main", told, _footer(teller), kind="down", data_title="no agent")
+    return element("main", told, _footer(reporter), kind="down", data_title="no agent")
 
 
 def _outlook(snapshot: ClusterSnapshot) -> Markup:
@@ -82,7 +82,7 @@ def _outlook(snapshot: ClusterSnapshot) -> Markup:
     seen = outlook(snapshot)
     counts = element("div", element("span", told_counts(snapshot)), _voters(snapshot.quorum), kind="counts")
     verdict = element("div", element("h2", seen.word), element("p", seen.text), counts, kind="verdict")
-    found = [element("p", problem.text, kind=f"problem {KINDS[problem.severity]}") for problem in problems(snapshot)]
+    found = [element("p", str(problem), kind=f"problem {KINDS[problem.severity]}") for problem in problems(snapshot)]
     return element("section", verdict, *found, kind=f"outlook is-{KINDS[seen.severity]}")
 
 
@@ -140,7 +140,7 @@ def _last_move(workload: Workload) -> Markup | None:
     move = workload.floating.last_move if workload.floating and workload.floating.holder else None
     if move is None or not move.previous or move.ago_s > DAY_S:
         return None
-    return element("p", f"moved in {milliseconds(move.outage_ms)}: {told_cause(move)}", kind="note quiet")
+    return element("p", f"moved{told_move_time(move)}: {told_cause(move)}", kind="note quiet")
 
 
 def _nodes(snapshot: ClusterSnapshot) -> Markup:
@@ -152,7 +152,7 @@ def _nodes(snapshot: ClusterSnapshot) -> Markup:
 
 
 def _node(snapshot: ClusterSnapshot, node: NodeView, light: Light, readings: Sequence[Reading]) -> Markup:
-    known = {one.name: one for one in readings if one.verdict is not Verdict.UNKNOWN}
+    known = {reading.name: reading for reading in readings if reading.verdict is not Verdict.UNKNOWN}
     temperature, traffic = known.get("temperature"), known.get("traffic")
     jobs = node.vitals.job_pieces if node.vitals else None
     fate, level = fates(snapshot).get(node.name, ("", Severity.INFO))
@@ -180,8 +180,8 @@ def _state(snapshot: ClusterSnapshot, node: NodeView) -> str:
     return node.state.value.replace("-", " ")
 
 
-def _footer(teller: str, notices: Sequence[str] = ()) -> Markup:
-    told = f"Reported by {teller}. " if teller else None
+def _footer(reporter: str, notices: Sequence[str] = ()) -> Markup:
+    told = f"Reported by {reporter}. " if reporter else None
     links = together(element("a", "metrics", href="metrics"), " · ", element("a", "JSON", href="status.json"))
     return element("footer", *(element("p", notice) for notice in notices), told, links)
 

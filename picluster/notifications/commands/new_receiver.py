@@ -71,7 +71,11 @@ def subscription_link(receiver: Receiver) -> tuple[str, str, str]:
     """The server, the topic, and the link that subscribes in the Android app (https://docs.ntfy.sh/subscribe/phone/)."""
     url = urlsplit(receiver.url)
     host, (root, _, topic) = url.netloc.rpartition("@")[2], url.path.rpartition("/")
-    return f"{url.scheme}://{host}{root}", topic, f"ntfy://{host}{url.path}" + "?secure=false" * (url.scheme == "http")
+    return (
+        f"{url.scheme}://{host}{root}",
+        topic,
+        f"ntfy://{host}{url.path}" + ("?secure=false" if url.scheme == "http" else ""),
+    )
 
 
 def show_subscription(receiver: Receiver) -> None:

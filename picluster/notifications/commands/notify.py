@@ -1,15 +1,5 @@
 """Get a message when something fails, and one when it is over.
 
-    picluster notify add                   a topic of ntfy, with a QR code for your phone
-    picluster notify add --server URL      the same on your own ntfy server
-    picluster notify add webhook           any URL that takes JSON
-    picluster notify add apprise           mail, Telegram and a hundred more
-    picluster notify add ping              a URL that raises an alarm when the whole house is dark
-    picluster notify                       list the receivers, and check that the nodes reach them
-    picluster notify test                  let the cluster send a message
-    picluster notify show NAME             show the QR code again
-    picluster notify remove NAME
-
 Addresses are secrets, so they are asked for or read from a file. `add` and `remove` update the nodes as
 `picluster up --only packages,agent` does. See docs/guides/notifications.md.
 
@@ -24,7 +14,8 @@ import os
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.core.console.dialogue import show_lines, tell
+from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.console.parts import Part
 from picluster.core.model.inventory import Inventory
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import add_inventory_option
@@ -38,17 +29,33 @@ from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.ssh_session import add_yes, alone
 
 KINDS = [kind.value for kind in Kind]
+VERB_PARTS = {
+    "": Part("", "list the receivers, and check that the nodes reach them", "--json"),
+    "add": Part(
+        "[KIND]",
+        "add a receiver, such as your phone",
+        "--server --secret-file --name --no-up --yes",
+        details="""    ntfy       a topic of ntfy, with a QR code for your phone (default)
+    webhook    any URL that takes JSON
+    apprise    mail, Telegram and a hundred more
+    ping       a URL that raises an alarm when all Pis are silent""",
+    ),
+    "test": Part("", "let the cluster send a message", "--json"),
+    "show": Part("[NAME]", "show the QR code again"),
+    "versions": Part("on|off", "switch the weekly message about new versions of images", "--no-up --yes"),
+    "remove": Part("[NAME]", "remove a receiver", "--no-up --yes"),
+}
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("do", nargs="?", choices=("add", "test", "show", "remove"), help="what to do (default: list)")
-    parser.add_argument("which", nargs="?", metavar="KIND|NAME", help=f"add: {', '.join(KINDS)}; show, remove: a receiver")
+    parser.add_argument("do", nargs="?", choices=[name for name in VERB_PARTS if name], metavar="PART")
+    parser.add_argument("which", nargs="?", metavar="KIND|NAME")
     add_inventory_option(parser)
-    parser.add_argument("--server", metavar="URL", help="add: the ntfy server (default: https://ntfy.sh)")
-    parser.add_argument("--secret-file", metavar="FILE", help="add: the URL, and a token in a second line; - for stdin")
-    parser.add_argument("--name", help="add: the receiver's name (default: its kind)")
-    parser.add_argument("--no-up", action="store_true", help="add, remove: leave the nodes to the next `picluster up`")
-    parser.add_argument("--json", action="store_true", help="list, test: print the result as JSON")
+    parser.add_argument("--server", metavar="URL", help="the ntfy server (default: https://ntfy.sh)")
+    parser.add_argument("--secret-file", metavar="FILE", help="the URL, and a token in a second line; - for stdin")
+    parser.add_argument("--name", help="the receiver's name (default: its kind)")
+    parser.add_argument("--no-up", action="store_true", help="leave the nodes to the next `picluster up`")
+    parser.add_argument("--json", action="store_true", help="print the result as JSON")
     add_yes(parser)
 
 
@@ -66,6 +73,8 @@ def run(arguments: argparse.Namespace) -> int:
         return 0
     if arguments.do == "remove":
         return remove(path, chosen(settings, arguments.which), arguments)
+    if arguments.do == "versions":
+        return switch_versions(path, arguments)
     if arguments.do == "show":
         receiver = chosen(settings, arguments.which)
         if receiver.kind is not Kind.NTFY:
@@ -117,6 +126,17 @@ def remove(path: Path, receiver: Receiver, arguments: argparse.Namespace) -> int
     return code
 
 
+def switch_versions(path: Path, arguments: argparse.Namespace) -> int:
+    if arguments.which not in ("on", "off"):
+        raise PiclusterError("on or off? For example: picluster notify versions off")
+    with alone(path, "notify versions"):
+        if settings := stored(path):
+            store(path, replace(settings, new_versions=arguments.which == "on"))
+    code = update_nodes(path, arguments)
+    show_lines(f"the weekly message is {arguments.which}{' after: picluster up' if arguments.no_up or code else ''}")
+    return code
+
+
 def update_nodes(path: Path, arguments: argparse.Namespace) -> int:
     from picluster.controller.commands import up  # noqa: PLC0415  loads all of provisioning
 
@@ -124,12 +144,12 @@ def update_nodes(path: Path, arguments: argparse.Namespace) -> int:
         return 0
     parser = argparse.ArgumentParser()
     up.add_arguments(parser)
-    return up.run(parser.parse_args(["--only=packages,agent", *["--yes"] * arguments.yes, "--", str(path)]))
+    return up.run(parser.parse_args(["--only=packages,agent", *(["--yes"] if arguments.yes else []), "--", str(path)]))
 
 
 def check(path: Path, inventory: Inventory, settings: Settings, *, test: bool, as_json: bool) -> int:
     if test and not as_json:
-        tell("the cluster sends a test …")
+        show_message("the cluster sends a test …")
     answers, tester = ask_notifiers(path, inventory, test=test)
     found = overview(settings, answers, tester, test=test)
     if as_json:

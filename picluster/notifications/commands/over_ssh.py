@@ -28,7 +28,8 @@ def ask_notifiers(path: Path, inventory: Inventory, *, test: bool) -> tuple[dict
 
         def ask(nodes: Sequence[Node], option: str) -> dict[str, Status | str]:
             output.lines.clear()
-            outcomes = run_everywhere(opened.pool, nodes, ASK.format(option=option), root=True, timeout_s=2 * TEST_S)
+            line, question = ASK.format(option=option), ("notifier", option) if option == "--status" else ()
+            outcomes = run_everywhere(opened.pool, nodes, line, root=True, question=question, timeout_s=2 * TEST_S)
             return {
                 name: str(outcome.failure) if outcome.failure else _read(output.lines.get(name, ["no answer"])[-1])
                 for name, outcome in outcomes.items()

@@ -4,45 +4,41 @@ from __future__ import annotations
 
 import os
 import queue
-import select
-import sys
-import threading
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from picluster.agent.companion.agent_client import AgentClient
-from picluster.agent.companion.workers import QUIET_S
-from picluster.agent.configuration import Mode, Place, digest_of, read_place
-from picluster.agent.system.control import ask, follow
-from picluster.core.model.events import EventKind
+from picluster.agent.configuration import Mode, Place
+from picluster.agent.system.beside_agent import client_of, read_settled, reloading
+from picluster.agent.system.control import local_status
+from picluster.core.model.events import LAST_SECONDS, EventKind
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.core.model.status import read_status
 from picluster.core.signal_orders import Order
 from picluster.core.system.clock import BootClock
-from picluster.core.system.signals import Signals
+from picluster.core.system.daemon import Daemon, Job, log
+from picluster.core.system.request_socket import RequestSocket
 from picluster.core.units import NS_PER_S, US_PER_S
 from picluster.errors import ControlError
 from picluster.failover.system.boot_state import this_boot
+from picluster.notifications import new_versions
 from picluster.notifications.daemon.state_writer import StateWriter
 from picluster.notifications.rules.notifier import INCIDENTS, Notifier, Start
-from picluster.notifications.rules.outbox import Attempt
 from picluster.notifications.rules.peers import TICK_S
 from picluster.notifications.rules.reports import opened, port_of, sealed
+from picluster.notifications.rules.sender_choice import Attempt
 from picluster.notifications.settings import Settings, read_settings
-from picluster.notifications.status import Status, status_of
-from picluster.notifications.system.files import KnownHost, RunDirectory, State, read_state, write_state
+from picluster.notifications.status import status_of
+from picluster.notifications.system.files import KnownHost, State, read_state, write_state
 from picluster.notifications.system.peer_socket import PeerSocket
 from picluster.notifications.system.sending import Sender, local_time
+from picluster.notifications.system.status_socket import KINDS, SOCKET, StatusBoard
 
 __all__ = ["Paths", "run_notifier"]
 
-FILES_S = 10.0
-"""Time between two looks at the inventory."""
 LOOKUP_S = 600.0
 SIGN_OF_LIFE_S = 1_800.0
 AGENT_S = 2.0
@@ -59,20 +55,22 @@ class Paths:
 
 def run_notifier(paths: Paths) -> None:
     """Until a signal asks to stop. Raises PiclusterError if its files cannot be used."""
-    signals, run, pipe = Signals(), RunDirectory(paths.run), os.pipe()
-    run.lock()
-    while True:
-        settings = read_settings(paths.settings.read_bytes(), str(paths.settings))
-        if Daemon(paths, read_place(paths.configuration), settings, run, pipe).serve(signals):
-            return
+    daemon, order = Daemon(), Order.RELOAD
+    board = StatusBoard(daemon.soon)
+    with closing(RequestSocket(paths.run / SOCKET, "notifier")) as callers:
+        while order is Order.RELOAD:
+            settings = read_settings(paths.settings.read_bytes(), str(paths.settings))
+            place, digest = read_settled(paths.configuration)
+            daemon.serve(callers, KINDS, board.answer)
+            with reloading(daemon, paths.configuration, place, digest):
+                order = NotifierRun(paths, place, settings, daemon, board).serve()
 
 
-class Daemon:
-    def __init__(self, paths: Paths, place: Place, settings: Settings, run: RunDirectory, pipe: tuple[int, int]) -> None:
-        """A byte in the `pipe` wakes the loop."""
-        self._wake, self._waker = pipe
-        self._paths, self._place, self._settings, self._run = paths, place, settings, run
-        self._digest = digest_of(paths.configuration, place.inventory_file)
+class NotifierRun:
+    """With one inventory."""
+
+    def __init__(self, paths: Paths, place: Place, settings: Settings, daemon: Daemon, board: StatusBoard) -> None:
+        self._place, self._settings, self._daemon, self._board = place, settings, daemon, board
         self._clock, self._boot = BootClock(), this_boot()
         self._stored = stored = read_state(paths.state)
         crashed = stored.crashed or (stored.running and stored.boot != self._boot)
@@ -83,68 +81,71 @@ class Daemon:
         self._socket = PeerSocket(port_of(place.node), "127.0.0.1" if place.mode is Mode.LOOPBACK else "")
         self._hosts = {node.name: str(node.address) for node in place.inventory.nodes if node.address is not None}
         self._results: queue.SimpleQueue[tuple[Attempt, str]] = queue.SimpleQueue()
-        self._due_s: dict[str, float] = {}
-        self._status: Status | None = None
         self._shared: object = None
-        self._writer: StateWriter[State] = StateWriter(partial(write_state, paths.state), _log)
+        """What the other nodes were told last; None if they are to be told again."""
         self._incidents: queue.SimpleQueue[tuple[EventKind, str, str]] = queue.SimpleQueue()
+        self._writer: StateWriter[State] = StateWriter(partial(write_state, paths.state), log)
 
-    def serve(self, signals: Signals) -> bool:
-        """True after a signal to stop; False if the inventory has changed."""
-        events = AgentClient(partial(ask, self._place.run_dir), partial(follow, self._place.run_dir, timeout_s=QUIET_S))
+    def serve(self) -> Order:
+        daemon, events = self._daemon, client_of(self._place)
         events.hearers.append(self._hear_agent)
-        threading.Thread(target=events.listen, daemon=True).start()
-        orders: list[Order] = []
-        while not orders and not self._turn():
-            wait_s = max(0.0, self._due_s["look"] - self._now_s())
-            if self._wake in select.select([signals.fileno(), self._socket.fileno(), self._wake], [], [], wait_s)[0]:
-                os.read(self._wake, 64)
-            orders += signals.given()
+        Job(events.listen)()
+        daemon.watch(self._socket, self._hear_peers)
+        daemon.every(LOOKUP_S, Job(partial(self._sender.look_up, self._settings.receivers)))
+        daemon.every(TICK_S, self._look)
+        daemon.every(new_versions.ATTEMPT_S, Job(self._look_for_versions))
+        order = daemon.run(self._turn)
         events.end()
         self._drain()
-        self._store(running=Order.STOP not in orders)
-        self._share(stopping=Order.STOP in orders)
+        self._store(running=order is not Order.STOP)
+        self._share(stopping=order is Order.STOP)
         self._socket.close()
         self._writer.close()
-        return Order.STOP in orders
+        return order
 
-    def _turn(self) -> bool:
-        """True if the inventory has changed."""
+    def _look_for_versions(self) -> None:
+        """In a thread. The first call is at the start, when this node does not lead yet."""
         notifier = self._notifier
+        if notifier.leading and new_versions.is_due(notifier.ledger, self._settings, _wall_s()):
+            from picluster.services.image_versions import waiting_versions  # noqa: PLC0415  once a week
+            from picluster.services.system.image_registry import ImageRegistry, layer_directory  # noqa: PLC0415
+
+            if (waiting := waiting_versions(self._place.inventory, ImageRegistry(layer_directory()).tags)) is not None:
+                self._daemon.soon(partial(self._announce_versions, waiting))
+
+    def _announce_versions(self, waiting: list[str]) -> None:
+        self._notifier.ledger = new_versions.with_versions(self._notifier.ledger, waiting, self._settings, _wall_s())
+
+    def _hear_peers(self) -> None:
         for datagram in self._socket.received():
             if report := opened(datagram, self._settings.key):
-                notifier.hear(report, self._now_s())
-        if (
-            self._is_due("files", FILES_S)
-            and digest_of(self._paths.configuration, self._place.inventory_file) != self._digest
-        ):
-            return True
+                self._notifier.hear(report, self._now_s())
+
+    def _look(self) -> None:
         while not self._incidents.empty():
-            notifier.incident(*self._incidents.get(), _wall_s())
-        if self._is_due("lookup", LOOKUP_S):
-            threading.Thread(target=self._sender.look_up, args=(self._settings.receivers,), daemon=True).start()
-        if looked := self._is_due("look", TICK_S):
-            notifier.look(self._snapshot(), self._now_s(), _wall_s())
-            for name in self._run.take_tests():
-                notifier.test(name, _wall_s())
+            self._notifier.incident(*self._incidents.get(), _wall_s())
+        self._notifier.look(self._snapshot(), self._now_s(), _wall_s())
+        self._shared = None
+
+    def _turn(self) -> None:
+        notifier = self._notifier
+        while self._board.tests:
+            notifier.test(self._board.tests.popleft(), _wall_s())
         while not self._results.empty():
             self._finish(*self._results.get())
         attempts = list(notifier.attempts(self._now_s()))
         shared = notifier.ledger, [outbox.turn for outbox in notifier.outboxes.values()]
-        if looked or shared != self._shared:
+        if shared != self._shared:
             self._shared = shared
             self._share()
             for attempt in attempts:
-                threading.Thread(target=self._carry_out, args=(attempt,), daemon=True).start()
+                Job(partial(self._carry_out, attempt))()
             self._store(running=True)
-            if (status := status_of(notifier, self._now_s())) != self._status:
-                self._status = status
-                self._run.publish(status)
-        return False
+            self._board.publish(status_of(notifier, self._now_s()))
 
     def _snapshot(self) -> ClusterSnapshot | None:
         try:
-            snapshot = read_status(ask(self._place.run_dir, {"do": "status"}, timeout_s=AGENT_S).get("status")).cluster
+            snapshot = local_status(self._place.run_dir, AGENT_S).cluster
         except ControlError:
             return None
         self._hosts |= {node.name: node.endpoint.rpartition(":")[0].strip("[]") for node in snapshot.nodes if node.endpoint}
@@ -155,7 +156,7 @@ class Daemon:
         for logged in said.get("past", [said]):
             event, age_s = logged.get("event", {}), self._now_s() - logged.get("uptime_us", 0) / US_PER_S
             for kind in INCIDENTS:
-                if event.get("kind") == kind.value and age_s < RECENT_S:
+                if event.get("kind") == kind.value and age_s < RECENT_S and event.get("reason") != LAST_SECONDS:
                     self._incidents.put((kind, event.get("service", ""), event["text"]))
 
     def _share(self, *, stopping: bool = False) -> None:
@@ -170,14 +171,14 @@ class Daemon:
             error = self._sender.carry_out(attempt)
         finally:
             self._results.put((attempt, error))
-            os.write(self._waker, b".")
+            self._daemon.soon()
 
     def _finish(self, attempt: Attempt, error: str) -> None:
         receiver = attempt.receiver
         if error and error != self._notifier.outboxes[receiver.id].error:
-            _log(f"{receiver.name}: {error}")
+            log(f"{receiver.name}: {error}")
         for message in () if error else attempt.messages:
-            _log(f"sent to {receiver.name}: {message.title}. {message.text}")
+            log(f"sent to {receiver.name}: {message.title}. {message.text}")
         self._notifier.finish(attempt, error, self._now_s())
 
     def _drain(self) -> None:
@@ -196,19 +197,9 @@ class Daemon:
         self._stored = replace(state, written_s=_wall_s(), hosts=hosts)
         self._writer.put(self._stored)
 
-    def _is_due(self, task: str, every_s: float) -> bool:
-        if self._now_s() < self._due_s.get(task, 0.0):
-            return False
-        self._due_s[task] = self._now_s() + every_s
-        return True
-
     def _now_s(self) -> float:
         return self._clock.now_ns() / NS_PER_S
 
 
 def _wall_s() -> float:
     return datetime.now(UTC).timestamp()
-
-
-def _log(text: str) -> None:
-    print(text, file=sys.stderr, flush=True)

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable
 
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
 from picluster.core.texts.maintenance import FORGOTTEN_S
-from picluster.notifications.rules.condition import PLANNED_S
+from picluster.notifications.rules.alert import PLANNED_S
 
 __all__ = ["BOOT_S", "Absences", "absent_nodes", "is_alive"]
 

@@ -15,17 +15,18 @@ from dataclasses import dataclass, replace
 from picluster.core.model.events import EventKind, Severity
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.core.texts.amounts import listed
 from picluster.notifications.rules import upkeep
 from picluster.notifications.rules.absences import Absences
+from picluster.notifications.rules.alert import Alert, Topic, subject_of, topic_of
+from picluster.notifications.rules.alert_timers import AlertTimers
 from picluster.notifications.rules.announcer import TEXT_BYTES, Announcer, Moment
-from picluster.notifications.rules.condition import Condition, Topic, subject_of, topic_of
 from picluster.notifications.rules.ledger import Entry, Ledger, Message
 from picluster.notifications.rules.outages import Outages, no_agent, told_protection, with_successor
-from picluster.notifications.rules.outbox import Attempt, Outbox
 from picluster.notifications.rules.peers import SETTLING_S, Peers
-from picluster.notifications.rules.reports import Insight, Report
-from picluster.notifications.rules.sightings import Sightings
-from picluster.notifications.rules.wording import listed, one_line, sentences
+from picluster.notifications.rules.reports import Report, Visibility
+from picluster.notifications.rules.sender_choice import Attempt, Outbox
+from picluster.notifications.rules.wording import one_line, sentences
 from picluster.notifications.settings import Kind, Settings
 from picluster.sites.acme.settings import SERVICE as RENEWING_SERVICE
 
@@ -78,7 +79,7 @@ class Notifier:
         self.leading = False
         self._receivers = tuple(receiver.id for receiver in settings.receivers if receiver.kind is not Kind.PING)
         self._absences, self._protected = Absences(memory.known_nodes), set(memory.protected)
-        self._sightings = Sightings()
+        self._timers = AlertTimers()
         self._untold_cut = self.ledger.entry(POWER).version if start.crashed else None
         self._has_agent = False
         self._majority_since_s: float | None = None
@@ -98,9 +99,9 @@ class Notifier:
     def report(self, now_s: float, to: str = "") -> Report:
         majority_s = 0.0 if self._majority_since_s is None else self._looked_s - self._majority_since_s
         if self._majority_since_s is None:
-            insight = Insight.NO_MAJORITY if self._has_agent else Insight.NO_AGENT
+            insight = Visibility.NO_MAJORITY if self._has_agent else Visibility.NO_AGENT
         else:
-            insight = Insight.STEADY if majority_s >= STEADY_S else Insight.NEW
+            insight = Visibility.STEADY if majority_s >= STEADY_S else Visibility.NEW
         digest, recipient = self.ledger.digest, self.peers.heard(now_s).get(to)
         return Report(
             self._start.node,
@@ -127,7 +128,7 @@ class Notifier:
     def look(self, snapshot: ClusterSnapshot | None, now_s: float, wall_s: float) -> None:
         """`snapshot` is None if the agent does not answer."""
         if now_s - self._looked_s > SETTLING_S and self._has_agent:  # it was frozen, and what it saw before is void
-            self._sightings, self._majority_since_s, self.leading = Sightings(), None, False
+            self._timers, self._majority_since_s, self.leading = AlertTimers(), None, False
             self.peers.unsettle(now_s)
         self._looked_s, self._has_agent = now_s, snapshot is not None
         has_majority = snapshot is not None and snapshot.quorum.held
@@ -135,8 +136,8 @@ class Notifier:
             self._majority_since_s = None
         elif self._majority_since_s is None:
             self._majority_since_s = now_s
-        conditions = [no_agent(self._start.node)] if snapshot is None else self._conditions(snapshot, now_s, wall_s)
-        self._sightings.observe(conditions, now_s, told={entry.key for entry in self.ledger.entries if entry.is_open})
+        alerts = [no_agent(self._start.node)] if snapshot is None else self._alerts(snapshot, now_s, wall_s)
+        self._timers.observe(alerts, now_s, told={entry.key for entry in self.ledger.entries if entry.is_open})
         self.leading = self.peers.leads(self.report(now_s), now_s)
         if self.leading and self.peers.is_settled(now_s):
             protection = told_protection(snapshot) if snapshot else ""
@@ -152,12 +153,13 @@ class Notifier:
 
     def incident(self, kind: EventKind, service: str, text: str, wall_s: float) -> None:
         """One of `INCIDENTS`. Only this node knows of it, so it writes the message itself."""
-        (topic, title, severity, advice), subject = INCIDENTS[kind], service or self._start.node
+        app = next((known.app for known in self._inventory.services if known.name == service), "")
+        (topic, title, severity, advice), subject = INCIDENTS[kind], app or service or self._start.node
         key = topic.key(subject)
         entry = self.ledger.entry(key)
         if 0 <= wall_s - entry.since_s < SAME_INCIDENT_S:
             return
-        text = one_line(sentences(f"On {self._start.node}, {text}" if advice else text, advice.format(subject)), TEXT_BYTES)
+        text = one_line(sentences(f"On {self._start.node}, {text}" if advice else text, advice.format(service)), TEXT_BYTES)
         message = Message(f"{key}#{entry.version + 1}", title.format(subject), text, severity, wall_s, (key,))
         self.ledger = self.ledger.with_message(message, self._receivers).with_entries([Entry(key, since_s=wall_s)])
 
@@ -186,19 +188,17 @@ class Notifier:
         """A node without a majority does not ping, and must not keep the others from it."""
         return outbox.receiver.kind is not Kind.PING or self._majority_since_s is not None
 
-    def _conditions(self, snapshot: ClusterSnapshot, now_s: float, wall_s: float) -> list[Condition]:
+    def _alerts(self, snapshot: ClusterSnapshot, now_s: float, wall_s: float) -> list[Alert]:
         inventory, reports = self._inventory, self.peers.latest
         self._absences.observe(snapshot, [node for node, report in reports.items() if report.stopping])
-        down = [entry.key for entry in self.ledger.entries if entry.is_open and not entry.flapping]
-        told_down = [subject_of(key) for key in down if topic_of(key) is Topic.NODE]
-        outages = Outages(snapshot, inventory, self._absences, self._protected, told_down)
+        outages = Outages(snapshot, inventory, self._absences, self._protected, self.ledger)
         majority = outages.majority()
         if majority.is_problem:
             return [majority]
         self._protected |= with_successor(snapshot)
         return [
             majority,
-            *outages.conditions(self.peers.heard(now_s)),
+            *outages.alerts(self.peers.heard(now_s), wall_s),
             *upkeep.volumes(snapshot, inventory),
             *upkeep.boards(snapshot),
             *upkeep.links(snapshot),
@@ -208,7 +208,7 @@ class Notifier:
         ]
 
     def _announce(self, moment: Moment) -> None:
-        announcer, running_s = Announcer(self.ledger, self._sightings, moment), moment.now_s - self._start.now_s
+        announcer, running_s = Announcer(self.ledger, self._timers, moment), moment.now_s - self._start.now_s
         heard = self.peers.heard(moment.now_s).values()
         if self.crashed or any(self._has_crashed(report) and report.running_s > running_s for report in heard):
             cut = {report.node for report in (*heard, self.report(moment.now_s)) if self._has_crashed(report)}
@@ -228,6 +228,8 @@ class Notifier:
         inventory, subject, topic = self._inventory, subject_of(key), topic_of(key)
         if topic is Topic.BACKUP and (inventory.backup is None or subject in inventory.backup.without):
             return True
+        if topic in (Topic.SERVICE, Topic.FAILOVER, Topic.BACKUP):
+            return subject not in {service.app or service.name for service in inventory.services}
         if key == Topic.CERTIFICATE.key():
             subject = RENEWING_SERVICE
         names = {

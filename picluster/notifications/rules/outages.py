@@ -1,22 +1,27 @@
-"""The conditions of nodes, services and addresses: what is down, what moved, and what has no successor."""
+"""When the owner hears of the conditions of nodes, services and addresses, and in which words. An app has one name."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Collection, Iterator
 
+from picluster.core.conditions.cluster import of_kind
+from picluster.core.conditions.condition import Condition, Kind
+from picluster.core.conditions.reasons import Code
+from picluster.core.conditions.services import RECOVER
+from picluster.core.conditions.successors import succession
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, ServiceView
-from picluster.core.texts.amounts import duration, milliseconds
+from picluster.core.texts.amounts import duration, listed, milliseconds
 from picluster.core.texts.maintenance import FORGOTTEN_S
-from picluster.core.texts.services import running_notes, told_place, told_state, told_successor
 from picluster.notifications.rules.absences import Absences, absent_nodes, is_alive
-from picluster.notifications.rules.condition import PLANNED_S, Condition, Topic
-from picluster.notifications.rules.wording import listed, sentences
+from picluster.notifications.rules.alert import PLANNED_S, Alert, Topic
+from picluster.notifications.rules.ledger import Ledger
+from picluster.notifications.rules.wording import sentences
 
-__all__ = ["Outages", "no_agent", "told_protection", "with_successor"]
+__all__ = ["Outages", "by_name", "no_agent", "told_protection", "with_successor"]
 
 DOWN_S = 10.0
 TAKEOVER_S = 8.0
@@ -25,40 +30,46 @@ BACK_S = 10.0
 SERVICE_DOWN_S = 30.0
 DEGRADED_S = 120.0
 NO_AGENT_S = 300.0
-UNDER_WAY = (ServiceState.STARTING, ServiceState.STOPPING)
+IDLE = (Kind.SERVICE_DOWN, Kind.SERVICE_CHANGING)
 
 
-def unprotected(snapshot: ClusterSnapshot) -> dict[str, str]:
-    """The running services that no other node would take over, each with the reason."""
-    successors = {service.name: told_successor(snapshot, service) for service in snapshot.services}
-    return {name: text.partition(": ")[2] for name, text in successors.items() if text.startswith("nobody")}
+def by_name(snapshot: ClusterSnapshot) -> dict[str, list[ServiceView]]:
+    """The parts of each app, and each other service alone."""
+    found: dict[str, list[ServiceView]] = {}
+    for service in snapshot.services:
+        found.setdefault(service.app or service.name, []).append(service)
+    return found
 
 
 def with_successor(snapshot: ClusterSnapshot) -> set[str]:
-    """While nobody holds a service's address, it is neither here nor among the `unprotected`."""
-    judged = {service.name for service in snapshot.services if told_successor(snapshot, service)}
-    return judged - unprotected(snapshot).keys()
+    """While nobody holds a service's address, it neither has one nor lacks one."""
+    names = {service.app or service.name for service in snapshot.services if succession(snapshot, service).successor}
+    return names - _about(snapshot, Kind.NO_SUCCESSOR).keys()
 
 
 def told_protection(snapshot: ClusterSnapshot) -> str:
     """For the end of an outage."""
-    wanted = [service for service in snapshot.services if not service.stopped]
     if away := [node.name for node in absent_nodes(snapshot)]:
         return f"{listed(away)} {'is' if len(away) == 1 else 'are'} still down"
-    if not wanted or not all(service.runs_on for service in wanted):
+    if _about(snapshot, *IDLE) or all(service.stopped for service in snapshot.services):
         return ""
-    alone = unprotected(snapshot)
+    alone = _about(snapshot, Kind.NO_SUCCESSOR)
     return f"All services run, {listed(alone)} without a successor" if alone else "All services have a successor again"
 
 
-def no_agent(node: str) -> Condition:
+def _about(snapshot: ClusterSnapshot, *kinds: Kind) -> dict[str, Condition]:
+    """By the name of an app or a service."""
+    return {found.subject: found for found in of_kind(snapshot, *kinds) if found.services}
+
+
+def no_agent(node: str) -> Alert:
     advice = "See why: picluster logs"
-    return Condition(Topic.MAJORITY.key(), f"The agent of {node} does not run", NO_AGENT_S, Severity.BAD, advice=advice)
+    return Alert(Topic.MAJORITY.key(), f"The agent of {node} does not run", NO_AGENT_S, Severity.BAD, advice=advice)
 
 
 class Outages:
-    """Judges one snapshot. `protected` are the services that have had a successor; others are not meant to have one.
-    `told_down` are the nodes that the owner knows to be down."""
+    """Of one snapshot. `protected` are the services that have had a successor; others are not meant to have one. `ledger`
+    has what the owner knows."""
 
     def __init__(
         self,
@@ -66,55 +77,63 @@ class Outages:
         inventory: Inventory,
         absences: Absences,
         protected: Collection[str],
-        told_down: Collection[str],
+        ledger: Ledger,
     ) -> None:
-        self._told_down = told_down
+        entries = {node.name: ledger.entry(Topic.NODE.key(node.name)) for node in snapshot.nodes}
+        self._told_down = [name for name, entry in entries.items() if entry.is_open and not entry.flapping]
+        self._ledger, self._idle = ledger, _about(snapshot, *IDLE)
         self._snapshot, self._inventory, self._protected = snapshot, inventory, protected
         self._absent = absent_nodes(snapshot)
         self._excused_s = {node.name: absences.excused_s(node.name) for node in self._absent}
-        self._unprotected = unprotected(snapshot)
+        self._unprotected = _about(snapshot, Kind.NO_SUCCESSOR)
 
-    def majority(self) -> Condition:
+    def majority(self) -> Alert:
         """Its loss is planned if no node is missing unexpectedly, except those that the owner knows of."""
-        quorum, key = self._snapshot.quorum, Topic.MAJORITY.key()
-        if quorum.held:
-            return Condition(key, "The cluster has a majority again", BACK_S)
-        missing = [voter for voter in quorum.voters if voter not in quorum.alive]
+        key, lost = Topic.MAJORITY.key(), next(iter(of_kind(self._snapshot, Kind.NO_MAJORITY)), None)
+        if lost is None:
+            return Alert(key, "The cluster has a majority again", BACK_S)
+        missing = lost.nodes
         alive = [node.name for node in self._snapshot.nodes if is_alive(node)]
         excused_s = min((self._excused_s.get(name, 0.0) for name in missing if name not in self._told_down), default=0.0)
-        return Condition(
+        return Alert(
             key,
             f"No majority, {listed(alive)} cannot reach {listed(missing)}",
             excused_s or DOWN_S,
             Severity.BAD,
             "Unless the others still reach each other, no floating address answers and the services have stopped",
-            "Check the power and the cables of the Pis, and the switch",
+            f"Check the power and the cables of the Pis, and the switch. {lost.cure}",
         )
 
-    def conditions(self, with_notifier: Collection[str]) -> Iterator[Condition]:
+    def alerts(self, with_notifier: Collection[str], wall_s: float) -> Iterator[Alert]:
         """`with_notifier` are the nodes whose notifier is heard."""
         for node in self._snapshot.nodes:
             if node in self._absent:
                 yield self._node_down(node, has_power=node.name in with_notifier)
             elif is_alive(node):
-                yield Condition(Topic.NODE.key(node.name), f"{node.name} is back", BACK_S)
-        for service in self._snapshot.services:
-            yield self._service(service)
-            yield from self._failover(service)
+                yield Alert(Topic.NODE.key(node.name), f"{node.name} is back", BACK_S)
+        protected = with_successor(self._snapshot)
+        for name, parts in by_name(self._snapshot).items():
+            yield (alert := self._service(name, parts, wall_s))
+            if name in protected:
+                yield Alert(Topic.FAILOVER.key(name), f"{name} has a successor again", BACK_S)
+            elif name in self._unprotected and name in self._protected:
+                yield self._no_failover(name, parts, is_explained=alert.is_problem or bool(self._absent))
         yield from self._addresses()
 
-    def _node_down(self, node: NodeView, *, has_power: bool) -> Condition:
+    def _node_down(self, node: NodeView, *, has_power: bool) -> Alert:
         name, excused_s = node.name, self._excused_s[node.name]
-        waiting = [service for service in self._snapshot.services if not (service.runs_on or service.stopped)]
-        down = [service for service in waiting if not _is_under_way(service)]
-        consequences = [*self._moves(node), *(f"{service.name} {told_place(service)}" for service in waiting)]
+        waiting = self._idle.values()
+        down = [found for found in waiting if found.kind is Kind.SERVICE_DOWN]
+        consequences = [*self._moves(node), *(found.text for found in waiting)]
         if has_power:
             advice = f"It has power and network, but its agent does not run. See why: picluster logs {name}"
         elif excused_s >= PLANNED_S:
             advice = "It was stopped on purpose, or is not set up yet. Start it, or remove it: picluster node remove " + name
         else:
-            advice = "Check its power supply and its cable"
-        return Condition(
+            advice = ". ".join(
+                ("Check its power supply and its cable", *{found.cure for found in down if found.command == RECOVER})
+            )
+        return Alert(
             Topic.NODE.key(name),
             f"{name} is down",
             excused_s or DOWN_S,
@@ -122,7 +141,7 @@ class Outages:
             sentences(*consequences, self._exposure(name)),
             advice,
             TAKEOVER_S if waiting else 0.0,
-            tuple(Topic.SERVICE.key(service.name) for service in down),
+            tuple(Topic.SERVICE.key(found.subject) for found in down),
         )
 
     def _moves(self, node: NodeView) -> Iterator[str]:
@@ -131,14 +150,14 @@ class Outages:
             move = floating.last_move
             if move is None or move.previous != node.name or node.heard_s is None or move.ago_s > node.heard_s:
                 continue
-            services = [service for service in self._snapshot.services if service.address == floating.name]
-            for service in services:
-                report = next((report for report in service.nodes if report.node == move.holder), None)
-                if report is not None and report.state is ServiceState.RUNNING:
-                    restarted = service.run is Run.ONCE
-                    away = duration(node.heard_s - report.for_s) if restarted else milliseconds(move.outage_ms)
-                    yield f"{service.name} moved to {move.holder} and was away for {away}"
-            if not services:
+            here = {name: parts for name, parts in by_name(self._snapshot).items() if parts[0].address == floating.name}
+            for name, parts in here.items():
+                reports = [report for part in parts for report in part.nodes if report.node == move.holder]
+                if reports and all(report.state is ServiceState.RUNNING for report in reports):
+                    answers_s, restarted = min(report.for_s for report in reports), parts[0].run is Run.ONCE
+                    away = duration(node.heard_s - answers_s) if restarted else milliseconds(move.outage_ms)
+                    yield f"{name} moved to {move.holder} and was away for {away}"
+            if not here:
                 yield f"The address {floating.name} moved to {move.holder} and was away for {milliseconds(move.outage_ms)}"
 
     def _exposure(self, node: str) -> str:
@@ -148,26 +167,33 @@ class Outages:
         alone = [name for name in self._unprotected if name in self._protected]
         return f"No failover for {listed(alone)} until {node} is back" if alone else "Failover still works"
 
-    def _service(self, service: ServiceView) -> Condition:
-        key, name = Topic.SERVICE.key(service.name), service.name
-        advice = f"See its log: picluster services logs {name}"
-        if service.stopped:
-            return Condition(key, f"{name} was stopped by hand", BACK_S)
-        if not service.runs_on:
-            text = f"{name} {told_place(service)}"
-            return Condition(key, f"{name} is down", self._patience_s(service), Severity.BAD, text, advice)
-        if failing := [report for report in service.nodes if report.state.is_trouble]:
-            title = f"{name} fails on {listed(report.node for report in failing)}"
-            text = sentences(
-                *(f"{name} {told_state(report)}" for report in failing), f"It runs on {listed(service.runs_on)}"
-            )
-            return Condition(key, title, max(DEGRADED_S, self._planned_s()), Severity.WARNING, text, advice)
-        return Condition(key, f"{name} runs again on {listed(service.runs_on)}", BACK_S)
+    def _service(self, name: str, parts: list[ServiceView], wall_s: float) -> Alert:
+        key, runs_on = Topic.SERVICE.key(name), listed(dict.fromkeys(node for part in parts for node in part.runs_on))
+        if idle := self._idle.get(name):
+            advice = idle.cure or f"See its log: picluster services logs {idle.services[0]}"
+            return Alert(key, f"{name} is down", self._patience_s(idle), Severity.BAD, idle.text, advice)
+        if all(part.stopped for part in parts):
+            return Alert(key, f"{name} was stopped by hand", BACK_S)
+        degraded = _about(self._snapshot, Kind.SERVICE_DEGRADED).get(name)
+        failing = [(part, report) for part in parts for report in part.nodes if report.state.is_trouble]
+        if degraded and failing and not (parts[0].run is Run.ONCE and self._was_down(key, degraded, wall_s)):
+            title = f"{name} fails on {listed(dict.fromkeys(report.node for _, report in failing))}"
+            text = sentences(*(f"{part.name} {report}" for part, report in failing), f"It runs on {runs_on}")
+            return Alert(key, title, max(DEGRADED_S, self._planned_s()), Severity.WARNING, text, degraded.cure)
+        return Alert(key, f"{name} runs again on {runs_on}", BACK_S)
 
-    def _patience_s(self, service: ServiceView) -> float:
+    def _was_down(self, key: str, failure: Condition, wall_s: float) -> bool:
+        """Whether the owner was told that it is down, since it failed there. That node remembers its failure for an hour,
+        which must not hold back the message that it runs again."""
+        entry = self._ledger.entry(key)
+        if entry.is_open:
+            return entry.severity is Severity.BAD
+        return any(wall_s - begin_s <= (failure.since_s or 0) for begin_s in entry.begins_s)
+
+    def _patience_s(self, idle: Condition) -> float:
         """A start or stop may take as long as the inventory allows, twice, since a move or an update has both."""
-        settings = next((known for known in self._inventory.services if known.name == service.name), None)
-        under_way_s = 2 * (settings.start_s + settings.stop_s) if settings and _is_under_way(service) else 0.0
+        parts = [service for service in self._inventory.services if service.name in idle.services]
+        under_way_s = sum(2 * (part.start_s + part.stop_s) for part in parts) if idle.kind is Kind.SERVICE_CHANGING else 0.0
         return max(SERVICE_DOWN_S, under_way_s, self._planned_s())
 
     def _planned_s(self) -> float:
@@ -176,34 +202,31 @@ class Outages:
             return FORGOTTEN_S
         return max((time_s for node, time_s in self._excused_s.items() if node not in self._told_down), default=0.0)
 
-    def _failover(self, service: ServiceView) -> Iterator[Condition]:
-        key, name = Topic.FAILOVER.key(service.name), service.name
-        if name not in self._unprotected:
-            if told_successor(self._snapshot, service):
-                yield Condition(key, f"{name} has a successor again", BACK_S)
-        elif name in self._protected:
-            if self._absent or any(report.state.is_trouble for report in service.nodes):
-                delay_s = math.inf  # the message about the cause says it
-            elif any(node.state is NodeState.STANDBY for node in self._snapshot.nodes):
-                delay_s = FORGOTTEN_S
-            else:
-                copying = any(" gets one" in note for note in running_notes(service))
-                delay_s = max(PLANNED_S if copying else DEGRADED_S, self._planned_s())
-            text = f"{name} would run nowhere if {service.runs_on[0]} failed: {self._unprotected[name]}"
-            yield Condition(key, f"No failover for {name}", delay_s, Severity.WARNING, text, "See why: picluster doctor")
+    def _no_failover(self, name: str, parts: list[ServiceView], *, is_explained: bool) -> Alert:
+        found = self._unprotected[name]
+        if is_explained:
+            delay_s = math.inf  # the message about the cause says it
+        elif any(node.state is NodeState.STANDBY for node in self._snapshot.nodes):
+            delay_s = FORGOTTEN_S
+        else:
+            is_under_way = found.because(
+                Code.COPY_UNDER_WAY, Code.OUTDATED
+            )  # an update reaches the successor after its trial
+            delay_s = max(PLANNED_S if is_under_way else DEGRADED_S, self._planned_s())
+        part = next(part for part in parts if part.name in found.services)
+        text = f"{name} would run nowhere if {part.runs_on[0]} failed: {succession(self._snapshot, part).hindrance}"
+        advice = found.cure or "See why: picluster doctor"
+        return Alert(Topic.FAILOVER.key(name), f"No failover for {name}", delay_s, Severity.WARNING, text, advice)
 
-    def _addresses(self) -> Iterator[Condition]:
-        """An address with a service that does not run is told as that service."""
-        idle = {service.address for service in self._snapshot.services if not service.runs_on}
+    def _addresses(self) -> Iterator[Alert]:
+        wrong = {found.subject: found for found in of_kind(self._snapshot, Kind.ADDRESS_OUTSIDE, Kind.ADDRESS_VACANT)}
         for floating in self._snapshot.addresses:
-            key = Topic.ADDRESS.key(floating.name)
-            if floating.holder is not None:
-                yield Condition(key, f"{floating.holder} answers for {floating.name} again", BACK_S)
-            elif floating.name not in idle:
-                title, text = f"Nobody answers for {floating.name}", f"No node holds {floating.address}"
-                delay_s = max(SERVICE_DOWN_S, self._planned_s())
-                yield Condition(key, title, delay_s, Severity.BAD, text, "See why: picluster status")
-
-
-def _is_under_way(service: ServiceView) -> bool:
-    return any(report.state in UNDER_WAY for report in service.nodes)
+            name, key, found = floating.name, Topic.ADDRESS.key(floating.name), wrong.get(floating.name)
+            delay_s = max(SERVICE_DOWN_S, self._planned_s())
+            if found is None:
+                yield Alert(key, f"{floating.holder} answers for {name} again", BACK_S)
+            elif found.kind is Kind.ADDRESS_OUTSIDE:
+                yield Alert(key, f"{name} lies outside the network", delay_s, found.severity, found.text, found.cure)
+            elif not found.explained:
+                text, advice = f"No node holds {floating.address}", "See why: picluster status"
+                yield Alert(key, f"Nobody answers for {name}", delay_s, found.severity, text, advice)

@@ -16,14 +16,14 @@ from picluster.core.model.inventory import Node
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.notifications.rules.ledger import Ledger
 
-__all__ = ["PORT_STEP", "Insight", "Report", "Turn", "opened", "port_of", "sealed"]
+__all__ = ["PORT_STEP", "Report", "Turn", "Visibility", "opened", "port_of", "sealed"]
 
 SEAL_BYTES = 16
 PORT_STEP = 3
 """Its port follows those of the agent, the replicator and the front door's checks."""
 
 
-class Insight(enum.IntEnum):
+class Visibility(enum.IntEnum):
     """How well a notifier can judge the cluster."""
 
     NO_AGENT = 0
@@ -50,7 +50,7 @@ class Report:
     running_s: float
     majority_s: float = 0.0
     """For how long it has had a majority without a break."""
-    insight: Insight = Insight.NO_AGENT
+    insight: Visibility = Visibility.NO_AGENT
     leading: bool = False
     untold_cut: int | None = None
     """Set if its node booted without a shutdown before, and no other node saw that: the version of the ledger's entry for

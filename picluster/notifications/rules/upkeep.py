@@ -1,24 +1,24 @@
-"""The conditions that need no takeover but the owner's care: space, power supplies, heat, backups, certificates.
+"""The alerts that need no takeover but the owner's care: space, power supplies, heat, backups, certificates.
 
-The verdicts are those of `picluster doctor`. This module only adds how long each has to last.
+The verdicts are those of the conditions and the sensor readings. This module only adds how long each has to last.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator
 
+from picluster.core.conditions.cluster import of_kind
+from picluster.core.conditions.condition import Kind
+from picluster.core.conditions.reasons import Code, told
 from picluster.core.model.backup import LATE_S
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Inventory
-from picluster.core.model.messages import LOSSY_LINK
 from picluster.core.model.snapshot import BackupState, ClusterSnapshot
 from picluster.core.texts.amounts import duration
-from picluster.core.texts.copies import LOW_SPACE
-from picluster.core.texts.services import running_notes
 from picluster.core.vitals import Verdict, judge
 from picluster.notifications.rules.absences import is_alive
-from picluster.notifications.rules.condition import Condition, Topic
+from picluster.notifications.rules.alert import Alert, Topic
+from picluster.notifications.rules.outages import by_name
 from picluster.notifications.settings import Expiry
 from picluster.sites.acme.rules.notes import ADVICE, lacks_certificate, notes_in
 from picluster.sites.certificates.renewal import date, ends_soon
@@ -33,9 +33,13 @@ READINGS = {
     "voltage": (Topic.VOLTAGE, "The voltage of {node}: {value}", 10.0, 10.0, 600.0),
     "temperature": (Topic.HEAT, "{node} is at {value}", 60.0, 300.0, 600.0),
 }
-BAD_BACKUPS = {BackupState.FAILED: "failed", BackupState.OLD: "is overdue", BackupState.NEVER: "is overdue"}
 BACKUPS_S = 1_200.0
 """The nightly backups of all nodes begin within ten minutes, and failures with one cause belong in one message."""
+BAD_BACKUPS = {
+    Kind.BACKUP_FAILED: ("failed", BACKUPS_S),
+    Kind.BACKUP_OLD: ("is overdue", BACKUPS_S),
+    Kind.BACKUP_MISSING: ("is overdue", LATE_S),
+}
 LOSSY_S = 60.0
 URGENT_S = 7 * 86_400
 RENEWAL_S = 1_200.0
@@ -44,7 +48,7 @@ CLOCK_S = 600.0
 """After a boot the clock may be wrong for a while."""
 
 
-def boards(snapshot: ClusterSnapshot) -> Iterator[Condition]:
+def boards(snapshot: ClusterSnapshot) -> Iterator[Alert]:
     for node in snapshot.nodes:
         for reading in judge(node.vitals):
             if reading.name not in READINGS or reading.verdict is Verdict.UNKNOWN:
@@ -52,80 +56,76 @@ def boards(snapshot: ClusterSnapshot) -> Iterator[Condition]:
             topic, template, bad_s, warning_s, end_s = READINGS[reading.name]
             key, title = topic.key(node.name), template.format(node=node.name, value=reading.value)
             if reading.verdict is Verdict.GOOD:
-                yield Condition(key, f"Back to normal. {title}", end_s)
+                yield Alert(key, f"Back to normal. {title}", end_s)
             else:
                 severity, delay_s = (
                     (Severity.BAD, bad_s) if reading.verdict is Verdict.BAD else (Severity.WARNING, warning_s)
                 )
-                yield Condition(key, title, delay_s, severity, _capital(reading.reason), _capital(reading.mend))
+                yield Alert(key, title, delay_s, severity, _capital(reading.reason), _capital(reading.mend))
 
 
-def links(snapshot: ClusterSnapshot) -> Iterator[Condition]:
+def links(snapshot: ClusterSnapshot) -> Iterator[Alert]:
     for node in filter(is_alive, snapshot.nodes):
         key = Topic.LINK.key(node.name)
-        if LOSSY_LINK in node.note:
+        if node.because(Code.LINK_LOSSY):
             text, advice = f"On {node.name}, {node.note}", "Try another cable, then another port of the switch"
-            yield Condition(key, f"The link of {node.name} loses packets", LOSSY_S, Severity.WARNING, text, advice)
+            yield Alert(key, f"The link of {node.name} loses packets", LOSSY_S, Severity.WARNING, text, advice)
         else:
-            yield Condition(key, f"The link of {node.name} works again", LOSSY_S)
+            yield Alert(key, f"The link of {node.name} works again", LOSSY_S)
 
 
-def volumes(snapshot: ClusterSnapshot, inventory: Inventory) -> Iterator[Condition]:
+def volumes(snapshot: ClusterSnapshot, inventory: Inventory) -> Iterator[Alert]:
     """Only running services report their volumes."""
-    running = {service.name: service for service in snapshot.services if service.runs_on}
-    notes = (note for service in running.values() for note in running_notes(service))
-    low = {found[1]: found for note in notes for found in re.finditer(LOW_SPACE, note)}
-    users = {volume.name: service.name for service in inventory.services for volume in service.volumes}
+    running = {service.name for service in snapshot.services if service.runs_on}
+    low = {found.subject: found for found in of_kind(snapshot, Kind.VOLUME_SPACE)}
+    users = {volume.name: service for service in inventory.services for volume in service.volumes}
     for name, service in users.items():
         key = Topic.VOLUME.key(name)
         if found := low.get(name):
-            severity, delay_s = (Severity.WARNING, LOW_S) if found[2] else (Severity.BAD, FULL_S)
-            text = f"{service} {'will soon be unable to' if found[2] else 'cannot'} save its data"
-            advice = f"Delete files, or write a larger size in [volumes.{name}] and run: picluster up"
-            yield Condition(key, _capital(found[0]), delay_s, severity, text, advice)
-        elif service in running:
-            yield Condition(key, f"Volume {name} has space again", FREED_S)
+            delay_s, verb = (FULL_S, "cannot") if found.severity is Severity.BAD else (LOW_S, "will soon be unable to")
+            text = f"{service.app or service.name} {verb} save its data"
+            yield Alert(key, _capital(told(found.reasons[:1])), delay_s, found.severity, text, found.cure)
+        elif service.name in running:
+            yield Alert(key, f"Volume {name} has space again", FREED_S)
 
 
-def backups(snapshot: ClusterSnapshot) -> Iterator[Condition]:
-    for service in snapshot.services:
-        if service.data is None or service.stopped:
-            continue
-        key, state, age_s = Topic.BACKUP.key(service.name), service.data.backup, service.data.backup_age_s
-        if state is BackupState.FRESH:
-            yield Condition(key, f"{service.name} is backed up again", FREED_S)
-        elif state in BAD_BACKUPS:
+def backups(snapshot: ClusterSnapshot) -> Iterator[Alert]:
+    wrong = {found.subject: found for found in reversed(of_kind(snapshot, *BAD_BACKUPS))}
+    for name, parts in by_name(snapshot).items():
+        key, views = Topic.BACKUP.key(name), [part.data for part in parts if part.data and not part.stopped]
+        if views and (found := wrong.get(name)):
+            age_s = min((view.backup_age_s for view in views if view.backup_age_s is not None), default=None)
             text = "It has no backup yet" if age_s is None else f"Its last backup is {duration(age_s)} old"
-            if state is BackupState.FAILED:
+            if found.kind is Kind.BACKUP_FAILED:
                 text += ". The last attempt failed, or the repository is damaged or gone"
-            title, delay_s = (
-                f"The backup of {service.name} {BAD_BACKUPS[state]}",
-                LATE_S if state is BackupState.NEVER else BACKUPS_S,
-            )
-            yield Condition(key, title, delay_s, Severity.WARNING, text, "Try again, and see why: picluster backup")
+            verb, delay_s = BAD_BACKUPS[found.kind]
+            advice = "Try again, and see why: picluster backup"
+            yield Alert(key, f"The backup of {name} {verb}", delay_s, Severity.WARNING, text, advice)
+        elif any(view.backup is BackupState.FRESH for view in views):
+            yield Alert(key, f"{name} is backed up again", FREED_S)
 
 
-def certificates(expiries: Iterable[Expiry], wall_s: float) -> Iterator[Condition]:
+def certificates(expiries: Iterable[Expiry], wall_s: float) -> Iterator[Alert]:
     for expiry in expiries:
         key, left_s = Topic.CERTIFICATE.key(expiry.site), expiry.ends_s - wall_s
         if ends_soon(expiry.begins_s, expiry.ends_s, wall_s):
             title = f"The certificate of {expiry.site} {'ends' if left_s > 0 else 'ended'} on {date(expiry.ends_s)}"
             severity = Severity.BAD if left_s < URGENT_S else Severity.WARNING
             advice = "If it is your own, put a new one among the secrets first. Renew it: picluster up"
-            yield Condition(key, title, CLOCK_S, severity, "Browsers refuse a site whose certificate has ended", advice)
+            yield Alert(key, title, CLOCK_S, severity, "Browsers refuse a site whose certificate has ended", advice)
         else:
-            yield Condition(key, f"The certificate of {expiry.site} is valid until {date(expiry.ends_s)}", CLOCK_S)
+            yield Alert(key, f"The certificate of {expiry.site} is valid until {date(expiry.ends_s)}", CLOCK_S)
 
 
-def renewals(snapshot: ClusterSnapshot) -> Iterator[Condition]:
+def renewals(snapshot: ClusterSnapshot) -> Iterator[Alert]:
     """Of public certificates, which the nodes get themselves."""
-    key, notes = Topic.CERTIFICATE.key(), [note for _, note in notes_in(snapshot)]
-    if problem := max(filter(None, notes), key=lacks_certificate, default=""):
+    key, notes = Topic.CERTIFICATE.key(), notes_in(snapshot)
+    if problem := max(notes or (), key=lacks_certificate, default=None):
         severity = Severity.BAD if lacks_certificate(problem) else Severity.WARNING
         title = f"A public certificate {'is missing' if lacks_certificate(problem) else 'was not renewed'}"
-        yield Condition(key, title, RENEWAL_S, severity, f"The Pis keep trying, and report: {problem}", f"See why: {ADVICE}")
-    elif notes:
-        yield Condition(key, "All public certificates are up to date", FREED_S)
+        yield Alert(key, title, RENEWAL_S, severity, f"The Pis keep trying, and report: {problem}", f"See why: {ADVICE}")
+    elif notes is not None:
+        yield Alert(key, "All public certificates are up to date", FREED_S)
 
 
 def _capital(text: str) -> str:

@@ -2,15 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
-__all__ = ["listed", "one_line", "sentences"]
-
-
-def listed(names: Iterable[str]) -> str:
-    """`pi1, pi2 and pi3`."""
-    *first, last = list(names) or [""]
-    return f"{', '.join(first)} and {last}" if first else last
+__all__ = ["one_line", "sentences"]
 
 
 def sentences(*parts: str) -> str:

@@ -9,7 +9,6 @@ import http.client
 import os
 import socket
 import ssl
-import subprocess
 import threading
 import time
 from collections.abc import Iterable
@@ -17,10 +16,11 @@ from contextlib import closing, suppress
 from urllib.parse import urlsplit
 
 from picluster.core.model.events import Severity
+from picluster.core.portable.processes import capture
 from picluster.core.system.network.name_lookup import addresses_of
 from picluster.notifications.requests import Request, as_sent, request_for
 from picluster.notifications.rules.ledger import Message
-from picluster.notifications.rules.outbox import Action, Attempt
+from picluster.notifications.rules.sender_choice import Action, Attempt
 from picluster.notifications.settings import Kind, Receiver
 
 __all__ = ["Sender", "local_time"]
@@ -111,17 +111,10 @@ def _by_apprise(receiver: Receiver, message: Message) -> str:
     """The URL is in the environment, which other users cannot read. Apprise's output may quote it, and is dropped."""
     options = [f"--title={message.title}", f"--notification-type={APPRISE_TYPES[message.severity]}", "--input-format=text"]
     try:
-        done = subprocess.run(
-            ["apprise", *options],
-            input=message.text.encode(),
-            env={**os.environ, "APPRISE_URLS": receiver.url, "LC_ALL": "C.UTF-8"},
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-            timeout=APPRISE_S,
-            check=False,
-        )
-    except subprocess.TimeoutExpired:
+        environment = {**os.environ, "APPRISE_URLS": receiver.url, "LC_ALL": "C.UTF-8"}
+        done = capture(["apprise", *options], APPRISE_S, text=message.text, environment=environment)
+    except TimeoutError:
         return f"apprise did not end within {APPRISE_S:.0f} s"
     except OSError as error:
         return f"apprise cannot be started ({error.strerror}). Install it: picluster up"
-    return f"apprise ended with {done.returncode}. Check the URL, and the internet connection" if done.returncode else ""
+    return f"apprise ended with {done.code}. Check the URL, and the internet connection" if done.code else ""

@@ -1,8 +1,8 @@
 """Test failover. It crashes the node that holds a floating address and measures the outage, after asking you.
 
-    picluster drill                     the only address; type the node's name to confirm
+    picluster drill                     the first service with an address; type the node's name to confirm
     picluster drill --address web -y    this address, without asking
-    picluster drill home                the node that runs the service `home`; shows where its outage went
+    picluster drill immich              the node that runs this app or service; shows where its outage went
     picluster drill --dry-run           only check that a drill is possible
     picluster drill --by sysrq          force a reboot, even if the node has a smart plug
     picluster drill --history           show earlier results
@@ -27,7 +27,7 @@ from contextlib import ExitStack, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.core.console.dialogue import tell, typed
+from picluster.core.console.dialogue import show_message, typed
 from picluster.core.console.glyphs import for_encoding
 from picluster.core.model.inventory import FloatingAddress, Inventory
 from picluster.core.model.services import Service
@@ -40,8 +40,8 @@ from picluster.inventory.commands.inventory_option import add_inventory_option, 
 from picluster.inventory.files import read_inventory
 from picluster.inventory.value_reader import suggestion
 from picluster.power.commands.outlet_options import outlet, own_boot_id, warn
-from picluster.power.drill import text as telling
-from picluster.power.drill.drill import BEFORE_NS, LOOK_S, WAYS, Drill, DrillPlan, Measured
+from picluster.power.drill import text as drill_text
+from picluster.power.drill.drill import BEFORE_NS, SAMPLE_S, WAYS, Drill, DrillPlan, Measured
 from picluster.power.drill.outage import longest_outage
 from picluster.power.drill.past_drills import history_of, read, remember
 from picluster.power.drill.service_outage import (
@@ -68,7 +68,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_inventory_option(parser)
     words = "a service to measure as well, or the inventory"
     parser.add_argument("words", nargs="*", metavar="SERVICE", help=words)
-    parser.add_argument("--address", metavar="NAME", help="which floating address (default: the only one)")
+    parser.add_argument("--address", metavar="NAME", help="which floating address (default: that of the service)")
     parser.add_argument(
         "--port", type=port, default=PORT, metavar="N", help="TCP port to ask, open or closed (default: %(default)s)"
     )
@@ -97,6 +97,8 @@ def run(arguments: argparse.Namespace) -> int:
     inventory = read_inventory(path)
     if arguments.history:
         return show_history(path, as_json=arguments.json)
+    if name is None and arguments.address is None:
+        name = usual_service(inventory)
     service = None if name is None else chosen_service(inventory, name)
     floating = chosen_address(inventory, arguments.address if service is None else service.address)
     # Lines instead of a live display: drawing would delay the prober's requests.
@@ -123,32 +125,41 @@ def show_history(path: Path, *, as_json: bool) -> int:
     if as_json:
         print(json.dumps(history.entries, indent=2))
     else:
-        print("\n".join(telling.history_lines(history.entries)) or "there was no drill yet")
+        print("\n".join(drill_text.history_lines(history.entries)) or "there was no drill yet")
     if history.not_understood:
-        tell(f"{file}: skipped {history.not_understood} malformed lines")
+        show_message(f"{file}: skipped {history.not_understood} malformed lines")
     return 0
 
 
 def chosen_address(inventory: Inventory, name: str | None) -> FloatingAddress:
-    """Raises PiclusterError if there is none, or several and no name."""
-    addresses = inventory.configuration.addresses
-    names = [one.name for one in addresses]
+    """Without a name, the first one that has a service, else the first. Raises PiclusterError if there is none."""
+    addresses = sorted(inventory.configuration.addresses, key=lambda floating: not inventory.services_of(floating.name))
+    names = [floating.name for floating in addresses]
     if not addresses:
         raise PiclusterError("the inventory has no floating address")
-    if name is None and len(addresses) > 1:
-        raise PiclusterError(f"which address? There are {', '.join(names)}; name one with --address")
     floating = addresses[0] if name is None else inventory.configuration.floating(name)
     if floating is None:
         raise PiclusterError(f"there is no floating address {name}. {suggestion(str(name), names)}")
     return floating
 
 
+def usual_service(inventory: Inventory) -> str | None:
+    """The first app or service that can be measured and has a node to move to; one with data, if there is one."""
+    for service in sorted(inventory.services, key=lambda service: not service.volumes):
+        nodes = [node for node in inventory.candidates(service) if not service.data_elsewhere(node.name)]
+        if len(nodes) > 1 and not service.devices:
+            with suppress(PiclusterError):
+                chosen_service(inventory, service.app or service.name)
+                return service.app or service.name
+    return None
+
+
 def chosen_service(inventory: Inventory, name: str) -> Service:
     """Raises PiclusterError if there is none, or it cannot be measured."""
     parts = services_named(inventory, name)[::-1]  # of an app the one that starts last, and has a port
-    service = next((one for one in (*(one for one in parts if one.tcp_port), *parts)), None)
+    service = next((part for part in (*(part for part in parts if part.tcp_port), *parts)), None)
     if service is None:
-        names = [one.name for one in inventory.services]
+        names = [other.name for other in inventory.services]
         raise PiclusterError(f"there is no service {name}. {suggestion(name, names) if names else 'The inventory has none'}")
     if service.address is None:
         raise PiclusterError(f"{name} has no floating address, so it does not move; name a service with one")
@@ -166,22 +177,23 @@ class DrillRun:
             opened.pool,
             own_boot_id(),
             outlet_of=lambda node: outlet(opened.path, node),
-            tell=warn,
+            emit=warn,
         )
 
     def run(self, floating: FloatingAddress) -> int:
         prospect = self._drill.survey(floating, self._arguments.by)
-        self._say(telling.intention(prospect))
+        self._say(drill_text.intention(prospect, self._service))
         if prospect.troubles and not self._arguments.force:
             troubles = "; ".join(prospect.troubles)
             raise PiclusterError(f"the cluster has problems, so a drill shows little: {troubles}. --force runs it anyway")
         if self._arguments.dry_run:
             if self._arguments.json:
-                print(json.dumps(telling.prospect_json(prospect), indent=2))
+                print(json.dumps(drill_text.prospect_json(prospect), indent=2))
             return 0
         if not self._agreed(prospect):
-            tell("nothing was done")
+            show_message("nothing was done")
             return 0
+        self._session.ask_for_password([prospect.holder])
         return self._carry_out(prospect)
 
     def _agreed(self, prospect: DrillPlan) -> bool:
@@ -205,19 +217,22 @@ class DrillRun:
                 away = self._service_outage(service, prospect, measured, prober, client)
                 timing = prospect.floating.timing or self._session.inventory.configuration.timing
                 result = ServiceResult(service, prospect.floating, timing, away)
-        there = [one for one in self._session.inventory.services if one.address == prospect.floating.name]
+        there = [other for other in self._session.inventory.services if other.address == prospect.floating.name]
         measured = replace(measured, verdict=verdict_at(self._arguments.port, there, measured.verdict, measured.move))
-        told = telling.entry(prospect, measured, time.time())
+        told = drill_text.entry(prospect, measured, time.time())
         if result is not None:
             told["service"] = result.as_json()
         remember(history_of(self._session.path), told)
-        self._say(telling.timeline(prospect, measured))
+        is_timed = result is not None and result.away.reached
+        self._say(drill_text.timeline(prospect, measured, with_length=not is_timed))
         if result is not None:
             self._say(["", *result.lines(terminal_width(), for_encoding(sys.stdout.encoding)), ""])
         returned = self._drill.wait_for_return(prospect, measured, prober.now_ns)
-        self._say([*telling.return_lines(prospect, returned), telling.verdict_line(measured)])
+        self._say(
+            [*drill_text.return_lines(prospect, returned), drill_text.verdict_line(measured, with_length=not is_timed)]
+        )
         if self._arguments.json:
-            print(json.dumps(telling.as_json(prospect, measured, returned, told), indent=2))
+            print(json.dumps(drill_text.as_json(prospect, measured, returned, told), indent=2))
         is_away = result is not None and result.away.reached and result.away.away_ms is None
         return 0 if measured.verdict.met and returned.well and not is_away else 1
 
@@ -236,7 +251,7 @@ class DrillRun:
                     start = self._start(service, prospect, measured, client.now_ns)
                 else:
                     break
-            time.sleep(LOOK_S)
+            time.sleep(SAMPLE_S)
         return parts_of(service, prober.probes(since_ns), client.probes(since_ns), measured.ordered_ns, start or Start())
 
     def _start(self, service: Service, prospect: DrillPlan, measured: Measured, now_ns: Callable[[], int]) -> Start:
@@ -245,7 +260,7 @@ class DrillRun:
         node = inventory.node(measured.holder or "")
         if node is None:
             return Start()
-        others = [one for one in inventory.services if one.name in service.after]
+        others = [other for other in inventory.services if other.name in service.after]
         outcomes = self._session.pool.each(
             [node], lambda _node, shell: ask_start(shell, service, others, cut, now_ns), ANSWER_S * 3, quietly=True
         )

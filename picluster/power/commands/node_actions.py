@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from picluster.agent.commands.own_machine import add_own_machine, own_agreed, own_node
-from picluster.core.console.dialogue import confirmed, show_lines, tell
+from picluster.core.console.dialogue import confirmed, show_lines, show_message
 from picluster.core.model.inventory import Inventory, Node
 from picluster.inventory.commands.inventory_option import add_inventory_option
 from picluster.provision.commands.chosen_nodes import add_limit, chosen, opened
@@ -15,11 +15,11 @@ from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import Session, add_yes, alone, outcome_lines, session, success
 from picluster.provision.nodes.pool import Outcome
 
-__all__ = ["Deed", "add_nodes", "carry_out"]
+__all__ = ["Action", "add_nodes", "carry_out"]
 
 
 @dataclass(frozen=True, slots=True)
-class Deed:
+class Action:
     """An action on all or some nodes, after a confirmation."""
 
     verb: str
@@ -37,23 +37,24 @@ def add_nodes(parser: argparse.ArgumentParser) -> None:
     add_own_machine(parser)
 
 
-def carry_out(deed: Deed, arguments: argparse.Namespace) -> int:
+def carry_out(operation: Action, arguments: argparse.Namespace) -> int:
     """Ask, lock the cluster, run the action, and print a line for each node; returns the exit code. This machine comes
     last, and only if all others succeeded, since the action ends this command too."""
     path, inventory = opened(arguments)
     nodes = chosen(inventory, arguments.limit)
     names = [node.name for node in nodes]
-    agreed = confirmed(deed.question(inventory, nodes), arguments)
-    if not agreed or not own_agreed(inventory, names, arguments, deed.verb):
-        tell("nothing was done")
+    agreed = confirmed(operation.question(inventory, nodes), arguments)
+    if not agreed or not own_agreed(inventory, names, arguments, operation.verb):
+        show_message("nothing was done")
         return 0
     own = own_node(inventory)
-    with alone(path, deed.verb), session(path, inventory, watcher_for(nodes)) as there:
+    with alone(path, operation.verb), session(path, inventory, watcher_for(nodes)) as there:
+        there.ask_for_password(nodes)
         others = [node for node in nodes if node.name != own]
-        outcomes = dict(deed.do(there, others)) if others else {}
+        outcomes = dict(operation.do(there, others)) if others else {}
         if len(others) < len(nodes) and all(outcome.ok for outcome in outcomes.values()):
-            outcomes |= deed.do(there, [node for node in nodes if node.name == own])
+            outcomes |= operation.do(there, [node for node in nodes if node.name == own])
         elif len(others) < len(nodes):
-            tell(f"{own}, this machine, was left as it is, since not all others succeeded")
-    show_lines(*outcome_lines(outcomes, deed.done))
+            show_message(f"{own}, this machine, was left as it is, since not all others succeeded")
+    show_lines(*outcome_lines(outcomes, operation.done))
     return success(outcomes.values())

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from picluster.core.console.dialogue import tell
+from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.power import Commands, Plug
 from picluster.power.outlets import Outlet, read_secret
@@ -26,7 +26,7 @@ def outlet(path: Path, node: Node) -> Outlet | None:
 
 def plug_secrets(path: Path, inventory: Inventory) -> dict[str, str]:
     """The secrets of plugs that other nodes may switch off, by name. Raises PiclusterError if one is missing."""
-    fenced = {node for one in inventory.nodes for node in inventory.fenced_by(one.name)}
+    fenced = {node for other in inventory.nodes for node in inventory.fenced_by(other.name)}
     names = {node.power.secret for node in fenced if isinstance(node.power, Plug) and node.power.secret}
     return {name: read_secret(place_of(path), name).strip() for name in sorted(names)}
 
@@ -43,4 +43,4 @@ def own_boot_id() -> str:
 def warn(text: str) -> None:
     """Print a message, and ignore errors: a closed terminal must not prevent that a node gets its power back."""
     with suppress(OSError):
-        tell(text)
+        show_message(text)

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Any
 
 from picluster.agent.commands.own_machine import add_own_machine, own_agreed
-from picluster.core.console.dialogue import confirmed, show_lines, tell
+from picluster.core.console.dialogue import confirmed, show_lines, show_message
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.system.termination import as_interrupts
 from picluster.errors import PiclusterError
@@ -36,14 +36,14 @@ from picluster.provision.commands.ssh_session import add_yes, alone, session, su
 from picluster.provision.nodes.pool import Outcome
 
 ALL = "all"
-DEEDS = ("on", "off", "cycle", "status")
+ACTIONS = ("on", "off", "cycle", "status")
 QUESTIONS = {"off": "Switch off the power of {}?", "cycle": "Switch the power of {} off and on?"}
 """The questions before power is cut."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("nodes", type=names, metavar="NODES", help=f"such as pi1,pi2, or {ALL}")
-    parser.add_argument("do", choices=DEEDS, help="what to do with their power")
+    parser.add_argument("do", choices=ACTIONS, help="what to do with their power")
     add_inventory_option(parser)
     parser.add_argument("--force", action="store_true", help="even if no majority is left; skips the checks")
     parser.add_argument("--dry-run", action="store_true", help="only show what would be switched, and its state")
@@ -75,7 +75,7 @@ def take(path: Path, inventory: Inventory, outlets: Mapping[str, Outlet], argume
         lost = [node.name for node in together(inventory, chosen(inventory, tuple(outlets)))]
         agreed = confirmed(f"{QUESTIONS[arguments.do].format(', '.join(lost))} Unwritten data is lost.", arguments)
         if not agreed or not own_agreed(inventory, lost, arguments, "cut"):
-            tell("nothing was done")
+            show_message("nothing was done")
             return 0
         with as_interrupts():
             return show(arguments, outlets, on_each(outlets, switched_off if arguments.do == "off" else cycled, warn))
@@ -120,13 +120,13 @@ def cycled(name: str, one: Outlet) -> bool:
 def show(arguments: argparse.Namespace, outlets: Mapping[str, Outlet], outcomes: Mapping[str, Outcome[bool]]) -> int:
     looked = arguments.dry_run or arguments.do == "status"
     if arguments.json:
-        print(json.dumps({name: as_json(one, outlets[name], looked) for name, one in outcomes.items()}, indent=2))
+        print(json.dumps({name: as_json(outcome, outlets[name], looked) for name, outcome in outcomes.items()}, indent=2))
     else:
         width = max(map(len, outcomes))
-        for name, one in outcomes.items():
-            words = sentence(one.value, arguments.do, looked) if one.ok else str(one.failure)
-            by = f"  by {outlets[name]}" if one.ok else ""
-            show_lines(f"{'✓' if one.ok else '✗'} {name:<{width}}  {words}{by}")
+        for name, outcome in outcomes.items():
+            words = sentence(outcome.value, arguments.do, looked) if outcome.ok else str(outcome.failure)
+            by = f"  by {outlets[name]}" if outcome.ok else ""
+            show_lines(f"{'✓' if outcome.ok else '✗'} {name:<{width}}  {words}{by}")
     return success(outcomes.values())
 
 

@@ -1,7 +1,7 @@
 """Reboot nodes: all at once, or with --rolling one after the other, so that the floating addresses stay available.
 
-With --rolling, nodes that do not vote go first, and holders of addresses last. Each has to be back, with its agent, before
-the next one; if one does not come back, the others are not rebooted. Exit code 0: all are back; 1: some; 2: none.
+With --rolling, nodes that do not vote go first, and holders of addresses last. Each has to be back, with its services,
+before the next one; otherwise the others are not rebooted. Exit code 0: all are back; 1: some; 2: none.
 """
 
 from __future__ import annotations
@@ -10,10 +10,10 @@ import argparse
 from collections.abc import Mapping, Sequence
 from functools import partial
 
+from picluster.agent.clients.cluster import Cluster
 from picluster.core.model.inventory import Inventory, Node
-from picluster.power.commands.node_actions import Deed, add_nodes, carry_out
+from picluster.power.commands.node_actions import Action, add_nodes, carry_out
 from picluster.power.reboot_order import reboot_all, reboot_rolling
-from picluster.power.rolling import Rolling
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.nodes.pool import Outcome
 
@@ -25,7 +25,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     rolling = arguments.rolling
-    return carry_out(Deed("reboot", partial(question, rolling), partial(reboot, rolling), "is back"), arguments)
+    return carry_out(Action("reboot", partial(question, rolling), partial(reboot, rolling), "is back"), arguments)
 
 
 def question(rolling: bool, inventory: Inventory, nodes: Sequence[Node]) -> str:
@@ -41,6 +41,5 @@ def question(rolling: bool, inventory: Inventory, nodes: Sequence[Node]) -> str:
 
 
 def reboot(rolling: bool, there: Session, nodes: Sequence[Node]) -> Mapping[str, Outcome[None]]:
-    if rolling:
-        return reboot_rolling(Rolling(there.pool, there.inventory), there.pool, nodes)
-    return reboot_all(there.pool, nodes, inventory=there.inventory)
+    cluster = Cluster(there.pool, there.inventory)
+    return reboot_rolling(cluster, nodes) if rolling else reboot_all(cluster, nodes)

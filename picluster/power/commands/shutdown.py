@@ -11,11 +11,10 @@ from __future__ import annotations
 import argparse
 from collections.abc import Mapping, Sequence
 
-from picluster.agent.clients.health import judge
+from picluster.agent.clients.cluster import Cluster
 from picluster.core.model.inventory import Inventory, Node
-from picluster.power.commands.node_actions import Deed, add_nodes, carry_out
+from picluster.power.commands.node_actions import Action, add_nodes, carry_out
 from picluster.power.reboot_order import shut_down
-from picluster.power.rolling import Rolling, holders_of
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.nodes.pool import Outcome
 
@@ -25,7 +24,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    return carry_out(Deed("shutdown", question, switch_off, "is down"), arguments)
+    return carry_out(Action("shutdown", question, switch_off, "is down"), arguments)
 
 
 def question(_inventory: Inventory, nodes: Sequence[Node]) -> str:
@@ -36,5 +35,4 @@ def question(_inventory: Inventory, nodes: Sequence[Node]) -> str:
 
 
 def switch_off(there: Session, nodes: Sequence[Node]) -> Mapping[str, Outcome[None]]:
-    holders = holders_of(judge(there.inventory, Rolling(there.pool, there.inventory).accounts()))
-    return shut_down(there.pool, there.inventory, nodes, holders)
+    return shut_down(Cluster(there.pool, there.inventory), nodes)

@@ -20,8 +20,9 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field
 from typing import Any
 
+from picluster.agent.clients.cluster import Cluster
 from picluster.agent.commands.own_machine import own_node
-from picluster.core.console.dialogue import confirmed, show_lines, tell
+from picluster.core.console.dialogue import confirmed, show_lines, show_message
 from picluster.core.model.inventory import Inventory, Node, Role
 from picluster.core.model.serialization import plain
 from picluster.inventory.commands.inventory_option import add_inventory_option
@@ -75,7 +76,7 @@ def run(arguments: argparse.Namespace) -> int:
         session(path, inventory, watcher_for(nodes, quiet=arguments.json)) as there,
     ):
         nodes = nodes if arguments.limit else without_guests(there, nodes)
-        update = SystemUpdate(there.pool, inventory, who())
+        update = SystemUpdate(Cluster(there.pool, inventory), who())
         results = {name: result_of(inventory, outcome, update) for name, outcome in update.survey(nodes).items()}
         there.watcher.leave()
         if not arguments.json:
@@ -83,7 +84,7 @@ def run(arguments: argparse.Namespace) -> int:
         due = [node for node in nodes if is_due(node, results[node.name].updates, inventory, arguments)]
         acts = bool(due) and not arguments.dry_run and not any(result.error for result in results.values())
         if acts and not confirmed(f"Update {', '.join(node.name for node in due)}, one after the other?", arguments):
-            tell("nothing was done")
+            show_message("nothing was done")
             return 0
         if acts:
             carry_out(update, due, results, own_node(inventory), may_reboot=not arguments.no_reboot)
@@ -93,7 +94,7 @@ def run(arguments: argparse.Namespace) -> int:
     elif acts:
         show_lines(*result_lines(results))
     elif due and not arguments.dry_run:
-        tell("nothing was installed. To go on without a node that has failed, name the others with --limit")
+        show_message("nothing was installed. To go on without a node that has failed, name the others with --limit")
     listed = [not (result.error or result.updates.stale_lists) for result in results.values()]
     good = listed if arguments.dry_run else [result.is_current for result in results.values()]
     return 0 if all(good) else 1 if any(good) or any(result.turn.after for result in results.values()) else 2
@@ -105,7 +106,7 @@ def without_guests(there: Session, nodes: Sequence[Node]) -> list[Node]:
     boards = there.pool.each(witnesses, lambda _node, shell: is_board(ask_facts(shell, question)), FACTS_S, quietly=True)
     guests = [name for name, outcome in boards.items() if outcome.value is False]
     for name in guests:
-        tell(f"{name} is left out, since it is no Pi and only votes. To update it: --limit {name}")
+        show_message(f"{name} is left out, since it is no Pi and only votes. To update it: --limit {name}")
     return [node for node in nodes if node.name not in guests]
 
 
@@ -148,7 +149,7 @@ def plan_lines(results: Mapping[str, NodeResult]) -> Iterator[str]:
     for name, result in results.items():
         for package in result.updates.packages:
             versions = f"{package.old} → {package.new}" if package.old else f"new, {package.new}"
-            places.setdefault((package.name, versions, "security" * package.security), []).append(name)
+            places.setdefault((package.name, versions, "security" if package.security else ""), []).append(name)
     width = max((len(package) for package, _, _ in places), default=0)
     for (title, versions, kind), names in sorted(places.items()):
         some = "" if len(names) == len(results) else f"on {', '.join(names)}"
@@ -158,9 +159,12 @@ def plan_lines(results: Mapping[str, NodeResult]) -> Iterator[str]:
         if result.error:
             yield f"✗ {name}  {result.error}"
         elif updates.packages or updates.interrupted:
-            words = [counted(updates) if updates.packages else "", "an earlier update did not end" * updates.interrupted]
-            words += ["needs a reboot" * (bool(updates.reboot) or any(package.boot for package in updates.packages))]
-            words += [f"{' and '.join(result.pauses)} cannot move, and will pause meanwhile" * bool(result.pauses)]
+            words = [
+                counted(updates) if updates.packages else "",
+                "an earlier update did not end" if updates.interrupted else "",
+            ]
+            words += ["needs a reboot" if bool(updates.reboot) or any(package.boot for package in updates.packages) else ""]
+            words += [f"{' and '.join(result.pauses)} cannot move, and will pause meanwhile" if result.pauses else ""]
             yield f"  {name}  {'; '.join(filter(None, words))}"
         elif not updates.stale_lists:
             yield f"! {name}  needs a reboot, because {updates.reboot}" if updates.reboot else f"✓ {name}  is up to date"
@@ -174,7 +178,7 @@ def result_lines(results: Mapping[str, NodeResult]) -> Iterator[str]:
         elif result.turn.after is not None:
             done = [
                 f"installed {counted(result.updates)}" if result.updates.packages else "is up to date",
-                "rebooted" * result.turn.rebooted,
+                "rebooted" if result.turn.rebooted else "",
             ]
             yield f"✓ {name}  {'; '.join(filter(None, done))}"
         elif result.updates.packages:
@@ -194,7 +198,7 @@ def warnings(name: str, updates: Updates) -> Iterator[str]:
 def counted(updates: Updates) -> str:
     """`14 packages, 3 for security`."""
     count, security = len(updates.packages), sum(package.security for package in updates.packages)
-    return f"{count} package{'s' * (count != 1)}{f', {security} for security' if security else ''}"
+    return f"{count} package{'s' if count != 1 else ''}{f', {security} for security' if security else ''}"
 
 
 def words_of(result: NodeResult) -> dict[str, object]:

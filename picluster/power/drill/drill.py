@@ -22,7 +22,9 @@ from dataclasses import dataclass, replace
 from typing import Protocol
 
 from picluster.agent.clients.agent_client import ask_status
+from picluster.agent.clients.cluster import ANSWER_S, Cluster
 from picluster.agent.clients.health import ClusterHealth, account_of, judge, spared
+from picluster.agent.clients.waiting import Wait
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.core.model.probe import Probe
 from picluster.core.model.snapshot import ClusterSnapshot, MoveView, NodeState
@@ -32,7 +34,7 @@ from picluster.core.units import NS_PER_S
 from picluster.errors import AccessError, PowerError, ProvisionError, TrustError
 from picluster.power.drill.outage import Outage, Verdict, judge_outage, longest_outage, round_trip_ms
 from picluster.power.outlets import Darkness, Outlet, Pace, together
-from picluster.power.rolling import ANSWER_S, BOOT_S, Rolling, boot_id
+from picluster.power.reboots import BOOT_S, boot_id
 from picluster.provision.nodes.pool import NodePool, Task
 from picluster.provision.nodes.shell import Shell
 
@@ -56,7 +58,7 @@ def cut_command(trigger: str, reboot: Sequence[str]) -> str:
 
 CUT = cut_command("/proc/sysrq-trigger", ("systemctl", "reboot", "--force", "--force"))
 CUT_S = 30.0
-LOOK_S = 0.25
+SAMPLE_S = 0.25
 BEFORE_NS = 1 * NS_PER_S
 """How long requests are measured before the cut."""
 CALM_NS = 1 * NS_PER_S
@@ -160,13 +162,13 @@ class Drill:
         own_boot_id: str = "",
         pause: Callable[[float], None] = time.sleep,
         outlet_of: Callable[[Node], Outlet | None] = lambda _node: None,
-        tell: Callable[[str], None] = lambda _text: None,
+        emit: Callable[[str], None] = lambda _text: None,
     ) -> None:
         """`own_boot_id` is this machine's, which must not be cut while it measures. `outlet_of` returns the outlet of a
-        node; `tell` gets messages about the node's power if the drill is interrupted."""
+        node; `emit` gets messages about the node's power if the drill is interrupted."""
         self._inventory, self._pool = inventory, pool
         self._own_boot_id, self._pause = own_boot_id, pause
-        self._outlet_of, self._tell = outlet_of, tell
+        self._outlet_of, self._emit = outlet_of, emit
 
     # ── survey ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -186,13 +188,13 @@ class Drill:
         if why_not := spared(self._inventory, accounts, lost):
             raise ProvisionError(f"{why_not}; no floating address would answer until {name} is back")
         homes = filter(floating.is_home, floating.candidate_names)
-        heirs = tuple(one for one in homes if one not in lost and _is_fit(one, standing, seen))
+        heirs = tuple(home for home in homes if home not in lost and _is_fit(home, standing, seen))
         if not heirs:
             others = " and ".join(lost)
             raise ProvisionError(
                 f"no node but {others} could hold {floating.name} now; it would not answer until {name} is back"
             )
-        if floating.once and all(accounts[one].maintained for one in heirs):
+        if floating.once and all(accounts[heir].maintained for heir in heirs):
             told = f"{' and '.join(heirs)} would start no service of {floating.name}: maintenance is on"
             raise ProvisionError(f"{told}. End it first: picluster maintenance off")
         troubles = (*by_reason(silent), *standing.troubles())
@@ -202,7 +204,7 @@ class Drill:
         longest_ms = self._timing(floating).longest_outage_ms()
         if outlet is not None:
             _expect_on(outlet, holder)
-        going_too = tuple(one for one in lost if one != name)
+        going_too = tuple(other for other in lost if other != name)
         return DrillPlan(floating, holder, heirs, boot, longest_ms, troubles, outlet, going_too)
 
     def _timing(self, floating: FloatingAddress) -> Timing:
@@ -220,8 +222,8 @@ class Drill:
     def _ask(self, nodes: Iterable[Node]) -> tuple[dict[str, ClusterSnapshot], dict[str, str]]:
         """The cluster as each agent sees it, and why others do not answer."""
         outcomes = self._pool.each(nodes, lambda _, shell: ask_status(shell).cluster, ANSWER_S, quietly=True)
-        told = {name: one.value for name, one in outcomes.items() if one.value is not None}
-        return told, {name: str(one.failure) for name, one in outcomes.items() if not one.ok}
+        told = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
+        return told, {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}
 
     def _boot_id(self, node: Node) -> str:
         """Raises the node's failure."""
@@ -240,7 +242,7 @@ class Drill:
             ordered_ns = self._cut(prospect.holder, prober)
             return self._seen(prospect, prober, trip_ms, ordered_ns, ordered_ns)
         self._sync(prospect.holder)
-        with Darkness(prospect.outlet, prospect.holder.name, self._tell, Pace(self._pause)) as darkness:
+        with Darkness(prospect.outlet, prospect.holder.name, self._emit, Pace(self._pause)) as darkness:
             ordered_ns = prober.now_ns()
             darkness.fall()
             off_ns = prober.now_ns()
@@ -264,7 +266,7 @@ class Drill:
         """The round trip before the cut."""
         began_ns = prober.now_ns()
         while prober.now_ns() - began_ns < BEFORE_NS:
-            self._pause(LOOK_S)
+            self._pause(SAMPLE_S)
         trip_ms = round_trip_ms(prober.probes(began_ns))
         if trip_ms is None:
             raise ProvisionError(
@@ -305,7 +307,7 @@ class Drill:
     def _wait(self, prober: Prober, ordered_ns: int, cut_ns: int) -> Outage | None:
         """Wait until the outage is over for `CALM_NS`."""
         while True:
-            self._pause(LOOK_S)
+            self._pause(SAMPLE_S)
             now_ns = prober.now_ns()
             outage = longest_outage(prober.probes(ordered_ns - BEFORE_NS), ordered_ns)
             if outage is None:
@@ -317,17 +319,15 @@ class Drill:
     def _who_holds(self, prospect: DrillPlan) -> tuple[str | None, MoveView | None]:
         """The new holder and its takeover, as the other agents report them."""
         others = [node for node in self._inventory.nodes if node != prospect.holder]
-        name, began_s = prospect.floating.name, time.monotonic()
-        while True:
-            seen, _ = self._ask(others)
-            standing = judge(self._inventory, {one: account_of(one, cluster) for one, cluster in seen.items()})
+        name = prospect.floating.name
+        for _ in Wait(AGREED_S, self._pause):
+            seen = self._ask(others)[0]
+            standing = judge(self._inventory, {node: account_of(node, cluster) for node, cluster in seen.items()})
             holder = standing.holders[name]
             if holder is not None:
-                move = next((one.last_move for one in seen[holder].addresses if one.name == name), None)
+                move = next((view.last_move for view in seen[holder].addresses if view.name == name), None)
                 return holder, move if move is not None and move.previous == prospect.holder.name else None
-            if time.monotonic() - began_s > AGREED_S:
-                return None, None
-            self._pause(LOOK_S)
+        return None, None
 
     # ── return ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -343,7 +343,7 @@ class Drill:
         if why_not:
             return Return(None, None, (f"{prospect.holder.name} is not back after {passed_s():.0f} s: {why_not}",))
         back_s = passed_s()
-        standing = Rolling(self._pool, self._inventory, self._pause).until_well([prospect.holder])
+        standing = Cluster(self._pool, self._inventory, self._pause).until_well([prospect.holder])
         heard = prospect.holder.name not in standing.unheard
         return Return(back_s, passed_s() if heard else None, standing.troubles())
 

@@ -68,9 +68,9 @@ def longest_outage(probes: Sequence[Probe], since_ns: int) -> Outage | None:
     """
     now_ns = probes[-1].sent_ns if probes else 0
     lengths = {
-        one: (now_ns if one.ended_ns is None else one.ended_ns) - one.began_ns
-        for one in _outages(probes)
-        if one.ended_ns is None or one.ended_ns > since_ns
+        outage: (now_ns if outage.ended_ns is None else outage.ended_ns) - outage.began_ns
+        for outage in _outages(probes)
+        if outage.ended_ns is None or outage.ended_ns > since_ns
     }
     longest = max(lengths, key=lengths.__getitem__, default=None)
     return longest if longest is not None and lengths[longest] >= LEAST_NS else None
@@ -94,7 +94,8 @@ def judge_outage(outage: Outage, timing: Timing, trip_ms: float, interval_ms: fl
     if length_ms is None:
         return Verdict(False, longest_ms, f"no answer since; at most {formula}")
     said = f"{length_ms:.1f} ms, at most {formula}"
-    if pause_ms > max(LONGEST_PAUSE_MS, 2 * interval_ms):
+    # A pause hides at most its own length of the outage.
+    if pause_ms > max(LONGEST_PAUSE_MS, 2 * interval_ms) and length_ms + pause_ms > longest_ms:
         paused = f"this machine sent no request for {pause_ms:.0f} ms meanwhile; repeat the drill when it is less busy"
         return Verdict(None, longest_ms, f"{said}; but {paused}")
     if length_ms <= longest_ms + interval_ms:
@@ -119,7 +120,7 @@ def _late(move: MoveView | None, longest_ms: float) -> str:
 
 def _outages(probes: Sequence[Probe]) -> Iterator[Outage]:
     """The gaps between successive answers in which a request stayed without one."""
-    answers = sorted((one.answered_ns, number) for number, one in enumerate(probes) if one.answered_ns is not None)
+    answers = sorted((probe.answered_ns, number) for number, probe in enumerate(probes) if probe.answered_ns is not None)
     for (before_ns, before), (after_ns, after) in pairwise(answers):
         if after > before + 1:
             yield _outage(probes, before, before_ns, after, after_ns)

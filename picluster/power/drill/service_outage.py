@@ -121,7 +121,7 @@ def port_of(service: Service) -> int:
 def verdict_at(port: int, services: Iterable[Service], verdict: Verdict, move: MoveView | None) -> Verdict:
     """The verdict on an address with these services, which was asked at that port. Connections to the port of a service may
     wait during its start, so a late answer there says nothing about an address that was taken in time."""
-    service = next((one for one in services if one.run is Run.ONCE and port in _tcp_ports(one)), None)
+    service = next((service for service in services if service.run is Run.ONCE and port in _tcp_ports(service)), None)
     if service is None or verdict.met is not False or move is None or move.outage_ms > verdict.longest_ms:
         return verdict
     waits = f"connections to port {port} may wait until {service.name} has started"
@@ -129,14 +129,14 @@ def verdict_at(port: int, services: Iterable[Service], verdict: Verdict, move: M
 
 
 def _tcp_ports(service: Service) -> Iterator[int]:
-    yield from (one.number for one in service.ports if one.protocol == "tcp")
+    yield from (port.number for port in service.ports if port.protocol == "tcp")
     if service.check is not None and service.check.kind is not CheckKind.COMMAND:
         yield port_of(service)
 
 
 def longest_start_s(service: Service, services: Sequence[Service]) -> int:
     """How long its start may take, with those of the services that it comes after."""
-    earlier = (longest_start_s(one, services) for one in services if one.name in service.after)
+    earlier = (longest_start_s(other, services) for other in services if other.name in service.after)
     return service.start_s + max(earlier, default=0)
 
 

@@ -16,6 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from picluster.agent.clients.agent_client import ask_agent
+from picluster.agent.requests import FollowEvents
 from picluster.core.model.events import EventKind
 from picluster.core.model.services import Run, Service
 from picluster.errors import ControlError
@@ -86,7 +87,9 @@ def ask_start(shell: Shell, service: Service, others: Sequence[Service], cut: st
         others_ns=max((at_ns for at_ns in others_ns if at_ns is not None and at_ns <= began_ns), default=None),
         began_ns=began_ns,
         volumes=tuple(
-            (one.began_ns, one.ended_ns) for one in conditions + before if one.words[-3:] in openings and one.ended_ns
+            (command.began_ns, command.ended_ns)
+            for command in conditions + before
+            if command.words[-3:] in openings and command.ended_ns
         ),
         program_ns=program_ns,
         active_ns=active_ns,
@@ -112,7 +115,7 @@ def _offset_ns(shell: Shell, now_ns: Callable[[], int]) -> int | None:
 
 def _took_ns(shell: Shell, address: str, cut: str) -> int | None:
     with suppress(ControlError, KeyError, TypeError):
-        for logged in reversed(ask_agent(shell, do="events", past="yes")["past"]):
+        for logged in reversed(ask_agent(shell, **FollowEvents(past=True))["past"]):
             event = logged["event"]
             if (event["kind"], event["address"]) == (EventKind.TOOK.value, address):
                 return int(logged["uptime_us"]) * NS_PER_US if event["node"] == cut else None

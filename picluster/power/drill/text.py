@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Mapping
 
+from picluster.core.model.services import Service
 from picluster.power.drill.drill import CUT_DELAY_S, POWER, DrillPlan, Measured, Return
 from picluster.power.drill.past_drills import Entry
 from picluster.power.drill.service_text import past_service_lines
@@ -24,9 +25,10 @@ MS, S = 1_000_000, 1_000_000_000
 SIGNS = {True: "✓", False: "✗", None: "?"}
 
 
-def intention(prospect: DrillPlan) -> list[str]:
+def intention(prospect: DrillPlan, service: Service | None = None) -> list[str]:
     """What the drill will do, for the confirmation."""
     holder, floating = prospect.holder.name, prospect.floating
+    expected = f"an outage of at most {prospect.longest_ms:.0f} ms is expected"
     no_goodbye = "services are not stopped, and all connections to it are lost"
     if prospect.outlet is None:
         how = f"{holder} reboots at once, as if its plug was pulled: {no_goodbye}"
@@ -36,7 +38,7 @@ def intention(prospect: DrillPlan) -> list[str]:
         f"{floating.name} ({floating.address}) is held by {holder}; {' or '.join(prospect.heirs)} could take over",
         how,
         *([f"{' and '.join(prospect.going_too)} on the same outlet loses its power too"] if prospect.going_too else []),
-        f"an outage of at most {prospect.longest_ms:.0f} ms is expected",
+        expected if service is None else f"the drill measures how long {service.app or service.name} does not answer",
         *(f"✗ {trouble}" for trouble in prospect.troubles),
     ]
 
@@ -54,8 +56,8 @@ def prospect_json(prospect: DrillPlan) -> dict[str, object]:
     }
 
 
-def timeline(prospect: DrillPlan, measured: Measured) -> list[str]:
-    """From the command to the next answer, with the new holder."""
+def timeline(prospect: DrillPlan, measured: Measured, *, with_length: bool = True) -> list[str]:
+    """From the command to the next answer, with the new holder. Where a service is timed, its outage is the only figure."""
     moments = [(0, _order(prospect))]
     outage, dark = measured.outage, measured.dark
     if outage is not None:
@@ -66,6 +68,7 @@ def timeline(prospect: DrillPlan, measured: Measured) -> list[str]:
         if outage.ended_ns is not None:
             asked = f"{outage.unanswered} requests unanswered of {measured.requests_a_second:.0f} a second"
             text = f"the next answer: {outage.length_ms:.1f} ms without an answer, {asked}"
+            text = text if with_length else "the next answer of the address"
             moments.append((outage.ended_ns - measured.ordered_ns, text))
     if dark is not None:
         moments.append((dark.off_ns - measured.ordered_ns, "the outlet reports that it is off"))
@@ -93,8 +96,11 @@ def return_lines(prospect: DrillPlan, returned: Return) -> list[str]:
     return [*lines, *(f"✗ {trouble}" for trouble in returned.troubles)]
 
 
-def verdict_line(measured: Measured) -> str:
-    return f"{SIGNS[measured.verdict.met]} {measured.verdict.word}: {measured.verdict.reason}"
+def verdict_line(measured: Measured, *, with_length: bool = True) -> str:
+    if measured.verdict.met and not with_length:
+        return "✓ met: the address moved within its limit"
+    subject = "" if with_length else " for the address alone"
+    return f"{SIGNS[measured.verdict.met]} {measured.verdict.word}{subject}: {measured.verdict.reason}"
 
 
 def entry(prospect: DrillPlan, measured: Measured, now_s: float) -> Entry:
@@ -133,14 +139,16 @@ def as_json(prospect: DrillPlan, measured: Measured, returned: Return, told: Ent
 
 def history_lines(entries: Iterable[Mapping[str, object]]) -> list[str]:
     """A line for each drill, the oldest first, and more for its service."""
-    return [line for one in entries for line in (_history_line(one), *past_service_lines(one.get("service")))]
+    return [line for drill in entries for line in (_history_line(drill), *past_service_lines(drill.get("service")))]
 
 
-def _history_line(one: Mapping[str, object]) -> str:
-    outage = "  no answer" if one.get("outage_ms") is None else f"{one['outage_ms']:>8} ms"
-    moved = f"{one.get('cut', '?')} → {one.get('holder') or 'nobody'}"
-    what = f"{one.get('address', '?')}: {moved}{' by its power' if one.get('by') == POWER else ''}"
-    return f"{one.get('at', '')}  {what}  {outage} of at most {one.get('longest_ms', '?')} ms  {one.get('verdict', '?')}"
+def _history_line(drill: Mapping[str, object]) -> str:
+    outage = "  no answer" if drill.get("outage_ms") is None else f"{drill['outage_ms']:>8} ms"
+    moved = f"{drill.get('cut', '?')} → {drill.get('holder') or 'nobody'}"
+    what = f"{drill.get('address', '?')}: {moved}{' by its power' if drill.get('by') == POWER else ''}"
+    return (
+        f"{drill.get('at', '')}  {what}  {outage} of at most {drill.get('longest_ms', '?')} ms  {drill.get('verdict', '?')}"
+    )
 
 
 def _moments(measured: Measured) -> dict[str, float | None]:
@@ -162,7 +170,7 @@ def _holds(prospect: DrillPlan, measured: Measured) -> str:
     name, move = prospect.floating.name, measured.move
     if measured.holder is None:
         return f"no majority agrees on a holder of {name}"
-    how = "" if move is None else f": taken from {move.previous} ({move.cause}), {move.outage_ms:.1f} ms after its last sign"
+    how = "" if move is None else f": taken from {move.previous} ({move.cause})"
     return f"{measured.holder} holds {name}{how}"
 
 

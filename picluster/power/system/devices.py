@@ -12,7 +12,7 @@ A device may accept a command and still not switch. So each outlet has `turn` an
 from __future__ import annotations
 
 from picluster.core.model.power import Commands, FenceAgent, Plug, PlugKind, Power
-from picluster.core.system.network.http_client import Device
+from picluster.power.system.http_client import Device
 from picluster.power.system.plugs import Shelly, Tasmota
 from picluster.power.system.programs import CommandOutlet, FenceOutlet
 

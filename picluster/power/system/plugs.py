@@ -21,8 +21,8 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from picluster.core.model.power import Plug
-from picluster.core.system.network.http_client import Device, SilentError
 from picluster.errors import PowerError
+from picluster.power.system.http_client import Device, SilentError
 
 __all__ = ["Shelly", "Tasmota"]
 

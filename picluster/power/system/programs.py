@@ -10,15 +10,13 @@ killed with all of its child processes.
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 
 from picluster.core.model.power import Commands, FenceAgent
-from picluster.core.portable.processes import APART, kill_tree
-from picluster.core.system.network.device_secrets import options_of, withheld
+from picluster.core.portable.processes import capture
 from picluster.errors import PowerError
+from picluster.power.system.device_secrets import options_of, withheld
 
 __all__ = ["CommandOutlet", "FenceOutlet"]
 
@@ -109,32 +107,8 @@ class CommandOutlet:
 def run(words: Sequence[str], told: str, who: str, action: str, longest_s: float) -> Done:
     """Run a program with this input. Raises PowerError if it is missing, or times out."""
     try:
-        process = subprocess.Popen(
-            words,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            text=True,
-            errors="replace",
-            **APART,
-        )
+        return Done(*capture(words, longest_s, text=told, apart=True))
+    except TimeoutError as error:
+        raise PowerError(f"{who} timed out at {action} after {longest_s:g} s") from error
     except OSError as error:
         raise PowerError(f"{words[0]} cannot be started on this machine: {error.strerror}") from error
-    try:
-        output, complaint = process.communicate(told, timeout=longest_s)
-    except BaseException as error:
-        _end(process)
-        if isinstance(error, subprocess.TimeoutExpired):
-            raise PowerError(f"{who} timed out at {action} after {longest_s:g} s") from error
-        raise
-    return Done(process.returncode, output, complaint)
-
-
-def _end(process: subprocess.Popen[str]) -> None:
-    """Kill the program with its child processes: their process group has its id, even if it has ended itself."""
-    kill_tree(process)
-    process.wait()
-    for pipe in (process.stdin, process.stdout, process.stderr):
-        if pipe is not None:
-            with suppress(OSError):
-                pipe.close()

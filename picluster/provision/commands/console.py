@@ -5,8 +5,10 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Sequence
+from dataclasses import replace
 
-from picluster.core.console.dialogue import tell, typed
+from picluster.core.console.dialogue import show_message, typed
+from picluster.core.console.log_lines import plain_line
 from picluster.core.model.inventory import Node
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.progress_table import ProgressTable
@@ -37,16 +39,16 @@ class Quiet:
         """Called after Ctrl-C, when all connections are closed, with the nodes that had not finished."""
 
 
-class Telling(Quiet):
+class InterruptReporter(Quiet):
     """Reports unfinished nodes after Ctrl-C."""
 
     def interrupted(self, unfinished: Sequence[str]) -> None:
-        tell("\ninterrupted; all connections are closed. Completed steps stay; run it again to continue")
+        show_message("\ninterrupted; all connections are closed. Completed steps stay; run it again to continue")
         for line in self.ledger.unfinished(unfinished):
-            tell(line)
+            show_message(line)
 
 
-class LogWatcher(Telling):
+class LogWatcher(InterruptReporter):
     """A line for each progress message, for logs."""
 
     def __init__(self, nodes: Sequence[Node]) -> None:
@@ -58,7 +60,7 @@ class LogWatcher(Telling):
         line = self._line(progress)
         if line and self._last.get(progress.node) != progress.text:
             self._last[progress.node] = progress.text
-            tell(f"{progress.node}: {line}")
+            show_message(f"{progress.node}: {line}")
 
     def _line(self, progress: Progress) -> str:
         match progress.kind:
@@ -72,7 +74,7 @@ class LogWatcher(Telling):
         return ""
 
 
-class LiveWatcher(Telling):
+class LiveWatcher(InterruptReporter):
     """A live display, for terminals."""
 
     def __init__(self, nodes: Sequence[Node]) -> None:
@@ -106,13 +108,20 @@ class Prefixed(Quiet):
         if progress.kind is Kind.OUTPUT:
             print(f"{self._before(progress.node)} {progress.text}", flush=True)
         elif progress.kind is Kind.FAILED:
-            tell(f"{progress.node:<{self._width}} ✗ {progress.text}")
+            show_message(f"{progress.node:<{self._width}} ✗ {progress.text}")
 
     def _before(self, node: str) -> str:
         name = f"{node:<{self._width}}"
         if not self._colours:
             return f"{name} │"
         return f"\x1b[{COLOURS[self._numbers.get(node, 0) % len(COLOURS)]}m{name} │\x1b[0m"
+
+
+class JournalLines(Prefixed):
+    """The output of `journalctl --all`."""
+
+    def hear(self, progress: Progress) -> None:
+        super().hear(replace(progress, text=plain_line(progress.text)) if progress.kind is Kind.OUTPUT else progress)
 
 
 def watcher_for(nodes: Sequence[Node], *, quiet: bool = False) -> Quiet:

@@ -16,7 +16,7 @@ import json
 import shlex
 from collections.abc import Mapping, Sequence
 
-from picluster.core.console.dialogue import tell
+from picluster.core.console.dialogue import show_message
 from picluster.core.console.time_arguments import length_s
 from picluster.core.model.inventory import Node
 from picluster.errors import PiclusterError
@@ -61,7 +61,7 @@ def run(arguments: argparse.Namespace) -> int:
         print(json.dumps(as_json(outcomes, watcher.lines), indent=2))
     else:
         for text in failures(outcomes):
-            tell(text)
+            show_message(text)
     return worst(outcomes.values())
 
 

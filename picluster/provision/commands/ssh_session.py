@@ -5,13 +5,13 @@ from __future__ import annotations
 import argparse
 import getpass
 import platform
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from picluster.core.console.dialogue import tell
+from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.portable.processes import user_number
 from picluster.errors import AccessError
@@ -23,6 +23,13 @@ from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import Secrets, open_secrets
 from picluster.provision.ssh.user_config import Configuration
+
+if TYPE_CHECKING:
+    from picluster.provision.ssh.login import Password
+
+SUDO_S = 60.0
+TYPED_PASSWORDS: dict[Path, list[Password]] = {}
+"""By the cluster's key file, until the program ends: a command that logs in twice asks once."""
 
 
 def add_yes(parser: argparse.ArgumentParser) -> None:
@@ -49,6 +56,12 @@ class Session:
     secrets: Secrets
     pool: NodePool
     watcher: Quiet
+    sudo_asked: Collection[str] = ()
+    """The nodes on which sudo has wanted a password so far."""
+
+    def ask_for_password(self, nodes: Iterable[Node]) -> None:
+        """Let sudo ask now, before anything happens. A node that fails is left to the work that follows."""
+        self.pool.each(nodes, lambda _, shell: shell.run("true", lambda _line: None, root=True), SUDO_S, quietly=True)
 
 
 @contextmanager
@@ -66,7 +79,7 @@ def session(path: Path, inventory: Inventory, watcher: Quiet, absent: Container[
 
     try:
         with NodePool(enter, prompts) as pool:
-            yield Session(path, inventory, secrets, pool, watcher)
+            yield Session(path, inventory, secrets, pool, watcher, way.credentials.sudo_asked)
     except KeyboardInterrupt as stop:
         watcher.leave()
         watcher.interrupted(stop.unfinished if isinstance(stop, Interrupted) else ())
@@ -92,7 +105,8 @@ class WayIn:
         self._prompts = prompts
         self._trusts_all = False
         self.trust = trust_of(inventory, secrets, self._confirm)
-        self.credentials = Credentials(secrets.controller_key_path, prompts.ask, before=self.trust.await_strangers)
+        typed = TYPED_PASSWORDS.setdefault(secrets.controller_key_path.absolute(), [])
+        self.credentials = Credentials(secrets.controller_key_path, prompts.ask, self.trust.await_strangers, typed)
         self.configuration = Configuration.load()
 
     def open(self, node: Node) -> Shell:
@@ -109,7 +123,7 @@ class WayIn:
             f"Trust this key? Answer all to trust those of other new nodes too. [y/N] "
         )
         if self._trusts_all:
-            tell(f"{node} is new here. Its host key is {fingerprint}")
+            show_message(f"{node} is new here. Its host key is {fingerprint}")
             return True
         answer = self._prompts.ask(question, secret=False).strip().lower()
         self._trusts_all = answer in {"a", "all"}
@@ -123,8 +137,8 @@ def outcome_lines(outcomes: Mapping[str, Outcome[Any]], done: str) -> list[str]:
     """A line for each node."""
     width = max(map(len, outcomes), default=0)
     return [
-        f"{'✓' if one.ok else '✗'} {name:<{width}}  {one.took_s:>6.1f} s  {done if one.ok else one.failure}"
-        for name, one in outcomes.items()
+        f"{'✓' if outcome.ok else '✗'} {name:<{width}}  {outcome.took_s:>6.1f} s  {done if outcome.ok else outcome.failure}"
+        for name, outcome in outcomes.items()
     ]
 
 

@@ -1,21 +1,27 @@
 """Calls to the program on a node: ask for its facts, examine it, apply steps, undo everything.
 
 `picluster.provision.remote` has the protocol. Here each request is a function with a return value; progress messages go to
-`tell`.
+`emit`.
 """
 
 from __future__ import annotations
 
+import hashlib
+import json
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from functools import partial
+from itertools import dropwhile
 from typing import Any
 
+from picluster import __version__
 from picluster.core.units import MEGABYTE
 from picluster.errors import ProvisionError
 from picluster.provision.facts import Facts, Question, read_facts
 from picluster.provision.lock import busy
+from picluster.provision.nodes.privileges import inspect
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.plan import Change
@@ -25,12 +31,13 @@ __all__ = [
     "FACTS_S",
     "WORDLESS",
     "Applied",
+    "Emit",
     "Labelled",
-    "Tell",
+    "apply_steps",
     "ask_facts",
     "ask_signs",
+    "digest_of",
     "labelled",
-    "obey",
     "refuse",
     "undo",
 ]
@@ -39,7 +46,7 @@ FACTS_S = 90.0
 """How long a node may be silent when asked for its facts: a Pi Zero compiles the program first, and dpkg is slow on old
 cards."""
 
-Tell = Callable[[Progress], None]
+Emit = Callable[[Progress], None]
 WORDLESS = "the program there ended without a result; run this again"
 
 
@@ -76,10 +83,21 @@ def ask_facts(shell: Shell, question: Question) -> Facts:
     return facts
 
 
+def digest_of(question: Question) -> str:
+    """The same for two programs if they are of one version, and ask for the same facts."""
+    return hashlib.sha256(json.dumps([__version__, asdict(question)]).encode()).hexdigest()
+
+
 def ask_signs(shell: Shell, question: Question, **more: Sequence[str]) -> tuple[Facts, Mapping[str, Any]]:
     """The facts, and the signs for `picluster doctor` (`picluster.provision.remote.diagnostics`, which documents `more`), in
-    one round trip. Raises as above."""
-    told: dict[str, Any] = {}
+    one round trip. The node's own software answers if it has the same question, which needs no password. Raises as above."""
+    lines: list[str] = []
+    request = json.dumps({"question": digest_of(question), **more}, separators=(",", ":"))
+    if inspect(shell, ("examine", request), lines.append) == 0:
+        with suppress(ValueError):  # a warning of sudo may stand in between
+            told: dict[str, Any] = json.loads("".join(dropwhile("{".__ne__, lines)))
+            return read_facts(told["facts"]), told["signs"]
+    told = {}
     for answer in shell.talk({"do": "examine", "question": asdict(question), **more}):
         refuse(answer)
         told.update({kind: answer[kind] for kind in ("facts", "signs") if answer.get("kind") == kind})
@@ -88,7 +106,7 @@ def ask_signs(shell: Shell, question: Question, **more: Sequence[str]) -> tuple[
     return read_facts(told["facts"]), told["signs"]
 
 
-def obey(shell: Shell, node: str, steps: Sequence[Labelled], there: Collection[str], who: str, tell: Tell) -> Applied:
+def apply_steps(shell: Shell, node: str, steps: Sequence[Labelled], there: Collection[str], who: str, emit: Emit) -> Applied:
     """Apply the steps, in order. `there` are the digests of blobs that the node has already.
 
     Raises ProvisionError if a step fails, or if another controller is at work there.
@@ -101,15 +119,15 @@ def obey(shell: Shell, node: str, steps: Sequence[Labelled], there: Collection[s
         "blobs": {blob.digest: blob.size for blob in blobs},
         "comment": f"{len(steps)} steps",
     }
-    listener = _Listener(node, [labelled.label for labelled in steps], tell)
-    for answer in shell.talk(request, _told(blobs, node, tell)):
+    listener = _Listener(node, [labelled.label for labelled in steps], emit)
+    for answer in shell.talk(request, _told(blobs, node, emit)):
         listener.hear(answer)
     return listener.applied()
 
 
-def undo(shell: Shell, node: str, who: str, tell: Tell) -> Applied:
+def undo(shell: Shell, node: str, who: str, emit: Emit) -> Applied:
     """Remove all that picluster installed on the node, and restore what it replaced."""
-    listener = _Listener(node, [], tell)
+    listener = _Listener(node, [], emit)
     for answer in shell.talk({"do": "undo", "who": who}):
         listener.hear(answer)
     return Applied(listener.done, listener.changed)
@@ -120,7 +138,7 @@ def _missing(blobs: Iterable[Blob], there: Collection[str]) -> tuple[Blob, ...]:
     return tuple({blob.digest: blob for blob in blobs if blob.digest not in there}.values())
 
 
-def _told(blobs: Sequence[Blob], node: str, tell: Tell) -> tuple[Blob, ...]:
+def _told(blobs: Sequence[Blob], node: str, emit: Emit) -> tuple[Blob, ...]:
     """The same blobs, which report how much of the large ones was sent."""
     whole = sum(blob.size for blob in blobs if isinstance(blob, StoredBlob))
     sent, told = 0, -1
@@ -132,16 +150,16 @@ def _told(blobs: Sequence[Blob], node: str, tell: Tell) -> tuple[Blob, ...]:
             sent += len(piece)
             if whole >= MEGABYTE and sent // MEGABYTE > told:
                 told = sent // MEGABYTE
-                tell(Progress(node, Kind.WAIT, f"receives {told} of {whole // MEGABYTE} MB"))
+                emit(Progress(node, Kind.WAIT, f"receives {told} of {whole // MEGABYTE} MB"))
 
-    return tuple(replace(one, read=partial(watched, one)) if isinstance(one, StoredBlob) else one for one in blobs)
+    return tuple(replace(blob, read=partial(watched, blob)) if isinstance(blob, StoredBlob) else blob for blob in blobs)
 
 
 class _Listener:
     """Handles a node's messages while it applies steps."""
 
-    def __init__(self, node: str, labels: Sequence[str], tell: Tell) -> None:
-        self._node, self._labels, self._tell = node, labels, tell
+    def __init__(self, node: str, labels: Sequence[str], emit: Emit) -> None:
+        self._node, self._labels, self._emit = node, labels, emit
         self._doing = "a step"
         self.done = 0
         self.changed = 0
@@ -177,7 +195,7 @@ class _Listener:
         return f"{self._doing}{where}: {answer.get('error', 'no reason was given')}"
 
     def _say(self, kind: Kind, text: str) -> None:
-        self._tell(Progress(self._node, kind, text, self.done, len(self._labels)))
+        self._emit(Progress(self._node, kind, text, self.done, len(self._labels)))
 
 
 def refuse(answer: Answer) -> None:

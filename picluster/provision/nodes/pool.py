@@ -71,6 +71,7 @@ class NodePool:
         self.most = most
         self.now_s = now_s
         self._shells: dict[str, Shell] = {}
+        self._answering_s = self._paused_s = 0.0
         self._closed = False
         self._lock = threading.Lock()
 
@@ -84,6 +85,17 @@ class NodePool:
         """
         return _Round(self, tuple(nodes), task, silence_s, stage, quietly=quietly).play()
 
+    def working_s(self) -> float:
+        """A clock that stands still while a person answers a question."""
+        return self._paused_s or self.now_s() - self._answering_s
+
+    def answer(self, asked: Asked) -> None:
+        self._paused_s = self.working_s()
+        try:
+            self.prompts.answer(asked)
+        finally:
+            self._answering_s, self._paused_s = self.now_s() - self._paused_s, 0.0
+
     def shell(self, node: Node) -> Shell:
         """The connection to the node; from any thread. Raises AccessError."""
         with self._lock:
@@ -91,7 +103,7 @@ class NodePool:
             shell = self._shells.get(node.name)
         if shell is not None:
             return shell
-        self.prompts.tell(Progress(node.name, Kind.STAGE, "connecting"))
+        self.prompts.emit(Progress(node.name, Kind.STAGE, "connecting"))
         shell = self._opener(node)
         with self._lock:
             if not self._closed and node.name not in self._shells:
@@ -175,19 +187,19 @@ class _Round(Generic[Value]):
 
     def _work(self, node: Node) -> None:
         """In the node's thread."""
-        began = self._pool.now_s()
+        began = self._pool.working_s()
         value: Value | None = None
         failure: Exception | None = None
         try:
             shell = self._pool.shell(node)
             if self._stage:
-                self._prompts.tell(Progress(node.name, Kind.STAGE, self._stage))
+                self._prompts.emit(Progress(node.name, Kind.STAGE, self._stage))
             value = self._task(node, shell)
         except Exception as error:  # reported in the outcome
             failure = error
         if isinstance(failure, AccessError):
             self._pool.hang_up(node.name)
-        self._prompts.put(_Ended(self, Outcome(node.name, self._pool.now_s() - began, value, failure)))
+        self._prompts.put(_Ended(self, Outcome(node.name, self._pool.working_s() - began, value, failure)))
 
     def _serve(self, most_s: float) -> None:
         arrival = self._prompts.next(most_s)
@@ -196,7 +208,7 @@ class _Round(Generic[Value]):
                 self._heard[arrival.node] = self._pool.now_s()
                 self._prompts.watcher.hear(arrival)
         elif isinstance(arrival, Asked):
-            self._prompts.answer(arrival)
+            self._pool.answer(arrival)
             # The time that a person needed to answer does not count as silence.
             self._heard = dict.fromkeys(self._heard, self._pool.now_s())
         elif isinstance(arrival, _Ended) and arrival.turn is self:

@@ -2,29 +2,46 @@
 
 `picluster up` puts the login into two groups, that of the agent and that of the journal. So commands that only read, or
 send the agent a request, need no sudo password. On nodes of 0.1.0, or if the groups were changed, root runs them.
+What only root can read is asked through `INSPECT`, which sudo starts without a password.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import shlex
+from collections.abc import Callable, Sequence
 
 from picluster.provision.nodes.shell import Shell
 
-__all__ = ["COMMANDS_AGENT", "READS_JOURNAL", "run_with_rights"]
+__all__ = ["COMMANDS_AGENT", "INSPECT", "INSPECTED", "NOT_ENOUGH", "READS_JOURNAL", "inspect", "run_with_rights"]
 
 COMMANDS_AGENT = "test -w /run/picluster/agent.sock"
 READS_JOURNAL = "id -nG | grep -qwE 'systemd-journal|adm|root' && id -nG | grep -qwE 'picluster|root'"
 """The agent's group may read the history on the disk."""
 NOT_ENOUGH = 77
 """The exit code if the rights are not enough (sysexits.h: EX_NOPERM); no command here uses it."""
+INSPECT = "/usr/local/libexec/picluster-inspect"
+INSPECTED = 100
+"""`INSPECT` adds this to the exit code of a question, which tells it from sudo's own."""
 
 
 def run_with_rights(
-    shell: Shell, command: str, tell: Callable[[str], None], enough: str, *, timeout_s: float | None = None
+    shell: Shell, command: str, emit: Callable[[str], None], enough: str, *, timeout_s: float | None = None
 ) -> int:
     """Run a shell line; `enough` is one that succeeds if the login user may run it. Returns and raises as `Shell.run`.
 
     The user's login shell runs both, so they have to work in bash, zsh and fish.
     """
-    code = shell.run(f"{enough} || exit {NOT_ENOUGH}; {command}", tell, timeout_s=timeout_s)
-    return shell.run(command, tell, root=True, timeout_s=timeout_s) if code == NOT_ENOUGH else code
+    code = shell.run(f"{enough} || exit {NOT_ENOUGH}; {command}", emit, timeout_s=timeout_s)
+    return shell.run(command, emit, root=True, timeout_s=timeout_s) if code == NOT_ENOUGH else code
+
+
+def inspect(shell: Shell, words: Sequence[str], emit: Callable[[str], None], timeout_s: float | None = None) -> int | None:
+    """Ask a question of `picluster.cli.inspection`; returns its exit code. None if this node does not answer it without a
+    password, as before its first `up` with this version. Then `emit` gets nothing. Raises as `Shell.run`."""
+    lines: list[str] = []
+    code = shell.run(f"test -x {INSPECT} && sudo -n {shlex.join([INSPECT, *words])}", lines.append, timeout_s=timeout_s)
+    if code - INSPECTED not in (0, 1, 2):
+        return None
+    for line in lines:
+        emit(line)
+    return code - INSPECTED

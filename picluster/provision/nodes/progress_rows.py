@@ -27,7 +27,7 @@ class ProgressView(MovingLines):
     """The lines, redrawn in place."""
 
     def __init__(self, ledger: ProgressTable, console: Console | None = None) -> None:
-        super().__init__(lambda frame: rows(ledger, frame), console)
+        super().__init__(lambda frame: [*rows(ledger, frame), *_still_busy(ledger, frame)], console)
 
 
 def rows(ledger: ProgressTable, frame: Frame) -> list[Line]:
@@ -35,6 +35,14 @@ def rows(ledger: ProgressTable, frame: Frame) -> list[Line]:
     names = max((len(name) for name in ledger.rows), default=0)
     counted = any(row.of for row in ledger.rows.values())
     return [_row(row, frame, names, ledger.now_s(), counted=counted) for row in ledger.rows.values()]
+
+
+def _still_busy(ledger: ProgressTable, frame: Frame) -> list[Line]:
+    """The lines are drawn only while there is work, which may go on after each node has done its steps."""
+    if any(row.running for row in ledger.rows.values()) or not ledger.rows:
+        return []
+    took_s = ledger.now_s() - min(row.began_s for row in ledger.rows.values())
+    return [frame.row((f"{frame.glyphs.dot} ", FILLING), (f"waiting for the cluster, {took_s:.0f} s so far", PLAIN))]
 
 
 def _row(row: Row, frame: Frame, names: int, now_s: float, *, counted: bool) -> Line:

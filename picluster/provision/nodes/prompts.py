@@ -50,7 +50,7 @@ class Prompts:
         self._server = threading.get_ident()
         self._closed = False
 
-    def tell(self, progress: Progress) -> None:
+    def emit(self, progress: Progress) -> None:
         self.put(progress)
 
     def put(self, arrival: object) -> None:

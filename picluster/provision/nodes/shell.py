@@ -26,12 +26,19 @@ class Shell(Protocol):
         and without `end`. Raises AccessError if the connection, the login or the program ends before."""
         ...
 
-    def run(self, command: str, tell: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:
-        """Run a shell line; returns its exit code. `tell` gets each line of stdout and stderr as it comes, without its line
+    def run(self, command: str, emit: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:
+        """Run a shell line; returns its exit code. `emit` gets each line of stdout and stderr as it comes, without its line
         end. Raises AccessError if the connection is lost, or after the timeout."""
         ...
 
-    def feed(self, command: str, pieces: Iterable[bytes], tell: Callable[[str], None]) -> int:
+    def exchange(
+        self, command: str, line: str, emit: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None
+    ) -> int:
+        """As `run`, for a command that answers each line of its input with a JSON object, and stays for the next call.
+        Returns 0 after the answer, or else the command's exit code."""
+        ...
+
+    def feed(self, command: str, pieces: Iterable[bytes], emit: Callable[[str], None]) -> int:
         """As `run` for root, with these pieces as the input of a command that says little."""
         ...
 

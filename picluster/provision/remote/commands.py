@@ -69,11 +69,11 @@ class Commands:
     def run(
         self,
         *words: str,
-        tell: Callable[[str], None] | None = None,
+        emit: Callable[[str], None] | None = None,
         most_s: float = WORK_S,
         more: Mapping[str, str] | None = None,
     ) -> list[str]:
-        """Run it; each line of output is passed to `tell` at once, and all are returned. `more` is added to its environment.
+        """Run it; each line of output is passed to `emit` at once, and all are returned. `more` is added to its environment.
         Raises CommandFailed."""
         try:
             process = subprocess.Popen(
@@ -103,8 +103,8 @@ class Commands:
                 lines.append(line)
                 if line:
                     last.append(line)
-                    if tell is not None:
-                        tell(line)
+                    if emit is not None:
+                        emit(line)
         if rang:
             raise CommandFailed(words, f"timed out after {most_s:g} s", last)
         if process.returncode != 0:

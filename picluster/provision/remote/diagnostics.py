@@ -70,7 +70,7 @@ def examine(
 
 def _settings(node: Node, facts: Fact, floating: Collection[str], shared: Collection[str]) -> Fact:
     """The evidence in this machine's files and programs."""
-    wireless = [one["name"] for one in facts["interfaces"] if one["wireless"] and one["up"]]
+    wireless = [interface["name"] for interface in facts["interfaces"] if interface["wireless"] and interface["up"]]
     return {
         "power_saving": [{"interface": name, "on": _saves_power(node, name)} for name in wireless],
         "bootloader": node.commands.ask("vcgencmd", "bootloader_config"),
@@ -97,11 +97,11 @@ def _near(interfaces: Collection[Fact], addresses: Collection[str]) -> Iterator[
     """Each link that is up, with this machine's addresses there, and the given addresses in the same subnet. Its first own
     address is the sender, so it must not be a floating one, which has the longest prefix."""
     for interface in interfaces:
-        own = [ipaddress.ip_interface(one) for one in interface["addresses"] if "." in one]
-        own.sort(key=lambda one: one.network.prefixlen == one.max_prefixlen)
-        near = [one for one in addresses if any(ipaddress.ip_address(one) in mine.network for mine in own)]
+        own = [ipaddress.ip_interface(text) for text in interface["addresses"] if "." in text]
+        own.sort(key=lambda local: local.network.prefixlen == local.max_prefixlen)
+        near = [address for address in addresses if any(ipaddress.ip_address(address) in mine.network for mine in own)]
         if near and interface["up"] and own[0].network.prefixlen < own[0].max_prefixlen:
-            yield interface["name"], [str(one.ip) for one in own], near
+            yield interface["name"], [str(local.ip) for local in own], near
 
 
 def _answers(interfaces: Collection[Fact], addresses: Collection[str]) -> Iterator[Fact]:
@@ -115,12 +115,12 @@ def _wishes(interfaces: Collection[Fact], floating: Collection[str]) -> Iterator
     """The DHCP server's offer for each address. If the address is in use, the next free ones on both sides are requested,
     since ranges have no gaps."""
     for interface, own, near in _near(interfaces, floating):
-        asked = {one for address in near for one in (address, *_around(address))}
-        taken = {one for one, _ in answers(interface, own, asked, LISTENING_S)}
+        asked = {neighbour for address in near for neighbour in (address, *_around(address))}
+        taken = {neighbour for neighbour, _ in answers(interface, own, asked, LISTENING_S)}
         wishes = {address: _wished(address, taken) for address in near}
-        offered = offers(interface, dict.fromkeys(one for wished in wishes.values() for one in wished), OFFER_S)
+        offered = offers(interface, dict.fromkeys(neighbour for wished in wishes.values() for neighbour in wished), OFFER_S)
         for address, wished in wishes.items():
-            yield {"address": address, "wished": wished, "offered": [offered.get(one, "") for one in wished]}
+            yield {"address": address, "wished": wished, "offered": [offered.get(neighbour, "") for neighbour in wished]}
 
 
 def _around(address: str) -> list[str]:
@@ -132,7 +132,7 @@ def _wished(address: str, taken: Collection[str]) -> list[str]:
         return [address]
     around = _around(address)
     sides = (around[: len(around) // 2], around[len(around) // 2 :])
-    return [one for side in sides for one in [free for free in side if free not in taken][:1]]
+    return [nearest for side in sides for nearest in [free for free in side if free not in taken][:1]]
 
 
 def _card_written_bytes(node: Node) -> int | None:

@@ -186,7 +186,7 @@ def _interface(node: Node, name: str, addresses: Iterable[Fact]) -> Fact:
     return {
         "name": name,
         "mac": node.text(f"{place}/address"),
-        "addresses": [f"{one['local']}/{one['prefixlen']}" for one in addresses if "local" in one],
+        "addresses": [f"{address['local']}/{address['prefixlen']}" for address in addresses if "local" in address],
         "wireless": any(node.at(f"{place}/{sign}").exists() for sign in ("wireless", "phy80211")),
         "up": bool(int(flags, 16) & UP) and node.text(f"{place}/carrier") != "0",
     }
@@ -215,7 +215,7 @@ def _agent_fact(status: Fact) -> Fact:
         "cluster": str(status["cluster"]["cluster"]),
         "epoch": int(status["epoch"]),
         "configuration": str(status.get("configuration", "")),
-        "holds": [str(one["name"]) for one in addresses if one["holder"] == status["node"]],
+        "holds": [str(address["name"]) for address in addresses if address["holder"] == status["node"]],
         "voters": [str(voter) for voter in quorum["voters"]],
         "tie_breaker": bool(quorum["tie_breaker"]),
     }

@@ -12,12 +12,12 @@ __all__ = ["Work"]
 
 class Work:
     def __init__(
-        self, node: Node, tell: Callable[[str], None], wait: Callable[[str], None], gone: Callable[[], bool]
+        self, node: Node, emit: Callable[[str], None], wait: Callable[[str], None], gone: Callable[[], bool]
     ) -> None:
-        """`tell` reports a line of output, `wait` the reason for a delay; `gone` returns whether the controller
+        """`emit` reports a line of output, `wait` the reason for a delay; `gone` returns whether the controller
         disconnected."""
         self.node = node
-        self.tell = tell
+        self.emit = emit
         self.wait = wait
         self.gone = gone
         self.manifest = Manifest(node)

@@ -104,7 +104,7 @@ def _restore_setting(work: Work, entry: Entry) -> bool:
 def _restore_host_name(work: Work, entry: Entry) -> bool:
     if work.node.text(entry["name"]) == entry["value"]:
         return False
-    work.node.commands.run("hostname", entry["value"], tell=work.tell)
+    work.node.commands.run("hostname", entry["value"], emit=work.emit)
     # avahi announces the name that it read at its start, even after a reload.
     work.node.commands.ask("systemctl", "--no-ask-password", "--quiet", "try-restart", "avahi-daemon.service")
     return True

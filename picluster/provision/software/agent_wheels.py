@@ -56,7 +56,7 @@ BUILT_HERE = "-linux_"
 """In the tag of wheels that were compiled on this machine, against its own libraries."""
 
 Files = dict[str, bytes]
-Tell = Callable[[str], None]
+Emit = Callable[[str], None]
 
 
 def own_wheel() -> Blob:
@@ -77,17 +77,17 @@ def own_wheel() -> Blob:
 
 
 def wheels_for(
-    facts: Mapping[str, Facts], directory: Path | None, tell: Tell, environment: Mapping[str, str] = os.environ
+    facts: Mapping[str, Facts], directory: Path | None, emit: Emit, environment: Mapping[str, str] = os.environ
 ) -> dict[str, tuple[Blob, ...]]:
     """All wheels for each node's environment, picluster's own first, by the node's name.
 
-    Nodes that cannot run picluster (`picluster.provision.software.wheels.why_not`) are left out. `tell` receives a line for
+    Nodes that cannot run picluster (`picluster.provision.software.wheels.why_not`) are left out. `emit` receives a line for
     each download and each wheel without compiled parts. `environment` sets the cache (XDG_CACHE_HOME), and is passed to pip.
     Raises ProvisionError if a library is not available.
     """
-    platforms = {node: platform_of(one) for node, one in facts.items() if not why_not(one)}
+    platforms = {node: platform_of(node_facts) for node, node_facts in facts.items() if not why_not(node_facts)}
     own = own_wheel()
-    source = _Index(cache_directory(environment), tell, environment) if directory is None else _Directory(directory, tell)
+    source = _Index(cache_directory(environment), emit, environment) if directory is None else _Directory(directory, emit)
     ordered = sorted(set(platforms.values()), key=str)
     chosen = {platform: (own, *(source.wheel(library, platform) for library in LIBRARIES)) for platform in ordered}
     return {node: chosen[platform] for node, platform in platforms.items()}
@@ -102,9 +102,9 @@ def cache_directory(environment: Mapping[str, str] = os.environ) -> Path:
 class _Index:
     """Wheels in the versions of this installation, from the cache or the package index."""
 
-    def __init__(self, cache: Path, tell: Tell, environment: Mapping[str, str]) -> None:
+    def __init__(self, cache: Path, emit: Emit, environment: Mapping[str, str]) -> None:
         self._cache = cache
-        self._tell = tell
+        self._emit = emit
         self._environment = environment
 
     def wheel(self, library: Library, platform: Platform) -> Blob:
@@ -119,7 +119,7 @@ class _Index:
         return wheel
 
     def _fetched(self, library: Library, version: str, platform: Platform, own: Files | None) -> Blob:
-        self._tell(f"downloading {library.name} {version} for {platform}")
+        self._emit(f"downloading {library.name} {version} for {platform}")
         with tempfile.TemporaryDirectory() as empty:
             directory = Path(empty)
             reason = fetch(library.name, version, platform, directory, self._environment)
@@ -129,19 +129,19 @@ class _Index:
         if own is None:
             raise ProvisionError(_how_to_help(library, version, platform, reason or "pip has downloaded another version"))
         where = self._cache / str(platform)
-        self._tell(f"{platform} gets {library.name} {version} without compiled parts: {reason}. To retry, delete {where}")
+        self._emit(f"{platform} gets {library.name} {version} without compiled parts: {reason}. To retry, delete {where}")
         return wheel_archive.pack(wheel_archive.plain(own))
 
 
 class _Directory:
     """Wheels in a directory of the user, in the newest version that it has."""
 
-    def __init__(self, directory: Path, tell: Tell) -> None:
+    def __init__(self, directory: Path, emit: Emit) -> None:
         if not directory.is_dir():
             raise ProvisionError(f"--wheels {directory}: no such directory")
         self._directory = directory
         self._names = _names(directory)
-        self._tell = tell
+        self._emit = emit
 
     def wheel(self, library: Library, platform: Platform) -> Blob:
         version = newest(self._names, library)
@@ -150,7 +150,7 @@ class _Directory:
         name = best(self._names, library.name, version, platform.tags)
         if name is not None:
             return wheel_archive.pack(_read(self._directory / name))
-        self._tell(f"{platform} gets {library.name} {version} without compiled parts: no wheel in {self._directory} fits")
+        self._emit(f"{platform} gets {library.name} {version} without compiled parts: no wheel in {self._directory} fits")
         return wheel_archive.pack(wheel_archive.plain(_read(self._directory / self._any(library, version))))
 
     def _own(self, library: Library, platform: Platform) -> Blob:

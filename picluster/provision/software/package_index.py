@@ -7,11 +7,11 @@ source distribution would run its author's code.
 
 from __future__ import annotations
 
-import subprocess
 import sys
 from collections.abc import Mapping
 from pathlib import Path
 
+from picluster.core.portable.processes import capture
 from picluster.provision.software.wheels import Platform
 
 __all__ = ["fetch"]
@@ -33,21 +33,12 @@ def fetch(library: str, version: str, platform: Platform, directory: Path, envir
     command = [sys.executable, "-P", "-m", "pip", "--no-input", "--disable-pip-version-check", "download", *PATIENCE]
     command += ["--no-deps", "--only-binary=:all:", "--progress-bar=off", "--dest", str(directory), *target]
     try:
-        done = subprocess.run(
-            [*command, f"{library}=={version}"],
-            env=environment,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            errors="replace",
-            timeout=LONGEST_S,
-            check=False,
-        )
-    except subprocess.TimeoutExpired:
+        done = capture([*command, f"{library}=={version}"], LONGEST_S, environment=environment)
+    except TimeoutError:
         return f"the package index timed out after {LONGEST_S} s"
     except OSError as error:
         return f"pip cannot be started: {error}"
-    return _reason(done.stderr) if done.returncode else ""
+    return _reason(done.errors) if done.code else ""
 
 
 def _reason(said: str) -> str:

@@ -73,12 +73,12 @@ def tags_of(files: Mapping[str, bytes]) -> tuple[str, ...]:
     """Complete tags, from the file WHEEL."""
     lines = files[f"{_folder(files)}/WHEEL"].decode().splitlines()
     compressed = [line.removeprefix("Tag:").strip() for line in lines if line.startswith("Tag:")]
-    return tuple(sorted({tag for one in compressed for tag in expand(one)}))
+    return tuple(sorted({tag for tags in compressed for tag in expand(tags)}))
 
 
 def metadata(name: str, version: str, python: str, needs: Iterable[str]) -> bytes:
     """The file METADATA. `python` and `needs` are requirements: `>=3.11`, `ifaddr>=0.2`."""
-    required = "".join(f"Requires-Dist: {one}\n" for one in needs)
+    required = "".join(f"Requires-Dist: {need}\n" for need in needs)
     return f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\nRequires-Python: {python}\n{required}".encode()
 
 

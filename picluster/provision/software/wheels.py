@@ -208,7 +208,7 @@ def release(version: str) -> tuple[tuple[int, ...], int]:
 
 def is_older(version: str, other: str) -> bool:
     """Whether the first is an older release. A text that is no version is never older."""
-    numbers, others = (_release_numbers(one) for one in (version, other))
+    numbers, others = (_release_numbers(text) for text in (version, other))
     return bool(numbers and others) and numbers < others
 
 

@@ -58,13 +58,13 @@ class Command:
                     raise EOFError
                 return
 
-    def tell(self, data: bytes) -> None:
+    def write(self, data: bytes) -> None:
         """Write to its standard input; waits until it reads. If the command ends meanwhile, `heard` reports it."""
         with suppress(OSError):
             for start in range(0, len(data), CHUNK_BYTES):
                 self._channel.sendall(data[start : start + CHUNK_BYTES])
 
-    def tell_no_more(self) -> None:
+    def close_input(self) -> None:
         """Close its standard input."""
         self._channel.shutdown_write()
 
@@ -105,7 +105,7 @@ class Sudo:
     """Runs a command as root for another user."""
 
     def __init__(self, user: str, node: str, credentials: Credentials) -> None:
-        self._who = f"{user} on {node}"
+        self._who, self._node = f"{user} on {node}", node
         self._credentials = credentials
         self._prompt = f"PICLUSTER-SUDO-PROMPT-{secrets.token_hex(8)}:"
         self._given: list[Password] = []
@@ -115,7 +115,7 @@ class Sudo:
     def words(self) -> tuple[str, ...]:
         return ("sudo", "-S", "-p", self._prompt)
 
-    def hear(self, errors: bytes, tell: Callable[[bytes], None]) -> bool:
+    def hear(self, errors: bytes, write: Callable[[bytes], None]) -> bool:
         """Answer a password prompt; returns whether there was one. Raises AccessError after too many wrong passwords, or if
         the user gives none."""
         self._seen += errors
@@ -125,13 +125,14 @@ class Sudo:
             if len(self._given) == MOST_PASSWORDS:
                 raise AccessError(self.refusal)
             self._given.append(self._credentials.password(f"{self._who}, for sudo", self._given))
-            tell(self._given[-1].reveal().encode() + b"\n")
+            write(self._given[-1].reveal().encode() + b"\n")
         return asks
 
     def passed(self) -> None:
         """The command has started, so the last password was right."""
         if self._given:
             self._credentials.worked(self._given[-1])
+            self._credentials.sudo_asked.add(self._node)
 
     def why_not(self, code: int, complaint: str) -> str:
         """Why the command did not start."""
@@ -159,7 +160,7 @@ def begin(command: Command, sudo: Sudo | None, signs: tuple[bytes, bytes], start
         if piece is None:
             raise AccessError(_why_not(command, sudo))
         said = said[0] + piece[0], said[1] + piece[1]
-        if sudo and sudo.hear(piece[1], command.tell):
+        if sudo and sudo.hear(piece[1], command.write):
             deadline_s = time.monotonic() + start_s  # the user may have typed a password
     if sudo:
         sudo.passed()

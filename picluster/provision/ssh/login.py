@@ -66,15 +66,23 @@ class Password:
 
 class Credentials:
     """Keys and passwords for all nodes. `key_file` is the controller's private key, and may be missing. `before` is called
-    before the user is asked for a password, and may wait."""
+    before the user is asked for a password, and may wait. `passwords` are those typed so far; new ones are added."""
 
-    def __init__(self, key_file: Path | None, ask: Ask, before: Callable[[], None] = lambda: None) -> None:
+    def __init__(
+        self,
+        key_file: Path | None,
+        ask: Ask,
+        before: Callable[[], None] = lambda: None,
+        passwords: list[Password] | None = None,
+    ) -> None:
         self.key_file = key_file
         self._ask, self._before = ask, before
         self._asking = threading.Lock()
         """Allows one question at a time. No other code waits for the user."""
         self._lock = threading.Lock()
-        self._passwords: list[Password] = []
+        self._passwords = [] if passwords is None else passwords
+        self.sudo_asked: set[str] = set()
+        """The nodes on which sudo wanted a password."""
         self._keys: dict[str, paramiko.PKey | None] = {}
         self._for_jumps: Credentials | None = None
         self.questions = 0
@@ -84,7 +92,7 @@ class Credentials:
         """A known password that was not refused there, or else the user's answer. `whose` is a text such as `pi on pi3`.
         Raises AccessError without an answer."""
         with self._asking:
-            if known := next((known for known in self._passwords if known not in refused), None):
+            if known := next((known for known in tuple(self._passwords) if known not in refused), None):
                 return known
             self._before()
             self.questions += 1
@@ -93,7 +101,7 @@ class Credentials:
                 raise AccessError(f"no password was given for {whose}")
             password = Password(answer)
             with self._lock:
-                self._passwords = [*self._passwords, password]
+                self._passwords.append(password)
             return password
 
     @property
@@ -106,7 +114,7 @@ class Credentials:
     def worked(self, password: Password) -> None:
         """Try this password first from now on."""
         with self._lock:
-            self._passwords = sorted(self._passwords, key=lambda each: each != password)
+            self._passwords[:] = sorted(self._passwords, key=lambda each: each != password)
 
     def key(self, path: str) -> paramiko.PKey | None:
         """The private key in that file, read once; None if there is no usable one. For an encrypted key the user is asked

@@ -46,7 +46,7 @@ class Program:
         self._lines = LineSplitter(LONGEST_ANSWER_BYTES)
         self._waiting = list(self._lines.feed(said))
         text = payload()
-        command.tell(b"%d\n" % len(text) + text)
+        command.write(b"%d\n" % len(text) + text)
 
     @property
     def running(self) -> bool:
@@ -54,14 +54,14 @@ class Program:
 
     def ask(self, request: Mapping[str, object], blobs: Sequence[Blob]) -> None:
         """Send a request, and its blobs. If the program ends meanwhile, `answers` reports it."""
-        self._command.tell(_line(request))
+        self._command.write(_line(request))
         if request.get("do") != "apply":
             return
         for blob in blobs:
-            self._command.tell(_line({"blob": blob.digest, "size": blob.size}))
+            self._command.write(_line({"blob": blob.digest, "size": blob.size}))
             for piece in blob.pieces():
-                self._command.tell(piece)
-        self._command.tell(_line({"end": True}))
+                self._command.write(piece)
+        self._command.write(_line({"end": True}))
 
     def answers(self) -> Iterator[dict[str, Any]]:
         """The answers before `end`. Raises AccessError if the program ends earlier."""

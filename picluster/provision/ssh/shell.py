@@ -27,7 +27,7 @@ from picluster.provision.ssh.host_key_policies import host_key_of
 from picluster.provision.ssh.host_keys import RefusedError, Trust
 from picluster.provision.ssh.login import Credentials
 from picluster.provision.ssh.login_errors import broke
-from picluster.provision.ssh.node_protocol import LONGEST_LINE_BYTES, LineSplitter, Program
+from picluster.provision.ssh.node_protocol import LONGEST_ANSWER_BYTES, LONGEST_LINE_BYTES, LineSplitter, Program
 from picluster.provision.ssh.transport import USUAL, Patience
 from picluster.provision.ssh.user_config import Configuration, Route, Target
 from picluster.provision.steps import Blob
@@ -73,7 +73,9 @@ class SshShell:
         self._node, self._route, self._line = node, route, line
         self._credentials, self._patience = credentials, patience
         self._program: Program | None = None
-        with self._telling():
+        self._kept: dict[tuple[str, bool], Command] = {}
+        """The commands of `exchange` that wait for their next line."""
+        with self._as_access_error():
             self.host_key: HostKey = host_key_of(line.transport.get_remote_server_key())
 
     def talk(self, request: Mapping[str, object], blobs: Sequence[Blob] = ()) -> Generator[dict[str, Any], None, None]:
@@ -84,7 +86,7 @@ class SshShell:
         """
         program, refused, ended = self._start(), False, False
         try:
-            with self._telling():
+            with self._as_access_error():
                 program.ask(request, blobs)
                 for answer in program.answers():
                     refused = refused or answer.get("kind") in UNDONE
@@ -95,40 +97,64 @@ class SshShell:
                 self._program = None
                 program.close()
 
-    def run(self, command: str, tell: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:
-        """Run a shell command without input. `tell` receives each line of both outputs as it arrives. Returns the exit code,
+    def run(self, command: str, emit: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:
+        """Run a shell command without input. `emit` receives each line of both outputs as it arrives. Returns the exit code,
         255 after a signal. Raises AccessError if the connection is lost, sudo refuses, or the command times out; the time
         that the user takes for a password does not count."""
         late = f"it took longer than {timeout_s} s: {command}"
-        with self._telling(late):
+        with self._as_access_error(late):
             running, said = self._begin(command) if root and self._route.user != ROOT else self._plainly(command)
-        return self._finish(running, said, tell, None if timeout_s is None else time.monotonic() + timeout_s, late)
+        return self._finish(running, said, emit, None if timeout_s is None else time.monotonic() + timeout_s, late)
 
-    def feed(self, command: str, pieces: Iterable[bytes], tell: Callable[[str], None]) -> int:
+    def exchange(
+        self, command: str, line: str, emit: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None
+    ) -> int:
+        """As `run`, for a command that answers each line of its input with a JSON object, and stays for the next call.
+        Returns 0 after the answer, or else the command's exit code."""
+        late, by_sudo = f"no answer within {timeout_s} s", root and self._route.user != ROOT
+        running, said = self._kept.pop((command, root), None), (b"", b"")
+        with self._as_access_error(late):
+            if running is None or not running.running:
+                running, said = self._begin(command, has_input=True) if by_sudo else (self._command(command), said)
+            running.write(f"{line}\n".encode())
+        deadline_s = None if timeout_s is None else time.monotonic() + timeout_s
+        try:
+            for answer in self._lines(running, said, deadline_s, late, LONGEST_ANSWER_BYTES):
+                emit(answer)
+                if answer.startswith('{"'):
+                    self._kept[command, root] = running
+                    return 0
+            with self._as_access_error(late):
+                return running.code(deadline_s)
+        finally:
+            if self._kept.get((command, root)) is not running:
+                running.close()
+
+    def feed(self, command: str, pieces: Iterable[bytes], emit: Callable[[str], None]) -> int:
         """As `run` for root, with these pieces as the command's input. Its output is read after the last one."""
-        with self._telling():
+        with self._as_access_error():
             is_root = self._route.user == ROOT
             running, said = (self._command(command), (b"", b"")) if is_root else self._begin(command, has_input=True)
         try:
             for piece in pieces:
-                with self._telling():
-                    running.tell(piece)
+                with self._as_access_error():
+                    running.write(piece)
                 if not running.running:
                     break
-            with self._telling():
-                running.tell_no_more()
+            with self._as_access_error():
+                running.close_input()
         except BaseException:
             running.close()
             raise
-        return self._finish(running, said, tell, None, "")
+        return self._finish(running, said, emit, None, "")
 
     def _finish(
-        self, running: Command, said: tuple[bytes, bytes], tell: Callable[[str], None], deadline_s: float | None, late: str
+        self, running: Command, said: tuple[bytes, bytes], emit: Callable[[str], None], deadline_s: float | None, late: str
     ) -> int:
         try:
-            for line in self._lines(running, said, deadline_s, late):
-                tell(line)
-            with self._telling(late):
+            for line in self._lines(running, said, deadline_s, late, LONGEST_LINE_BYTES):
+                emit(line)
+            with self._as_access_error(late):
                 return running.code(deadline_s)
         finally:
             running.close()
@@ -139,7 +165,7 @@ class SshShell:
 
     def _start(self) -> Program:
         if self._program is None or not self._program.running:
-            with self._telling():
+            with self._as_access_error():
                 sudo = self._sudo() if self._route.user != ROOT else None
                 command = self._command(shlex.join([*(sudo.words if sudo else ()), *COMMAND]))
                 said, _ = self._until(command, sudo, (READY, b""))
@@ -148,7 +174,7 @@ class SshShell:
 
     def _plainly(self, command: str) -> tuple[Command, tuple[bytes, bytes]]:
         running = self._command(command)
-        running.tell_no_more()
+        running.close_input()
         return running, (b"", b"")
 
     def _begin(self, command: str, *, has_input: bool = False) -> tuple[Command, tuple[bytes, bytes]]:
@@ -165,9 +191,11 @@ class SshShell:
             command.close()
             raise
 
-    def _lines(self, command: Command, said: tuple[bytes, bytes], deadline_s: float | None, late: str) -> Iterator[str]:
-        outputs = LineSplitter(LONGEST_LINE_BYTES), LineSplitter(LONGEST_LINE_BYTES)
-        with self._telling(late):
+    def _lines(
+        self, command: Command, said: tuple[bytes, bytes], deadline_s: float | None, late: str, longest_bytes: int
+    ) -> Iterator[str]:
+        outputs = LineSplitter(longest_bytes), LineSplitter(longest_bytes)
+        with self._as_access_error(late):
             for pieces in chain((said,), command.heard(deadline_s)):
                 for output, piece in zip(outputs, pieces, strict=True):
                     yield from map(_text, output.feed(piece))
@@ -180,7 +208,7 @@ class SshShell:
         return Sudo(self._route.user, self._node, self._credentials)
 
     @contextmanager
-    def _telling(self, late: str = "") -> Iterator[None]:
+    def _as_access_error(self, late: str = "") -> Iterator[None]:
         """Report errors of the connection as an AccessError."""
         try:
             yield

@@ -64,10 +64,10 @@ class Patterns:
     """Host patterns with `*` and `?`; a `!` excludes names."""
 
     def __init__(self, patterns: Sequence[str]) -> None:
-        wanted = [one for one in patterns if not one.startswith("!")]
-        self._names = frozenset(one for one in wanted if not WILD.search(one))
-        self._wild = _any_of([one for one in wanted if WILD.search(one)])
-        self._excluded = _any_of([one[1:] for one in patterns if one.startswith("!")])
+        wanted = [pattern for pattern in patterns if not pattern.startswith("!")]
+        self._names = frozenset(pattern for pattern in wanted if not WILD.search(pattern))
+        self._wild = _any_of([pattern for pattern in wanted if WILD.search(pattern)])
+        self._excluded = _any_of([pattern[1:] for pattern in patterns if pattern.startswith("!")])
 
     @property
     def names(self) -> frozenset[str] | None:
@@ -82,7 +82,7 @@ class Patterns:
 
 def _any_of(patterns: Sequence[str]) -> re.Pattern[str] | None:
     # Square brackets have no special meaning here.
-    return re.compile("|".join(translate(one.replace("[", "[[]")) for one in patterns)) if patterns else None
+    return re.compile("|".join(translate(pattern.replace("[", "[[]")) for pattern in patterns)) if patterns else None
 
 
 @dataclass(slots=True)
@@ -173,11 +173,11 @@ def _is_in(networks: Sequence[str]) -> bool | None:
     import ifaddr  # noqa: PLC0415  few files need it
 
     try:
-        wanted = [ipaddress.ip_network(one) for one in networks]
+        wanted = [ipaddress.ip_network(network) for network in networks]
     except ValueError:
         return None
     own = [str(ip.ip if ip.is_IPv4 else ip.ip[0]) for adapter in ifaddr.get_adapters() for ip in adapter.ips]
-    return any(ipaddress.ip_address(one) in network for one in own for network in wanted)
+    return any(ipaddress.ip_address(address) in network for address in own for network in wanted)
 
 
 def _succeeds(command: str, answers: Answers) -> bool:
@@ -201,7 +201,7 @@ class SshConfig:
     def __init__(self, sections: Sequence[Section]) -> None:
         self._sections = [section for section in sections if section.options]
         conditions = (condition for section in sections for condition in section.conditions)
-        self._read_twice = any(isinstance(one, Match) and one.is_final for one in conditions)
+        self._read_twice = any(isinstance(condition, Match) and condition.is_final for condition in conditions)
         self._found: dict[tuple[str, str | None], Options] = {}
         self._by_name: dict[str | None, list[int]] = {}
         """Indexes of the sections that can apply to a name; None: to any name."""

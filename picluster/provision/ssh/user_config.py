@@ -109,7 +109,7 @@ class Configuration:
             file
             for files, usual in named
             for file in (
-                usual if files is None else [Path(_path(one, _tokens(route))) for one in files if _unless_none(one)]
+                usual if files is None else [Path(_path(file, _tokens(route))) for file in files if _unless_none(file)]
             )
         )
 

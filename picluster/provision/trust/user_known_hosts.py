@@ -62,9 +62,9 @@ def _means(names: str, name: str) -> bool:
     if names.startswith("|1|"):
         return _is_hash_of(names[3:].split("|"), name)
     patterns = names.split(",")
-    if any(one.startswith("!") and _fits(one[1:], name) for one in patterns):
+    if any(pattern.startswith("!") and _fits(pattern[1:], name) for pattern in patterns):
         return False
-    return any(_fits(one, name) for one in patterns)
+    return any(_fits(pattern, name) for pattern in patterns)
 
 
 def _is_hash_of(parts: Sequence[str], name: str) -> bool:

@@ -28,7 +28,7 @@ MEND = 'In your router, switch off "announce DNS server by IPv6"; it may be call
 
 def clients(evidence: Evidence) -> Iterator[Finding]:
     """How many devices asked within a day, whichever node answered."""
-    counted = [one.signs.dns_devices for one in evidence.patients if one.signs.dns_devices is not None]
+    counted = [patient.signs.dns_devices for patient in evidence.patients if patient.signs.dns_devices is not None]
     own = _served(evidence)
     if not own or not counted:
         return
@@ -45,7 +45,7 @@ def announced(evidence: Evidence) -> Iterator[Finding]:
     own = _served(evidence)
     if not own:
         return
-    ours = {*own, *(address for one in evidence.patients for address in one.addresses)}
+    ours = {*own, *(address for patient in evidence.patients for address in patient.addresses)}
     told: dict[str, list[str]] = defaultdict(list)
     for patient in evidence.patients:
         for server in _by_ipv6(patient):
@@ -57,14 +57,14 @@ def announced(evidence: Evidence) -> Iterator[Finding]:
             f"{whose} as a DNS server by IPv6 ({server}, seen by {' and '.join(nodes)}); devices ask it instead of {own[0]}"
         )
         yield warning(seen, MEND)
-    if not told and any(one.signs.dns_by_ipv6 is not None or one.signs.resolver for one in evidence.patients):
+    if not told and any(patient.signs.dns_by_ipv6 is not None or patient.signs.resolver for patient in evidence.patients):
         yield good("the nodes got no other DNS server by IPv6")
 
 
 def dependent(evidence: Evidence) -> Iterator[Finding]:
     """Whether each node also asks a DNS server outside the cluster."""
     own = _served(evidence)
-    asked = {one.node: _servers(one.signs.resolver) for one in evidence.patients}
+    asked = {patient.node: _servers(patient.signs.resolver) for patient in evidence.patients}
     if not own or not any(asked.values()):
         return
     stuck = [node for node, servers in asked.items() if servers and {*servers} <= {*own, *HERE}]
@@ -80,7 +80,7 @@ def _served(evidence: Evidence) -> tuple[str, ...]:
     if evidence.inventory is None:
         return ()
     names = {service.address for service in evidence.inventory.services if _serves_dns(service)}
-    return tuple(str(one.address) for one in evidence.inventory.configuration.addresses if one.name in names)
+    return tuple(str(floating.address) for floating in evidence.inventory.configuration.addresses if floating.name in names)
 
 
 def _serves_dns(service: Service) -> bool:
@@ -112,5 +112,10 @@ def _addresses(words: Iterable[str]) -> tuple[str, ...]:
 def _is_near(server: str, evidence: Evidence) -> bool:
     """Whether it is in the home, as routers are."""
     address = ipaddress.ip_address(server)
-    links = (ipaddress.ip_interface(one) for node in evidence.patients for i in node.facts.interfaces for one in i.addresses)
+    links = (
+        ipaddress.ip_interface(address)
+        for node in evidence.patients
+        for i in node.facts.interfaces
+        for address in i.addresses
+    )
     return address.is_link_local or any(address in link.network for link in links)

@@ -3,59 +3,63 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
-from picluster.core.model.events import Severity
-from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.core.texts.maintenance import FORGOTTEN_S, told_maintenance
-from picluster.core.texts.services import severity, told_place, told_successor
+from picluster.core.conditions.cluster import of_kind
+from picluster.core.conditions.condition import Kind
+from picluster.core.conditions.services import LOG
+from picluster.core.conditions.successors import succession
+from picluster.core.texts.services import told_place, told_successor
+from picluster.core.vitals import Verdict
 from picluster.monitoring.doctor.evidence import Evidence
-from picluster.monitoring.doctor.findings import Finding, bad, good, hint, warning
+from picluster.monitoring.doctor.findings import Finding, bad, finding_of, good, latest_snapshot, warning
 from picluster.services.install.desired_services import needed_modules
 
 __all__ = ["kernels", "maintenance", "running", "spare"]
 
+NOT_WELL = (
+    Kind.SERVICE_STOPPED,
+    Kind.SERVICE_DOWN,
+    Kind.SERVICE_CHANGING,
+    Kind.SERVICE_DEGRADED,
+    Kind.SERVICE_WARNING,
+    Kind.OUTDATED,
+)
+
 
 def running(evidence: Evidence) -> Iterator[Finding]:
-    """As the agent with the most living voters reports them."""
-    seen = _seen(evidence)
-    for service in seen.services if seen else ():
-        on = f" -i {evidence.place}" if evidence.place else ""
-        told = f"{service.name} {told_place(service)}"
-        if service.stopped:
-            yield hint(told, "Start it when you need it again", f"picluster services start {service.name}{on}")
-        elif severity(service) is Severity.INFO:
-            yield good(told)
-        else:
-            log = f"picluster services logs {service.name}{on}" if evidence.place else f"journalctl -u {service.unit}"
-            yield (warning if service.runs_on else bad)(told, "Its log has the reason", log)
+    if (seen := latest_snapshot(evidence)) is None:
+        return
+    wrong = of_kind(seen, *NOT_WELL)
+    for found in wrong:
+        finding = finding_of(found, evidence)
+        if found.advice == LOG[0] and not evidence.place:  # on a node, which logs in to no other
+            units = (f"-u {service.unit}" for service in seen.services if service.name in found.services)
+            finding = replace(finding, command=f"journalctl {' '.join(units)}")
+        yield replace(finding, verdict=Verdict.GOOD) if found.kind is Kind.SERVICE_STOPPED else finding
+    named = {name for found in wrong for name in found.services}
+    yield from (good(f"{service.name} {told_place(service)}") for service in seen.services if service.name not in named)
 
 
 def maintenance(evidence: Evidence) -> Iterator[Finding]:
-    """Which nodes are in maintenance, and whether it may have been forgotten."""
-    seen = _seen(evidence)
-    nodes = seen.nodes if seen else ()
-    if told := told_maintenance(nodes):
-        long = any((node.maintenance_s or 0) > FORGOTTEN_S for node in nodes)
-        on = f" -i {evidence.place}" if evidence.place else ""
-        yield (warning if long else hint)(
-            told.partition(":")[0], "End it when the work is done", f"picluster maintenance off{on}"
-        )
-    elif nodes:
-        yield good("no node is in maintenance")
+    if seen := latest_snapshot(evidence):
+        findings = [finding_of(found, evidence) for found in of_kind(seen, Kind.MAINTENANCE)]
+        yield from findings or [good("no node is in maintenance")]
 
 
 def spare(evidence: Evidence) -> Iterator[Finding]:
     """Whether another node would take over each service."""
-    seen = _seen(evidence)
-    for service in seen.services if seen else ():
-        successor = told_successor(seen, service) if seen else ""
-        if successor.startswith("nobody"):
-            why = successor.partition(": ")[2]
-            yield warning(
-                f"{service.name} would run nowhere if {service.runs_on[0]} failed: {why}", "Fix that, or add a candidate"
-            )
-        elif successor:
-            yield good(f"{service.name}: {successor}")
+    if (seen := latest_snapshot(evidence)) is None:
+        return
+    findings: dict[str, Finding] = {}
+    for service in seen.services:
+        name, found = service.app or service.name, succession(seen, service)
+        if found.hindrance:
+            text = f"{name} would run nowhere if {service.runs_on[0]} failed: {found.hindrance}"
+            findings[name] = warning(text, "Fix that, or add a candidate")
+        elif found.successor:
+            findings.setdefault(name, good(f"{name}: {told_successor(seen, service)}"))
+    yield from findings.values()
 
 
 def kernels(evidence: Evidence) -> Iterator[Finding]:
@@ -70,8 +74,3 @@ def kernels(evidence: Evidence) -> Iterator[Finding]:
             yield bad(told, "Use a kernel that has it, as Raspberry Pi OS does, or choose other nodes for the volume")
         elif needed:
             yield good(f"{patient.node} has {', '.join(needed)}")
-
-
-def _seen(evidence: Evidence) -> ClusterSnapshot | None:
-    snapshots = [patient.snapshot for patient in evidence.patients if patient.snapshot is not None]
-    return max(snapshots, key=lambda one: len(one.quorum.alive), default=None)

@@ -14,7 +14,7 @@ MEND = "Move it to a volume of the service that uses it ([volumes.NAME] in the i
 
 def databases(evidence: Evidence) -> Iterator[Finding]:
     """As the node reports that has the data at the moment."""
-    found = {one.node: one.signs.databases for one in evidence.patients if one.signs.databases}
+    found = {patient.node: patient.signs.databases for patient in evidence.patients if patient.signs.databases}
     for node, paths in found.items():
         yield warning(f"SQLite databases are on the shared folder: {', '.join(paths)}", MEND, about=node)
     if not found and evidence.inventory is not None and shared_folders(evidence.inventory):

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 
+from picluster.core.conditions.cluster import of_kind
+from picluster.core.conditions.condition import Kind
+from picluster.core.conditions.reasons import told
 from picluster.core.model.readable_sizes import size
-from picluster.core.texts.copies import LOW_SPACE
-from picluster.core.texts.services import running_notes
 from picluster.core.units import DAY_S
 from picluster.monitoring.doctor.evidence import Evidence
-from picluster.monitoring.doctor.findings import Finding, bad, good, warning
+from picluster.monitoring.doctor.findings import Finding, finding_of, good, latest_snapshot, warning
 
 __all__ = ["space", "wear"]
 
@@ -22,14 +22,9 @@ HEAVY_BYTES = 20_000_000_000
 
 def space(evidence: Evidence) -> Iterator[Finding]:
     """As the services report it."""
-    snapshots = [patient.snapshot for patient in evidence.patients if patient.snapshot is not None]
-    notes = (note for snapshot in snapshots for service in snapshot.services for note in running_notes(service))
-    low = {found[1]: found for note in notes for found in re.finditer(LOW_SPACE, note)}
-    if snapshots and not low:
-        yield good("no volume is reported as nearly full")
-    for name, found in low.items():
-        mend = f"Delete files, or write a larger size in [volumes.{name}]"
-        yield (warning if found[2] else bad)(found[0], mend, f"picluster up {evidence.place}".strip())
+    if seen := latest_snapshot(evidence):
+        findings = [finding_of(found, evidence, told(found.reasons)) for found in of_kind(seen, Kind.VOLUME_SPACE)]
+        yield from findings or [good("no volume is reported as nearly full")]
 
 
 def wear(evidence: Evidence) -> Iterator[Finding]:
@@ -39,5 +34,5 @@ def wear(evidence: Evidence) -> Iterator[Finding]:
         if written is None or uptime_s < SHORTEST_UPTIME_S:
             continue
         daily = written * DAY_S / uptime_s
-        told = f"the card of {patient.node} gets {size(daily)} a day"
-        yield good(told) if daily < HEAVY_BYTES else warning(told, "Give its volumes a longer keep, or a disk")
+        text = f"the card of {patient.node} gets {size(daily)} a day"
+        yield good(text) if daily < HEAVY_BYTES else warning(text, "Give its volumes a longer keep, or a disk")

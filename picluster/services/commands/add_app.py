@@ -9,32 +9,36 @@ import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from picluster.core.console.dialogue import show_lines
+from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import size
+from picluster.core.model.services import Service
 from picluster.core.portable.node_files import relative_place
 from picluster.core.system.files import replace_file
 from picluster.core.units import MEGABYTE
-from picluster.errors import InventoryError, PiclusterError
+from picluster.errors import InventoryError, Mistake, PiclusterError
 from picluster.inventory import load
-from picluster.inventory.apps import apps_of, services_named
+from picluster.inventory.apps import apps_of, part_name, services_named
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document
-from picluster.inventory.survival import told_survival
+from picluster.inventory.loader import warnings_of
+from picluster.inventory.survival import program_of, survives, told_survival
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.provision.secrets import place_of
 from picluster.services.commands.add_service import space_lines
-from picluster.services.commands.import_services import notes_of, with_imported, words_of
+from picluster.services.commands.import_services import imported_before, notes_of, with_imported, words_of
 from picluster.services.commands.service_answers import answered
 from picluster.services.compose.apps import KEEP
-from picluster.services.compose.draft import Target
+from picluster.services.compose.draft import Target, joined
 from picluster.services.compose.inventory_text import section_text
 from picluster.services.compose.mounts import REMOVABLE
 from picluster.services.compose.project import ComposeProject, compose_file
 from picluster.services.compose.stack import Imported, proposed_name
-from picluster.services.recipes.question import FREE_ADDRESS, NODES, RecipeQuestion
+from picluster.services.recipes.question import FREE_ADDRESS, NODES, RecipeQuestion, members
 from picluster.services.recipes.recipe import ServiceRecipe
 
 GIGABYTE = 1_000 * MEGABYTE
@@ -45,7 +49,8 @@ MEDIA = re.compile(
     re.IGNORECASE,
 )
 OWN_DATA = re.compile(r"docker|appdata|config|database|postgres|mysql|mariadb|mongo|redis|/db\b", re.IGNORECASE)
-WITHOUT_QUESTION = ("name", "size", "keep", "shares")
+SETTINGS = ("address", "nodes", "name", "size", "keep", "shares")
+ROLES = ("app", "server", "web", "main")
 
 
 def add_app(arguments: argparse.Namespace) -> int:
@@ -54,44 +59,59 @@ def add_app(arguments: argparse.Namespace) -> int:
     document = read_document(path)
     inventory = load(document.text, str(path))
     given = dict(word.partition("=")[::2] for word in arguments.set)
-    name = given.get("name") or proposed_name(project.whole, project.folder.name)
+    if unknown := [key for key in given if key not in SETTINGS]:
+        raise PiclusterError(f"--set {unknown[0]}: an app has {', '.join(SETTINGS)}")
+    name = given.get("name") or _proposed_name(project, inventory)
     _refuse_again(inventory, name, project, path)
+    replaced = imported_before(inventory, project.converted(Target(name, ""), path))
+    main = next((part for part, old in replaced.items() if old.name == name != part_name(name, part)), "")
     shares = _shares(project.converted(Target(name, "", is_app=True), path), given)
-    imported = project.converted(Target(name, "", is_app=True, shares=shares), path)
+    imported = project.converted(Target(name, "", is_app=True, main=main, shares=shares), path)
+    draft, places = TomlEditor(document.text), _places_of_data(imported, replaced)
+    for service in replaced.values():
+        draft.remove_named(("services", service.name))
     keys: dict[str, object] = {"compose": _from_inventory(project, path)}
-    text, earlier = _without_import(document.text, inventory, name, imported)
-    data_bytes = _size_of(project, imported, earlier or {})
-    if earlier is None:
-        keys |= _place(inventory, path, arguments)
-    else:
-        keys["address"] = name
-    if any(volume.folder not in (earlier or {}) for volume in imported.volumes):
-        keys.setdefault("nodes", _nodes_of(inventory, name))
+    address = next((service.address for service in replaced.values() if service.address), "")
+    keys |= {"address": address} if address else _place(inventory, path, arguments)
+    data_bytes = _size_of(project, imported, places)
+    if any(volume.folder not in places for volume in imported.volumes):
+        keys.setdefault("nodes", _nodes_of(inventory, address))
         keys |= {"keep": given.get("keep", KEEP), "size": given.get("size") or _proposed_size(data_bytes)}
-    keys |= {key: value for key, value in (("shares", shares), ("volumes", earlier)) if value}
+    keys |= {key: value for key, value in (("shares", shares), ("volumes", places), ("main", main)) if value}
     section = section_text(("apps", name), keys)
-    whole, sites = _with_sites(with_imported(text, str(path), section), str(path), imported)
+    whole, sites = _with_sites(with_imported(draft.text, str(path), section), str(path), imported)
     after = load(whole, str(path))
-    survival = told_survival(after, name, services_named(after, name))
-    if arguments.dry_run:
-        show_lines(section + sites, *notes_of(imported), *_share_lines(shares, _mounted_somewhere(imported)), survival)
-        return 0
-    old = replace_file(path, document.encode(whole))
+    services = services_named(after, name)
+    old = None if arguments.dry_run else replace_file(path, document.encode(whole))
     if arguments.json:
-        data = [{"from": one.origin, "volume": one.volume, "folder": one.path} for one in apps_of(after)[name].data]
+        data = [{"from": data.origin, "volume": data.volume, "folder": data.path} for data in apps_of(after)[name].data]
         told = {"inventory": str(path), "app": name, "keys": keys, **words_of(imported), "data": data}
-        print(json.dumps({**told, "survives": survival.startswith("✓")}, indent=2))
+        print(json.dumps({**told, "survives": survives(after, name, services)}, indent=2))
         return 0
     show_lines(
-        f"{path}  has the app {name} now (as it was before: {old.name})",
+        f"{path}  has the app {name} now (as it was before: {old.name})" if old else f"{path}  would get",
         *(f"    {line}" for line in (section + sites).splitlines()),
-        *notes_of(imported),
+        *notes_of(replace(imported, left=_warnings_of(whole, document.text, str(path)))),
         *space_lines(inventory, after)[:-1],
-        *_share_lines(shares, _mounted_somewhere(imported)),
-        *_next_steps(name, keys, data_bytes),
-        survival,
+        *_share_lines(shares, _maybe_shared(imported)),
+        *(_told_replaced(replaced) if replaced else _told_twin(inventory, imported)),
+        *(_next_steps(name, keys, data_bytes) if old else ()),
+        told_survival(after, name, services),
     )
     return 0
+
+
+def _proposed_name(project: ComposeProject, inventory: Inventory) -> str:
+    """That of `services import`, unless that is the name of a role, and nothing was imported by it."""
+    name = proposed_name(project.whole, project.folder.name)
+    is_imported = any(service.name == name and not service.app for service in inventory.services)
+    return joined(project.folder.name, "") if name in ROLES and not is_imported else name
+
+
+def _warnings_of(text: str, before: str, source: str) -> tuple[Mistake, ...]:
+    """Those that the app has brought, also in other sections."""
+    known = {replace(warning, line=None) for warning in warnings_of(before, source)}
+    return tuple(warning for warning in warnings_of(text, source) if replace(warning, line=None) not in known)
 
 
 def _refuse_again(inventory: Inventory, name: str, project: ComposeProject, path: Path) -> None:
@@ -112,11 +132,16 @@ def _shares(imported: Imported, given: Mapping[str, str]) -> list[str]:
     """Those that the user names. Else folders of media where people mount shares; many keep an app's own data there too."""
     if "shares" in given:
         return [path for path in given["shares"].split(",") if path]
-    return [path for path in _mounted_somewhere(imported) if MEDIA.search(path) and not OWN_DATA.search(path)]
+    return [path for path in _maybe_shared(imported) if REMOVABLE.match(path) and _has_media(path)]
 
 
-def _mounted_somewhere(imported: Imported) -> list[str]:
-    return [volume.origin for volume in imported.volumes if REMOVABLE.match(volume.origin)]
+def _maybe_shared(imported: Imported) -> list[str]:
+    paths = (volume.origin for volume in imported.volumes if volume.origin.startswith("/"))
+    return [path for path in paths if REMOVABLE.match(path) or _has_media(path)]
+
+
+def _has_media(path: str) -> bool:
+    return bool(MEDIA.search(path) and not OWN_DATA.search(path))
 
 
 def _place(inventory: Inventory, path: Path, arguments: argparse.Namespace) -> dict[str, object]:
@@ -125,52 +150,61 @@ def _place(inventory: Inventory, path: Path, arguments: argparse.Namespace) -> d
         RecipeQuestion("address", "Floating address for it, a new one or one of the inventory", FREE_ADDRESS),
         RecipeQuestion("nodes", "Pis that run it and keep its data", NODES),
     )
-    asked = [word for word in arguments.set if word.partition("=")[0] not in WITHOUT_QUESTION]
-    known = (*(question.name for question in questions), *WITHOUT_QUESTION)
-    if unknown := [key for word in asked if (key := word.partition("=")[0]) not in known]:
-        raise PiclusterError(f"--set {unknown[0]}: an app has {', '.join(known)}")
 
     def answer(question: RecipeQuestion) -> str:
-        own = argparse.Namespace(
-            **vars(arguments) | {"set": [word for word in asked if word.startswith(f"{question.name}=")]}
-        )
+        words = [word for word in arguments.set if word.partition("=")[0] == question.name]
+        own = argparse.Namespace(**vars(arguments) | {"set": words})
         return answered(ServiceRecipe("app", "", "", "", (question,), {}, {}), inventory, place_of(path), own)[question.name]
 
-    address = answer(questions[0])
-    floating = next((one for one in inventory.configuration.addresses if str(one.address) == address), None)
-    if floating is not None and floating.homes and not any(word.startswith("nodes=") for word in asked):
-        return {"address": floating.name, "nodes": list(floating.homes)}
+    given = dict(word.partition("=")[::2] for word in arguments.set)
+    address = given["address"] if inventory.configuration.floating(given.get("address", "")) else answer(questions[0])
+    floating = next(
+        (known for known in inventory.configuration.addresses if address in (known.name, str(known.address))), None
+    )
+    if floating and "nodes" not in given and (floating.homes or {*floating.candidate_names} != {*members(inventory)}):
+        return {"address": floating.name, "nodes": _nodes_of(inventory, floating.name)}
     return {"address": floating.name if floating else address, "nodes": answer(questions[1]).replace(",", " ").split()}
 
 
 def _nodes_of(inventory: Inventory, address: str) -> list[str]:
     floating = inventory.configuration.floating(address)
-    return list(floating.homes or floating.candidate_names[:2]) if floating else []
+    return list(floating.homes or floating.candidate_names[: None if floating.copied else 2]) if floating else []
 
 
-def _without_import(text: str, inventory: Inventory, name: str, imported: Imported) -> tuple[str, dict[str, str] | None]:
-    """Services that were imported from this file make room for the app. Returns the text without their sections, and by
-    folder the places that have their data, as the key `volumes` takes them; None if there are no such services."""
-    there = {service.name: service for service in inventory.services_of(name) if service.container and not service.app}
-    folders = {volume.name: volume.folder for volume in imported.volumes}
-    draft, places, found = TomlEditor(text), {}, False
-    for keys in imported.services:
-        service = there.get(keys.name) or (there.get(name) if len(imported.services) == 1 else None)
-        if service is None or service.container is None:
+def _places_of_data(imported: Imported, replaced: Mapping[str, Service]) -> dict[str, str]:
+    """By folder, where the imported services have it, as the key `volumes` takes that."""
+    folders, places = {volume.name: volume.folder for volume in imported.volumes}, {}
+    for part, keys in zip(imported.names, imported.services, strict=True):
+        if (service := replaced.get(part)) is None or service.container is None:
             continue
-        found = True
-        draft.remove_named(("services", service.name))
         sources = {mount.target: mount.source for mount in service.container.mounts}
         for source, target in (mount.split(":")[:2] for mount in keys.volumes):
-            for volume in service.volumes if source in folders else ():
-                if f"{sources.get(target)}/".startswith(f"{volume.path}/"):
+            for volume in service.volumes if source in folders and target in sources else ():
+                if is_within(sources[target], volume.path):
                     places[folders[source]] = volume.name + sources[target].removeprefix(volume.path)
-    return draft.text, places if found else None
+    return places
+
+
+def _told_replaced(replaced: Mapping[str, Service]) -> Iterator[str]:
+    names = ", ".join(service.name for service in replaced.values())
+    yield f"It replaces {names}, and keeps their volumes and backups. Keys that you added to them are in the old file."
+
+
+def _told_twin(inventory: Inventory, imported: Imported) -> Iterator[str]:
+    """The file may have been imported under another name."""
+    programs = {program_of(keys.image) for keys in imported.services}
+    containers = [(old, old.container.image) for old in inventory.services if old.container and not old.app]
+    twins = [old for old, image in containers if program_of(image) in programs and old.volumes]
+    if twins and programs <= {program_of(image) for _, image in containers}:
+        yield f"It starts without the data of {twins[0].name}. If that was imported from this file, remove the app again,"
+        yield "  and add it with --set name=… and the name of that import."
 
 
 def _with_sites(text: str, source: str, imported: Imported) -> tuple[str, str]:
     """The text with a site for each name that Traefik had, and these sections; none if the inventory refuses them."""
-    sites = "".join(section_text(("sites", one.name), {"service": one.service, "port": one.port}) for one in imported.sites)
+    sites = "".join(
+        section_text(("sites", site.name), {"service": site.service, "port": site.port}) for site in imported.sites
+    )
     with suppress(InventoryError):
         return (with_imported(text, source, sites), sites) if sites else (text, "")
     return text, ""
@@ -204,8 +238,6 @@ def _share_lines(shares: Sequence[str], others: Sequence[str]) -> Iterator[str]:
 
 
 def _next_steps(name: str, keys: Mapping[str, object], data_bytes: int | None) -> Iterator[str]:
-    if "volumes" in keys:
-        yield "It replaces the imported services, and keeps their volumes. Keys that you added to them are in the old file."
     yield "Next:"
     yield "  picluster up     brings it to the Pis, and again after each edit of its Compose file"
     if "size" in keys:

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
 
-from picluster.core.console.dialogue import show_lines, tell
+from picluster.core.console.dialogue import show_lines, show_message
 from picluster.core.model.inventory import Inventory
 from picluster.core.portable.bundled import bundled
 from picluster.core.system.files import create_file, replace_file
@@ -22,7 +22,7 @@ from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import find_inventory
-from picluster.inventory.files import read_document
+from picluster.inventory.files import read_document, read_file, read_inventory
 from picluster.inventory.survival import told_survival
 from picluster.inventory.value_reader import suggestion
 from picluster.monitoring.web.files import shipped
@@ -71,14 +71,15 @@ def add_service(arguments: argparse.Namespace) -> int:
     if arguments.dry_run:
         print(filled.inventory, *(f"── {name}\n{content}" for name, content in filled.files.items()), sep="\n", end="")
         for line in space_lines(inventory, after):
-            tell(line)
+            show_message(line)
         return 0
     private = new_secrets(recipe, filled, answers, secrets)
     files = new_files(path.resolve().parent, filled)
     write(secrets, private, files)
     old = replace_file(path, document.encode(text))
     if arguments.json:
-        shown = {one.name: answers[one.name] for one in recipe.questions if one.kind != PASSWORD and one.name in answers}
+        hidden = {question.name for question in recipe.questions if question.kind == PASSWORD}
+        shown = {name: answer for name, answer in answers.items() if name not in hidden}
         written = {"files": list(map(str, files)), "secrets": list(map(str, private))}
         reserved = {node: sum(reserved_bytes(after, node).values()) for node in members(after)}
         print(json.dumps({"inventory": str(path), **written, "answers": shown, "reserved_bytes": reserved}, indent=2))
@@ -97,7 +98,7 @@ def add_service(arguments: argparse.Namespace) -> int:
 
 def _is_compose(name: str, inventory: Path) -> bool:
     """A recipe keeps its name beside a folder with the same one; `./dns` is the folder."""
-    if name.endswith((".yml", ".yaml")):
+    if name.endswith((".yml", ".yaml")) or ("/" in name and not name.endswith(".toml") and not Path(name).exists()):
         return True
     return Path(name).is_dir() and name not in {**recipes(), **own_recipes(inventory)}
 
@@ -123,10 +124,14 @@ def space_lines(before: Inventory, after: Inventory) -> list[str]:
 @cache
 def recipes() -> Mapping[str, ServiceRecipe]:
     """Those that come with the program, by name."""
-    folder = bundled("service_recipes")
-    files = sorted((file.name, file) for file in folder.iterdir() if file.name.endswith(".toml"))
-    found = (parse_service_recipe(file.read_text(encoding="utf-8"), name) for name, file in files)
-    return {recipe.key: recipe for recipe in found}
+    return {file.stem: read_recipe(file, file.name) for file in sorted(bundled("service_recipes").glob("*.toml"))}
+
+
+def read_recipe(file: Path, source: str) -> ServiceRecipe:
+    def text_of(path: Path) -> str:
+        return read_file(path, "Name a recipe, and put its programs beside it").text.replace("\r\n", "\n")
+
+    return parse_service_recipe(text_of(file), source, lambda name: text_of(file.parent / name))
 
 
 def listed(arguments: argparse.Namespace) -> Mapping[str, ServiceRecipe]:
@@ -141,17 +146,27 @@ def listed(arguments: argparse.Namespace) -> Mapping[str, ServiceRecipe]:
 
 def own_recipes(inventory: Path) -> Mapping[str, ServiceRecipe]:
     files = sorted((inventory.resolve().parent / OWN_RECIPES).glob("*.toml"))
-    return {file.stem: parse_service_recipe(read_document(file).text, str(file)) for file in files}
+    return {file.stem: read_recipe(file, str(file)) for file in files}
 
 
 def recipe_named(name: str, inventory: Path) -> ServiceRecipe:
     """Raises PiclusterError where there is none."""
     if name.endswith(".toml") or "/" in name:
-        return parse_service_recipe(read_document(Path(name)).text, name)
+        return read_recipe(Path(name), name)
     known = {**recipes(), **own_recipes(inventory)}
     if name not in known:
         raise PiclusterError(f"there is no recipe {name!r}. {suggestion(name, list(known))}")
     return known[name]
+
+
+def added_recipes(inventory: Path, name: str | None) -> list[ServiceRecipe]:
+    """Those whose services the inventory has: all, or the named one. Raises PiclusterError if that is none of them."""
+    services = {service.name for service in read_inventory(inventory).services if not service.app}
+    added = {key: recipe for key, recipe in {**recipes(), **own_recipes(inventory)}.items() if key in services}
+    if name is not None and name not in added:
+        mend = suggestion(name, list(added)) if added else "`picluster services add` lists the recipes"
+        raise PiclusterError(f"{inventory} has no service {name} from a recipe. {mend}")
+    return [added[name]] if name else list(added.values())
 
 
 def facts(inventory: Inventory) -> Mapping[str, str]:

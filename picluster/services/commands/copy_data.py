@@ -12,7 +12,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing
 from pathlib import Path
 
-from picluster.core.console.dialogue import confirmed, show_lines, tell
+from picluster.agent.clients.cluster import Cluster
+from picluster.core.console.dialogue import confirmed, show_lines, show_message
 from picluster.core.model.containers import VOLUME_CLIENT, Volume
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.readable_sizes import size
@@ -29,7 +30,7 @@ from picluster.services.commands.in_container import ssh_words
 from picluster.services.commands.services import change_all, finish
 from picluster.services.compose.draft import project_name
 from picluster.services.compose.mounts import DOCKER
-from picluster.services.control import Remote, view_of
+from picluster.services.control import view_of
 from picluster.services.system.old_data import Found, OldMachine
 
 REMOTE = re.compile(r"((?:[\w.][\w.-]*@)?\w[\w.-]+):(.*)")
@@ -53,19 +54,20 @@ def copy_data(arguments: argparse.Namespace) -> int:
     if arguments.dry_run:
         return 0
     if not confirmed(f"Replace these folders of {app.name}? It stops meanwhile, and its present data is kept.", arguments):
-        tell("nothing was done")
+        show_message("nothing was done")
         return 0
     aside = f".replaced-{time.strftime('%Y-%m-%d-%H%M%S')}"
     with alone(path, "services copy"), session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
-        cluster = Remote(there.pool, inventory.nodes)
+        there.ask_for_password(node for node in inventory.nodes if node.name in volume.nodes)
+        cluster = Cluster(there.pool, inventory)
         snapshot = cluster.snapshot()
-        users = [one.name for one in inventory.services if volume in one.volumes and one not in services]
-        running = [name for name in (*(one.name for one in services), *users) if not view_of(snapshot, name).stopped]
+        users = [service.name for service in inventory.services if volume in service.volumes and service not in services]
+        running = [name for name in (*(service.name for service in services), *users) if not view_of(snapshot, name).stopped]
         user = next(service for service in services if volume in service.volumes)
         try:
             if not all(view.stopped and not view.active_on for view in change_all(cluster, "stop", running)):
                 raise PiclusterError(f"{app.name} does not stop, so nothing was copied. See picluster services")
-            holder = next((one.holder for one in cluster.snapshot().addresses if one.name == user.address), None)
+            holder = next((address.holder for address in cluster.snapshot().addresses if address.name == user.address), None)
             nodes = [node for node in inventory.nodes if node.name == holder and holder in volume.nodes]
             if not nodes:
                 raise PiclusterError(f"no node with the volume of {app.name} holds its address. See picluster services")
@@ -120,7 +122,7 @@ def _find(machine: OldMachine, app: App, folder: str) -> dict[DataFolder, Found]
     for data in app.data:
         if data not in found:
             why = f"there is no {data.origin}" if data.origin else "its volume has no name in Docker"
-            tell(f"! {data.path or data.volume} stays as it is, since {why}")
+            show_message(f"! {data.path or data.volume} stays as it is, since {why}")
     if not found:
         raise PiclusterError(
             f"no data of {app.name} is there. Name the folder of its Compose file: --from [USER@HOST:]FOLDER"
@@ -163,7 +165,7 @@ class _Filling:
             self._sent += len(piece)
             if time.monotonic() >= self._told_s + PROGRESS_S:
                 self._told_s = time.monotonic()
-                tell(f"copied {size(self._sent)} of about {size(max(self._sent, self._total))}")
+                show_message(f"copied {size(self._sent)} of about {size(max(self._sent, self._total))}")
 
 
 def _must(shell: Shell, command: str, pieces: Iterable[bytes] | None = None) -> list[str]:

@@ -14,11 +14,12 @@ from __future__ import annotations
 
 import argparse
 import sys
-import time
 from contextlib import nullcontext
 from pathlib import Path, PurePosixPath
 
-from picluster.core.console.dialogue import show_lines, tell
+from picluster.agent.clients.cluster import Cluster
+from picluster.agent.requests import StartService
+from picluster.core.console.dialogue import show_lines, show_message
 from picluster.core.texts.services import told_place
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import add_inventory_option
@@ -26,7 +27,7 @@ from picluster.inventory.value_reader import suggestion
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import session
-from picluster.services.control import Remote, change, view_of
+from picluster.services.control import change, view_of
 from picluster.services.system.editor import edited
 from picluster.services.volume_files import MOST_BYTES, VolumeFile, VolumeFiles, locate
 
@@ -49,27 +50,27 @@ def run(arguments: argparse.Namespace) -> int:
         raise PiclusterError(f"there is no service {name} in {path}. {suggestion(name, list(services))}")
     file, given = locate(services[name], arguments.file), read_source(arguments.source)
     with session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
-        cluster = Remote(there.pool, inventory.nodes)
-        files = VolumeFiles(there.pool, inventory, cluster, time.sleep, arguments.node)
+        cluster = Cluster(there.pool, inventory)
+        files = VolumeFiles(there.pool, inventory, cluster, arguments.node)
         try:
             changed = show(files, file) if arguments.print else edit(files, file, given)
         except BaseException:
             if files.stopped:
-                cluster.ask(None, {"do": "start-service", "service": name})
+                cluster.ask(None, StartService(name))
             raise
         if not changed:
             if files.stopped:
-                cluster.ask(None, {"do": "start-service", "service": name})
+                cluster.ask(None, StartService(name))
             return 0
         show_lines(f"✓ {file.volume.path}/{file.path} is saved on {files.node}")
         if not files.stopped and view_of(cluster.snapshot(), name).stopped:
-            tell(f"{name} is stopped, as before. To start it: picluster services start {name}")
+            show_message(f"{name} is stopped, as before. To start it: picluster services start {name}")
         elif files.stopped or arguments.restart:
             view = change(cluster, "start" if files.stopped else "restart", name)
             show_lines(f"{'✓' if view.runs_on else '✗'} {name} {told_place(view)}")
             return 0 if view.runs_on else 1
         else:
-            tell(f"If {name} reads it only at its start: picluster services restart {name}")
+            show_message(f"If {name} reads it only at its start: picluster services restart {name}")
     return 0
 
 
@@ -103,7 +104,7 @@ def edit(files: VolumeFiles, file: VolumeFile, given: bytes | None) -> bool:
     old = files.read(file)
     with edited(PurePosixPath(file.path).name, old or b"") if given is None else nullcontext(given) as new:
         if new == old or (old is None and given is None and not new):
-            tell("nothing has changed")
+            show_message("nothing has changed")
             return False
         files.replace(file, old, within_limit(new))
     return True

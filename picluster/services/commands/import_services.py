@@ -19,22 +19,19 @@ from picluster.errors import InventoryError, Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document
-from picluster.inventory.survival import told_survival
+from picluster.inventory.survival import program_of, told_survival
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.syntax import parse, plain
 from picluster.provision.secrets import place_of
 from picluster.services.commands.add_service import write
 from picluster.services.commands.service_answers import answered
-from picluster.services.compose.draft import FIRST_CONTAINER, Target, Volume
+from picluster.services.compose.draft import FIRST_CONTAINER, FIXED_ADDRESS, Target, Volume
 from picluster.services.compose.inventory_text import written
 from picluster.services.compose.project import ComposeProject, compose_file
 from picluster.services.compose.stack import Imported, proposed_name
 from picluster.services.containers.container_mounts import option_values
 from picluster.services.recipes.question import FREE_ADDRESS, NODE, RecipeQuestion, members
 from picluster.services.recipes.recipe import Filled, ServiceRecipe, with_service
-
-CONTAINER = re.compile(r"--ip=(10\.88\.\d{1,3}\.\d{1,3})\b")
-"""Fixed addresses of containers that were imported before."""
 
 
 def import_services(arguments: argparse.Namespace) -> int:
@@ -71,7 +68,7 @@ def import_services(arguments: argparse.Namespace) -> int:
         return 0
     show_lines(
         f"{path}  has {', '.join(names)} now, at {answers['address']} (as it was before: {old.name})",
-        *["  They replace the sections of the last import, with your changes in these"] * bool(replaced),
+        *(["  They replace the sections of the last import, with your changes in these"] if replaced else []),
         *(f"{file}  of the compose file" for file in files),
         *(f"{file}  {secret_names(text)}" for file, text in private.items()),
         *notes_of(imported),
@@ -97,14 +94,20 @@ def _answers(project: ComposeProject, inventory: Inventory, path: Path, argument
 
 
 def _imported_before(project: ComposeProject, inventory: Inventory, path: Path, name: str) -> list[Service]:
-    """The containers at the address with this name that have names from the file, if one also has its program."""
-    images = {keys.name: _program(keys.image) for keys in project.converted(Target(name, ""), path).services}
-    there = [one for one in inventory.services_of(name) if one.container and one.name in images and not one.app]
-    return there if any(one.container and images[one.name] == _program(one.container.image) for one in there) else []
+    """Those at the address with this name."""
+    found = imported_before(inventory, project.converted(Target(name, ""), path))
+    return [service for service in found.values() if service.address == name]
 
 
-def _program(image: str) -> str:
-    return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
+def imported_before(inventory: Inventory, imported: Imported) -> dict[str, Service]:
+    """By their names in the file, the containers that have the names of this import, if one also has its program."""
+    found, is_same = {}, False
+    for part, keys in zip(imported.names, imported.services, strict=True):
+        for service in inventory.services:
+            if service.name == keys.name and service.container and not service.app:
+                found[part] = service
+                is_same |= program_of(service.container.image) == program_of(keys.image)
+    return found if is_same else {}
 
 
 def _target(answers: Mapping[str, str], node: str, address: str, others: Sequence[Service], text: str) -> Target:
@@ -121,7 +124,7 @@ def _target(answers: Mapping[str, str], node: str, address: str, others: Sequenc
         node,
         services={service.name for service in others},
         volumes={volume.name for volume in folders},
-        first_container=max(map(IPv4Address, CONTAINER.findall(text)), default=FIRST_CONTAINER - 1) + 1,
+        first_container=max(map(IPv4Address, FIXED_ADDRESS.findall(text)), default=FIRST_CONTAINER - 1) + 1,
         folders=folders,
         own_ports=":" not in answers["address"],
         neighbours=neighbours,
@@ -165,7 +168,7 @@ def followed(inventory: Inventory, answers: Mapping[str, str], source: str) -> t
     for floating in inventory.configuration.addresses:
         if str(floating.address) == answers["address"]:
             there = (service for service in inventory.services if service.address == floating.name)
-            nodes = {node for one in there for volume in one.volumes for node in volume.nodes}
+            nodes = {node for service in there for volume in service.volumes for node in volume.nodes}
             if "node" in answers and nodes and answers["node"] not in nodes:
                 wrong = f"the services of {floating.name} have their data on {', '.join(sorted(nodes))}"
                 raise PiclusterError(
@@ -183,7 +186,7 @@ def with_imported(text: str, source: str, services: str) -> str:
         return with_service(text, source, Filled(services, {}, ""))
     except InventoryError as error:
         lines = text.count("\n") + 1
-        mistakes = (replace(one, line=None) if (one.line or 0) > lines else one for one in error.mistakes)
+        mistakes = (replace(found, line=None) if (found.line or 0) > lines else found for found in error.mistakes)
         raise InventoryError(list(mistakes)) from None
 
 

@@ -6,6 +6,7 @@ import argparse
 import shlex
 import sys
 
+from picluster.agent.clients.cluster import Cluster
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.portable.processes import become
 from picluster.errors import PiclusterError
@@ -16,7 +17,7 @@ from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.secrets import Secrets, open_secrets
 from picluster.provision.ssh.openssh import open_ssh_command
 from picluster.services.commands.services import known
-from picluster.services.control import Remote, view_of
+from picluster.services.control import view_of
 
 AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec "$@"; fi; exec sudo "$@"'
 
@@ -25,19 +26,26 @@ def run_in_container(arguments: argparse.Namespace) -> int:
     path, inventory = opened(arguments)
     name = arguments.service
     parts = known(inventory, name, path)
-    service = next((one for one in parts if len(parts) == 1 or one.name == name), None)
+    service = next((part for part in parts if len(parts) == 1 or part.name == name), None)
     if service is None:
-        choices = ", ".join(f"{name}/{one.name.removeprefix(f'{name}-')}" for one in parts)
+        choices = ", ".join(f"{name}/{part.name.removeprefix(f'{name}-')}" for part in parts)
         raise PiclusterError(f"{name} has several containers. Name one of {choices}")
     if service.container is None:
         raise PiclusterError(f"{name} is not a container. Log in to its node: picluster ssh NODE")
     with session(path, inventory, Quiet(inventory.nodes)) as there:
-        places = view_of(Remote(there.pool, inventory.nodes).snapshot(), service.name).active_on
+        places = view_of(Cluster(there.pool, inventory).snapshot(), service.name).active_on
     node = next((node for node in inventory.nodes if node.name in places), None)
     if node is None:
         raise PiclusterError(f"{service.name} runs nowhere; see the reason with picluster services")
     at_terminal = sys.stdin.isatty() and sys.stdout.isatty()
-    command = ["podman", "exec", "--interactive", *["--tty"] * at_terminal, service.name, *(arguments.command or ["sh"])]
+    command = [
+        "podman",
+        "exec",
+        "--interactive",
+        *(["--tty"] if at_terminal else []),
+        service.name,
+        *(arguments.command or ["sh"]),
+    ]
     program, *options = ssh_words(inventory, open_secrets(path), node)
     terminal = ["-t", "-o", "LogLevel=ERROR"] if at_terminal else []
     become([program, *terminal, *options, shlex.join(["sh", "-c", AS_ROOT, "-", *command])])

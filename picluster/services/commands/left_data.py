@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Any
 
-from picluster.core.console.dialogue import confirmed, show_lines, tell
+from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.readable_sizes import size
+from picluster.core.model.serialization import rebuilt
 from picluster.core.units import MEGABYTE
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory import load
@@ -20,7 +22,7 @@ from picluster.provision.nodes.node_client import WORDLESS, refuse
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Answer, Shell
 
-ANSWER_S = 180.0
+ANSWER_S = 600.0
 
 Holdings = Mapping[str, Answer]
 """By node, the answer of `picluster.provision.remote.edits.holdings`."""
@@ -30,21 +32,29 @@ def delete_data(arguments: argparse.Namespace) -> int:
     """Without a name, only the list."""
     path, inventory = opened(arguments)
     name = arguments.service
-    if any(name in (one.name, one.app) for one in inventory.services) or name in _volumes(inventory):
+    if any(name in (service.name, service.app) for service in inventory.services) or name in _volumes(inventory):
         raise PiclusterError(f"{path} still has {name}. First run picluster services remove {name}, and picluster up")
     with alone(path, "services remove"), session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
-        holdings = _holdings(there.pool, inventory)
-        left = left_volumes(inventory, holdings)
+        left = left_volumes(inventory, _holdings(there.pool, inventory, []))
+        holdings = _holdings(there.pool, inventory, [volume.path for volume in left.values() if not volume.is_copied])
+        if name is not None:
+            _refuse_unless_left(name, holdings, left)
+        chosen = [volume for volume in left.values() if name in (None, volume.name)]
+        on_disks = {volume: _on_disks(there.pool, inventory, volume, must=name is not None) for volume in chosen}
+        for volume in chosen:
+            show_lines(f"{volume.name}  {', '.join((*places(volume, holdings), *on_disks[volume])) or 'no data'}")
         if name is None:
-            show_lines(*(_told(volume, sizes) for volume, sizes in left.items()) if left else ["no data is left over"])
+            show_lines("To delete one: picluster services remove NAME --delete-data" if left else "no data is left over")
             return 0
-        _refuse_unless_left(name, holdings, left)
-        show_lines(_told(name, left[name]))
+        [volume] = chosen
+        folder = own_folder(volume, inventory)
+        if not folder and not volume.is_copied and any(places(volume, holdings)):
+            raise PiclusterError(f"{volume.path} may have other files too, so delete it yourself. Then run this again")
         if arguments.dry_run or not confirmed(f"Delete the data of {name} for good? Its backups stay.", arguments):
-            tell("nothing was done")
+            show_message("nothing was done")
             return 0
-        request = {"do": "delete_volume", "who": who(), "name": name}
         for node in inventory.nodes:  # one voter at a time, since its replicator restarts
+            request = {**_request(volume, node), "folder": folder if node.name in volume.nodes else ""}
             outcome = there.pool.each([node], partial(_ask, request), ANSWER_S, quietly=True)[node.name]
             if not outcome.ok:
                 raise PiclusterError(f"{node.name}: {outcome.failure}\nThe deletion is not complete. Run this again")
@@ -52,33 +62,75 @@ def delete_data(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def left_volumes(inventory: Inventory, holdings: Holdings) -> dict[str, dict[str, int]]:
-    """By volume and node, the MB that it has on the card. After an interrupted deletion, only records may be left."""
-    left: dict[str, dict[str, int]] = {}
+def left_volumes(inventory: Inventory, holdings: Holdings) -> dict[str, Volume]:
+    """After an interrupted deletion, or a removal by an earlier release, only files or records tell of a volume."""
+    left: dict[str, Volume] = {}
+    for has in holdings.values():
+        recorded = (name for name, record in has["records"].items() if isinstance(record, list))
+        for name in (*recorded, *(file.partition(".")[0] for file in has["files"])):
+            left.setdefault(name, Volume(name, f"/srv/{name}", (), copy_s=1))
+        left |= {name: rebuilt(Volume, words) for name, words in has["left"].items()}
+    return {name: volume for name, volume in sorted(left.items()) if name not in _volumes(inventory)}
+
+
+def places(volume: Volume, holdings: Holdings) -> Iterator[str]:
+    """Its sizes on the cards."""
     for node, has in holdings.items():
-        for name in (*has["left"], *(name for name, record in has["records"].items() if isinstance(record, list))):
-            left.setdefault(name, {})
         for file, size_mb in has["files"].items():
-            left.setdefault(file.partition(".")[0], {})[node] = size_mb
-    return {name: sizes for name, sizes in sorted(left.items()) if name not in _volumes(inventory)}
+            if file.partition(".")[0] == volume.name:
+                yield f"{size(size_mb * MEGABYTE)} on {node}"
+        if not volume.is_copied and node in volume.nodes and volume.path in has["filled"]:
+            yield f"{size(has['filled'][volume.path])} in {volume.path} on {node}"
 
 
-def _refuse_unless_left(name: str, holdings: Holdings, left: Mapping[str, object]) -> None:
+def own_folder(volume: Volume, inventory: Inventory) -> str:
+    """Its path, if picluster chose that and nothing else uses it. For a copied volume, its first data may be there."""
+    paths = [other.path for service in inventory.services for other in service.volumes]
+    paths += [mount.source for service in inventory.services if service.container for mount in service.container.mounts]
+    is_own = volume.path == f"/srv/{volume.name}" and not any(is_within(path, volume.path) for path in paths)
+    return volume.path if is_own else ""
+
+
+def _on_disks(pool: NodePool, inventory: Inventory, volume: Volume, *, must: bool) -> list[str]:
+    """Its sizes there. With `must`, raises PiclusterError if a disk is missing: its copy would bring the volume back."""
+    found = []
+    for node in (node for node in inventory.nodes if volume.disk_on(node.name)):
+        request = {**_request(volume, node), "only_measure": True}
+        outcome = pool.each([node], partial(_ask, request), ANSWER_S, quietly=True)[node.name]
+        if outcome.value:
+            found.append(f"{size(outcome.value['bytes'])} on the disk {volume.disk_on(node.name)} of {node.name}")
+        elif must:
+            raise PiclusterError(f"nothing was deleted, since all copies have to go. {node.name}: {outcome.failure}")
+        else:
+            found.append(f"unknown on {node.name} ({outcome.failure})")
+    return found
+
+
+def _request(volume: Volume, node: Node) -> dict[str, object]:
+    return {"do": "delete_volume", "who": who(), "name": volume.name, "disk": volume.disk_on(node.name)}
+
+
+def _refuse_unless_left(name: str, holdings: Holdings, left: Mapping[str, Volume]) -> None:
     for node, has in holdings.items():
         if has["inventory"] and name in _volumes(load(has["inventory"], "cluster.toml")):
             raise PiclusterError(f"{node} still uses {name}. Run picluster up first")
-        was = has["left"].get(name, {"copy_s": 1})
-        if f"{name}.drbd" in has["files"] or was.get("disks") or not was["copy_s"]:
-            wrong = f"only volumes with snapshot copies on the cards can be deleted this way, and {name} is of another kind"
-            raise PiclusterError(f"{wrong}. Delete its files with picluster ssh")
+        if (
+            name in left
+            and not left[name].is_copied
+            and left[name].path in has["mounts"]
+            and left[name].path in has["filled"]
+        ):
+            raise PiclusterError(
+                f"{node} mounts a disk at {left[name].path}, so delete its files yourself. Then run this again"
+            )
     if name not in left:
         raise PiclusterError(f"no node has data of a volume {name}. Left over: {', '.join(left) or 'nothing'}")
 
 
-def _holdings(pool: NodePool, inventory: Inventory) -> Holdings:
+def _holdings(pool: NodePool, inventory: Inventory, paths: list[str]) -> Holdings:
     """Raises PiclusterError unless all nodes answer: one that kept its copy would bring it back."""
-    outcomes = pool.each(inventory.nodes, partial(_ask, {"do": "holdings"}), ANSWER_S, quietly=True)
-    if silent := [f"{node}: {one.failure or WORDLESS}" for node, one in outcomes.items() if not one.value]:
+    outcomes = pool.each(inventory.nodes, partial(_ask, {"do": "holdings", "paths": paths}), ANSWER_S, quietly=True)
+    if silent := [f"{node}: {outcome.failure or WORDLESS}" for node, outcome in outcomes.items() if not outcome.value]:
         raise ProvisionError(f"all nodes have to answer, so nothing was done. {'; '.join(silent)}")
     return {node: outcome.value for node, outcome in outcomes.items() if outcome.value}
 
@@ -92,7 +144,3 @@ def _ask(request: Mapping[str, Any], _node: Node, shell: Shell) -> Answer:
 
 def _volumes(inventory: Inventory) -> set[str]:
     return {volume.name for service in inventory.services for volume in service.volumes}
-
-
-def _told(name: str, sizes: Mapping[str, int]) -> str:
-    return f"{name}  {', '.join(f'{size(mb * MEGABYTE)} on {node}' for node, mb in sizes.items()) or 'no file on a card'}"

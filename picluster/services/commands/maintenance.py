@@ -14,13 +14,13 @@ import argparse
 import json
 from collections.abc import Iterator, Sequence
 
-from picluster.agent.commands.agent_commands import add_run_dir, asks_here
+from picluster.agent.clients.agents import Agents
+from picluster.agent.clients.cluster import Cluster
+from picluster.agent.commands.agent_commands import add_run_dir, asks_here, own_agent
 from picluster.core.console.dialogue import show_lines
 from picluster.core.model.snapshot import NodeView
 from picluster.inventory.commands.inventory_option import add_inventory_option
 from picluster.provision.commands.console import watcher_for
-from picluster.services.commands.services import Here
-from picluster.services.control import Cluster, Remote
 from picluster.services.maintenance_switch import maintain
 
 
@@ -35,20 +35,22 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     """Use the agent of this machine, or one over SSH."""
     if asks_here(arguments):
-        return _switch(Here(arguments), arguments)
+        return _switch(own_agent(arguments), arguments)
     from picluster.provision.commands.chosen_nodes import opened  # noqa: PLC0415  SSH is loaded only if needed
     from picluster.provision.commands.ssh_session import session  # noqa: PLC0415  SSH is loaded only if needed
 
     path, inventory = opened(arguments)
     with session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
-        return _switch(Remote(there.pool, inventory.nodes), arguments)
+        return _switch(Cluster(there.pool, inventory), arguments)
 
 
-def _switch(cluster: Cluster, arguments: argparse.Namespace) -> int:
+def _switch(agents: Agents, arguments: argparse.Namespace) -> int:
     on = arguments.switch == "on"
-    nodes = maintain(cluster, on=on, nodes=arguments.nodes)
+    nodes = maintain(agents, on=on, nodes=arguments.nodes)
     if arguments.json:
-        print(json.dumps([{"node": one.name, "heard": _heard(one), "maintenance_s": one.maintenance_s} for one in nodes]))
+        print(
+            json.dumps([{"node": node.name, "heard": _heard(node), "maintenance_s": node.maintenance_s} for node in nodes])
+        )
     else:
         show_lines(*_lines(nodes, on=on))
     return 0 if all((node.maintenance_s is not None) is on for node in nodes if _heard(node)) else 1
@@ -57,13 +59,13 @@ def _switch(cluster: Cluster, arguments: argparse.Namespace) -> int:
 def _lines(nodes: Sequence[NodeView], *, on: bool) -> Iterator[str]:
     width = max(len(node.name) for node in nodes)
     for node in nodes:
-        obeys = (node.maintenance_s is not None) is on
+        is_as_asked = (node.maintenance_s is not None) is on
         told = "in maintenance" if node.maintenance_s is not None else "no maintenance"
         if not _heard(node):
             told = f"{node.state.value}; it gets the change when it is back"
-        elif not obeys:
+        elif not is_as_asked:
             told = f"does not report the change yet; see picluster logs {node.name}"
-        yield f"{'✓' if obeys and _heard(node) else '!'} {node.name:<{width}}  {told}"
+        yield f"{'✓' if is_as_asked and _heard(node) else '!'} {node.name:<{width}}  {told}"
     if on:
         yield "Services there are neither started, stopped nor moved until: picluster maintenance off"
 

@@ -5,10 +5,9 @@ from __future__ import annotations
 import argparse
 import json
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from typing import Any
 
-from picluster.core.console.dialogue import confirmed, show_lines, tell
+from picluster.core.console.dialogue import confirmed, show_lines, show_message
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import replace_file
@@ -21,6 +20,9 @@ from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.toml.syntax import parse, plain
 from picluster.inventory.value_reader import spelled_out, suggestion
+from picluster.services.commands.add_service import recipes
+from picluster.services.compose.apps import address_keys
+from picluster.services.compose.inventory_text import section_text
 from picluster.volumes.install.volume_space import COPIES
 
 
@@ -30,30 +32,37 @@ def remove_service(arguments: argparse.Namespace) -> int:
     content = parse(plain(document.text), str(path))
     before = _readable(document.text, str(path), is_app=name in _sections(content, "apps"))
     paths = _own_sections(content, name, before, str(path))
+    recipe = recipes().get(name) if name in _sections(content, "services") else None
+    companions = [other for other in (recipe.companions if recipe else ()) if other in _sections(content, "services")]
+    paths += [("services", other) for other in companions]
     draft = TomlEditor(document.text)
     for section in paths:
         draft.remove_named(section)
     stopping = [service.name for service in services_named(before, name)] if before else [name]
+    stopping += companions
     for service in stopping:
         draft.remove_item(("backup", "without"), service)
+    if name in _sections(content, "apps") and before and (address := _shared_address(before, name, content["apps"][name])):
+        draft.text += f"\n{address}"
     after = _checked(draft.text, str(path), name)
     kept = {volume.name for service in after.services for volume in service.volumes}
     volumes = (volume for service in (before.services if before else ()) for volume in service.volumes)
     left = [volume for volume in dict.fromkeys(volumes) if volume.name not in kept]
+    backups = ", and their backups end" if after.backup and left else ""
     if not arguments.json:
         show_lines(
             f"{path} loses {', '.join(f'[{spelled_out(section)}]' for section in paths)}",
-            f"The next picluster up stops {', '.join(stopping)}{', and their backups end' * bool(after.backup and left)}.",
+            f"The next picluster up stops {', '.join(stopping)}{backups}.",
             *(map(_told_data, left) if before else [f"Its data stays on its nodes, in {COPIES}."]),
         )
     if not arguments.dry_run:
         if not confirmed("Remove it?", arguments):
-            tell("nothing was done")
+            show_message("nothing was done")
             return 0
         old = replace_file(path, document.encode(draft.text))
         if not arguments.json:
             show_lines(f"✓ {name} is out of the inventory (as it was before: {old.name})", "Next:", "  picluster up")
-            for volume in (volume for volume in left if volume.copy_s and not volume.disks):
+            for volume in left:
                 show_lines(
                     f"  picluster services remove {volume.name} --delete-data     then deletes its data, if you want that"
                 )
@@ -65,9 +74,18 @@ def remove_service(arguments: argparse.Namespace) -> int:
 
 def _readable(text: str, source: str, *, is_app: bool) -> Inventory | None:
     """An app can also be removed after its Compose file."""
-    with suppress(*[InventoryError] * is_app):
+    try:
         return load(text, source)
-    return None
+    except InventoryError:
+        if is_app:
+            return None
+        raise
+
+
+def _shared_address(inventory: Inventory, app: str, keys: Mapping[str, Any]) -> str:
+    """The section for the app's own address, if others follow it. They go on as they are."""
+    is_followed = any(service.app != app for service in inventory.services_of(app))
+    return section_text(("addresses", app), address_keys(keys)) if is_followed and address_keys(keys) else ""
 
 
 def _checked(text: str, source: str, name: str) -> Inventory:

@@ -9,12 +9,16 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from picluster.core.console.dialogue import confirmed, show_lines, tell
+from picluster.agent.clients.agents import holder_of
+from picluster.agent.clients.cluster import Cluster
+from picluster.agent.requests import Move
+from picluster.core.console.dialogue import confirmed, show_lines, show_message
 from picluster.core.model.inventory import Inventory
-from picluster.core.model.services import Run
+from picluster.core.model.services import Run, ServiceState
 from picluster.core.texts.amounts import duration
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import services_named
+from picluster.inventory.groups import Group, group_of
 from picluster.inventory.value_reader import suggestion
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
@@ -23,7 +27,6 @@ from picluster.provision.facts import Question
 from picluster.provision.node_context import services_of
 from picluster.provision.nodes.node_client import ask_facts
 from picluster.services.commands.container_images import container_images
-from picluster.services.updates.changes import Group, groups_of
 from picluster.services.updates.rollout import Ending, Rollout
 
 __all__ = ["left_out", "new_update_id", "rollback"]
@@ -44,33 +47,38 @@ def rollback(arguments: argparse.Namespace) -> int:
     parts = [service.name for service in services_named(inventory, arguments.service)]
     if not parts:
         raise PiclusterError(f"there is no service {arguments.service} in {path}. {suggestion(arguments.service, names)}")
-    whole, smaller = (
-        group
-        for by_volumes_only in (False, True)
-        for group in groups_of(inventory.services, by_volumes_only=by_volumes_only)
-        if parts[0] in (service.name for service in group.services)
-    )
+    whole = group_of(inventory.services, parts[0])
     with alone(path, "rollback"), session(path, inventory, watcher_for(inventory.nodes, quiet=arguments.json)) as there:
-        rollout = Rollout(there.pool, inventory, who(), time.sleep)
-        group, known = _last_update(rollout, inventory, (whole, smaller), arguments.service, parts)
-        node = _with_data(rollout, group, known, keeps_data=arguments.keep_data)
-        units = known[node].get("units", [service.unit for service in smaller.services])
+        rollout = Rollout(there.pool, inventory, who(), time.sleep, lambda question: confirmed(question, arguments))
+        places, known, others = _last_update(rollout, inventory, whole, arguments.service, parts)
+        node = _with_data(whole, places, known, keeps_data=arguments.keep_data)
+        last = known[next((name for name in places if name in known), node)]
+        units = last.get("units", [service.unit for service in whole.services if service.name in last["changed"]])
+        group = Group(last.get("name", whole.name), tuple(service for service in whole.services if service.unit in units))
         left = [] if arguments.keep_data else left_out(whole, units, known[node].get("unsaved", ()))
+        left += [f"{' and '.join(others)} is left as it is, and needs picluster up afterwards"] if others else []
+        with_data = last["uses_data"] and not arguments.keep_data
+        moves = with_data and node not in places
         there.watcher.leave()
         if not arguments.json:
-            show_lines(*_plan(known[node], group, keeps_data=arguments.keep_data), *left)
+            move = [f"it moves to {node} first, which has the earlier data"] if moves else []
+            show_lines(*_plan(last, group, keeps_data=arguments.keep_data), *move, *left)
         if arguments.dry_run:
-            print(json.dumps(known[node], indent=2)) if arguments.json else None
+            print(json.dumps({**last, "has_data": known[node]["has_data"]}, indent=2)) if arguments.json else None
             return 0
         if not confirmed("Roll it back?", arguments):
-            tell("nothing was done")
+            show_message("nothing was done")
             return 0
-        ending = Ending(tuple(known[node]["changed"]), new_update_id())
-        words = ("stage-rollback", group.name, ending.id, *["data"] * (not arguments.keep_data))
-        rollout.on(list(known), lambda one, shell: rollout.call(one, shell, *words))
-        rollout.decide(group, list(known), ending, rehearses=False, follows=known[node]["uses_data"])
+        if moves:
+            _move(rollout.cluster, str(group.services[0].address), places[0], node)
+        ending = Ending(tuple(last["changed"]), new_update_id())
+        number = max(int(time.time()), *(answer.get("number", 0) + 1 for answer in known.values()))
+        words = ("stage-rollback", group.name, ending.id, *([] if arguments.keep_data else ["data"]), str(number))
+        rollout.on(list(known), lambda staged, shell: rollout.call(staged, shell, *words))
+        rollout.decide(group, list(known), ending, rehearses=False, follows=with_data)
         if not ending.failure:
             ending.notes += [*left, _keep_images(rollout, path, group, node, known[node])]
+            ending.notes += ["backups name the newer version until you run picluster up"] if inventory.backup else []
         there.watcher.leave()
     told = ending.failure or f"{' and '.join(ending.names)} has its earlier version again"
     if arguments.json:
@@ -83,56 +91,65 @@ def rollback(arguments: argparse.Namespace) -> int:
 
 def left_out(group: Group, units: Collection[str], unsaved: Sequence[str]) -> list[str]:
     """A line about data that does not go back, if the update has saved that of these units, without the paths `unsaved`."""
-    others = (one for one in (*group.services, *group.outside) if one.unit not in units and (one.volumes or one.container))
+    others = (
+        other
+        for other in (*group.services, *group.outside)
+        if other.unit not in units and (other.volumes or other.container)
+    )
     names = " and ".join((*unsaved, *(service.name for service in others)))
     line = f"the data of {names} is not put back, and the earlier version may not be able to read it. See picluster restore"
-    return [line] * bool(names)
+    return [line] if names else []
 
 
 def _last_update(
-    rollout: Rollout, inventory: Inventory, groups: Sequence[Group], name: str, parts: Sequence[str]
-) -> tuple[Group, dict[str, Previous]]:
-    """The first of these groups for which the nodes have recorded an update of the service, and their answers."""
-    for group in dict.fromkeys(groups):
-        if known := _previous(rollout, inventory, group, name, parts):
-            return group, known
-    raise PiclusterError(f"the nodes have no earlier version of {name}. {BY_HAND}")
-
-
-def _previous(rollout: Rollout, inventory: Inventory, group: Group, name: str, parts: Sequence[str]) -> dict[str, Previous]:
-    """By node; empty if none has one. Raises PiclusterError unless all that could run the service agree on the version."""
+    rollout: Rollout, inventory: Inventory, group: Group, name: str, parts: Sequence[str]
+) -> tuple[Sequence[str], dict[str, Previous], list[str]]:
+    """Where the service runs, the answers of the nodes that have its last update, and the other nodes that could run it."""
     nodes = [
         node.name
         for node in inventory.nodes
-        if all(one in services_of(inventory, node) and not one.data_elsewhere(node.name) for one in group.services)
+        if all(member in services_of(inventory, node) and not member.data_elsewhere(node.name) for member in group.services)
     ]
-    seen = rollout.snapshot(nodes)
-    reports = [one for view in seen.services if view.name in parts for one in view.nodes] if seen else []
-    lacking = {one.node for one in reports if one.note.startswith(("no /dev/", "needs "))}
-    answers = rollout.on(nodes, lambda node, shell: rollout.call(node, shell, "previous", group.name))
-    known = {node: answer or {} for node, answer in answers.items() if answer or node not in lacking}
-    if not any(part in answer.get("changed", ()) for answer in known.values() for part in parts):
-        return {}
-    if len({answer.get("id") for answer in known.values()}) > 1:
-        raise PiclusterError(f"the nodes of {name} did not all get its last update at the same time. {BY_HAND}")
-    return known
+    reached = [node for node in rollout.cluster.statuses() if node in nodes] or nodes
+    seen, members = rollout.snapshot(reached), [service.name for service in group.services]
+    views = [view for view in (seen.services if seen else ()) if view.name in members]
+    places = list(dict.fromkeys(node for view in views for node in view.active_on))
+    if seen and not places and not any(view.stopped for view in views) and group.run is Run.ONCE:  # it has failed
+        places = [holder] if (holder := holder_of(seen, group.services[0].address)) else []
+    answers = rollout.on(reached, lambda node, shell: rollout.call(node, shell, "previous", group.name, *parts))
+    found = {node: answer for node, answer in answers.items() if answer and {*answer["changed"]} & {*parts}}
+    if not found or (places and found.keys().isdisjoint(places)):
+        raise PiclusterError(f"the nodes have no earlier version of {name}. {BY_HAND}")
+    updates = {node: answer.get("versions") or answer["id"] for node, answer in found.items()}
+    wanted = updates[max(found, key=lambda node: (node in places, found[node]["id"]))]
+    known = {node: found[node] for node in found if updates[node] == wanted}
+    unable = {report.node for view in views for report in view.nodes if report.state is ServiceState.MISSING}
+    others = [node for node in nodes if node not in known]
+    if unaware := rollout.unaware([node for node in others if node not in unable], reached):
+        raise PiclusterError(f"{' and '.join(unaware)} might go on with the present version of {name}. {BY_HAND}")
+    return places, known, others
 
 
-def _with_data(rollout: Rollout, group: Group, known: Mapping[str, Previous], *, keeps_data: bool) -> str:
-    """The node that made the update. Raises PiclusterError if the earlier data is needed, and cannot be used."""
-    node = max(known, key=lambda name: known[name]["tried_s"])
+def _with_data(group: Group, places: Sequence[str], known: Mapping[str, Previous], *, keeps_data: bool) -> str:
+    """The node for the rollback. Raises PiclusterError if the earlier data is needed, and cannot be used."""
+    node = max(known, key=lambda name: (known[name]["has_data"], name in places))
+    other_way = f"add --keep-data to go back with the present data, or see picluster restore {group.name}"
     if keeps_data or not known[node]["uses_data"]:
         return node
-    other_way = f"add --keep-data to go back with the present data, or see picluster restore {group.name}"
-    if not known[node]["tried_s"] or not known[node]["has_data"]:
-        raise PiclusterError(f"the data of {group.name} from before its update is not kept any more; {other_way}")
-    seen = rollout.snapshot([node])
-    places = [name for view in seen.services if view.name == group.name for name in view.active_on] if seen else []
-    if node not in places:
-        move = f"move {group.services[0].address} --to {node}" if places and group.run is Run.ONCE else ""
-        first = f"picluster {move or f'services start {group.name}'}"
-        raise PiclusterError(f"the earlier data is on {node}, where {group.name} does not run. Run {first}; or {other_way}")
+    if not known[node]["has_data"]:
+        raise PiclusterError(f"no node that answers has the data of {group.name} from before its update; {other_way}")
+    if not places or (node not in places and group.run is not Run.ONCE):
+        raise PiclusterError(f"{group.name} does not run. Run picluster services start {group.name}; or {other_way}")
     return node
+
+
+def _move(cluster: Cluster, address: str, holder: str, node: str) -> None:
+    cluster.ask(holder, Move(address, node))
+    cluster.until_released(holder, [address], cluster.reporter(holder))
+    if not cluster.until_held(address, node):
+        raise PiclusterError(
+            f"the address {address} does not come to {node}, which has the earlier data. See picluster status"
+        )
 
 
 def _plan(previous: Previous, group: Group, *, keeps_data: bool) -> Iterator[str]:
@@ -142,20 +159,22 @@ def _plan(previous: Previous, group: Group, *, keeps_data: bool) -> Iterator[str
         yield "it keeps its present data, which the earlier version may not be able to read"
     elif previous["uses_data"]:
         count = previous["written"]
-        others = [
-            one.name
-            for one in group.services
-            if one.unit in previous.get("units", ()) and one.name not in previous["changed"]
-        ]
-        yield f"its data goes back too. All changes since then are set aside for a week, in {count} file{'s' * (count != 1)}"
+        others = [other.name for other in group.services if other.name not in previous["changed"]]
+        amount = "1 file" if count == 1 else f"{count} files"
+        yield f"its data goes back too. All changes since then are set aside for a week, in {amount}"
         yield from (f"    {name}" for name in previous["newest"])
-        yield from [f"    and {count - len(previous['newest'])} more"] * (count > len(previous["newest"]))
-        yield from [f"this includes the data of {' and '.join(others)}"] * bool(others)
+        if more := count - len(previous["newest"]):
+            yield f"    and {more} more"
+        if others:
+            yield f"this includes the data of {' and '.join(others)}"
 
 
 def _keep_images(rollout: Rollout, path: Path, group: Group, node: str, previous: Previous) -> str:
     """Note the earlier images beside the inventory; returns what the next `up` would do."""
-    images, facts = container_images(path, tell), rollout.on([node], lambda _, shell: ask_facts(shell, Question()))[node]
+    images, facts = (
+        container_images(path, show_message),
+        rollout.on([node], lambda _, shell: ask_facts(shell, Question()))[node],
+    )
     references = {service.name: service.container.image for service in group.services if service.container}
     kept = [
         facts and images.return_to(references.get(name, ""), number, facts) for name, number in previous["images"].items()

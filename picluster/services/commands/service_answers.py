@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Address
 from pathlib import Path
 
-from picluster.core.console.dialogue import tell, typed
+from picluster.core.console.dialogue import show_message, typed
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.local_network import high_addresses
 from picluster.core.portable.console import has_keyboard
@@ -18,6 +18,7 @@ from picluster.core.secret_files import password_in
 from picluster.core.system.time_zones import time_zone
 from picluster.discovery.system.local_network import occupied, uplink
 from picluster.errors import PiclusterError
+from picluster.services.dhcp import proposed_range
 from picluster.services.install.service_files import OWN_SECRETS
 from picluster.services.recipes.question import (
     ADAPTER,
@@ -25,6 +26,7 @@ from picluster.services.recipes.question import (
     NODE,
     NODES,
     PASSWORD,
+    RANGE,
     ZONE,
     RecipeQuestion,
     known_answer,
@@ -34,7 +36,7 @@ from picluster.services.recipes.question import (
 )
 from picluster.services.recipes.recipe import ServiceRecipe
 
-__all__ = ["answered"]
+__all__ = ["answered", "new_password"]
 
 ASK_S = 0.6
 MOST_LOOKED_AT = 12
@@ -97,7 +99,7 @@ def proposed(question: RecipeQuestion, inventory: Inventory) -> str:
         return roomiest(inventory, 1 if question.kind == NODE else COPIES)
     if question.kind == ZONE:
         return time_zone() or "UTC"
-    return question.proposal
+    return proposed_range(inventory) if question.kind == RANGE else question.proposal
 
 
 def asked(question: RecipeQuestion, proposal: str, nodes: Sequence[str]) -> str:
@@ -108,16 +110,19 @@ def asked(question: RecipeQuestion, proposal: str, nodes: Sequence[str]) -> str:
         problem = question.problem(answer, nodes)
         if not problem:
             return answer
-        tell(f"  {problem}")
+        show_message(f"  {problem}")
     raise PiclusterError(f"{question.words}: {problem}")
 
 
 def password(question: RecipeQuestion, path: Path, *, terminal: bool) -> str:
-    """As the file has it already; typed without echo; or made up, unless it has to be that of another program."""
+    """As the file has it already, or a new one."""
+    return _kept(path) if path.exists() and path.name not in OWN_SECRETS else new_password(question, path, terminal=terminal)
+
+
+def new_password(question: RecipeQuestion, path: Path, *, terminal: bool) -> str:
+    """Typed without echo; or made up, unless it has to be that of another program."""
     if path.name in OWN_SECRETS:
         raise PiclusterError(f"{path.name} is a secret of picluster itself, which no recipe may read")
-    if path.exists():
-        return _kept(path)
     fresh = "" if question.service else base64.b32encode(os.urandom(RANDOM_BYTES)).decode().lower()
     if terminal:
         answer = typed(f"{question.words}{' [Enter: one is made up]' if fresh else ''}: ", secret=True) or fresh
@@ -141,10 +146,12 @@ def free_address(inventory: Inventory) -> str:
     """High in the subnet, and nobody has it as far as can be told from here; empty where none is found."""
     if inventory.subnet is None:
         return ""
-    floating = (one.address for one in inventory.configuration.addresses)
-    taken = {str(one) for one in (inventory.gateway, *floating, *(node.address for node in inventory.nodes)) if one}
+    floating = (address.address for address in inventory.configuration.addresses)
+    taken = {
+        str(address) for address in (inventory.gateway, *floating, *(node.address for node in inventory.nodes)) if address
+    }
     candidates = high_addresses(str(inventory.subnet), tuple(taken), MOST_LOOKED_AT)
     way, found = uplink(), frozenset[IPv4Address]()
     if way is not None and way.address.network == inventory.subnet:
         found, _ = occupied(way.interface, candidates, ASK_S)
-    return next((str(one) for one in candidates if one not in found), "")
+    return next((str(candidate) for candidate in candidates if candidate not in found), "")

@@ -1,52 +1,220 @@
-"""`picluster services update`: looks for newer images behind the tags of the inventory."""
+"""`picluster services update`: finds newer tags and newer images behind tags, and notes the chosen ones for `up`."""
 
 from __future__ import annotations
 
 import argparse
 import json
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
 
-from picluster.core.console.dialogue import tell
-from picluster.errors import PiclusterError
-from picluster.inventory.apps import services_named
+from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.model.encoding import Document
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.services import Service
+from picluster.core.portable.console import has_keyboard
+from picluster.core.system.files import renew_file
+from picluster.errors import ImageError, PiclusterError, ProvisionError
+from picluster.inventory.apps import apps_of, services_named
 from picluster.inventory.commands.inventory_option import find_inventory
-from picluster.inventory.files import read_inventory
-from picluster.inventory.value_reader import suggestion
-from picluster.services.commands.container_images import container_images, notes_path
+from picluster.inventory.files import read_document, read_file, read_inventory
+from picluster.inventory.value_reader import quoted, suggestion
+from picluster.services.commands.container_images import container_images
+from picluster.services.containers.image import Reference, chosen_manifest, read_layers
+from picluster.services.containers.image_choice import ContainerImages
+from picluster.services.image_tags import retagged, retagged_section, with_version
+from picluster.services.image_versions import NewerTags, is_database, is_other_major, newer_tags, version_in
+from picluster.services.system.image_registry import TAG, ImageRegistry
 
 __all__ = ["update_images"]
 
-SHOWN = len("sha256:") + 12
+NEWEST = "newest"
+PLATFORMS = (("arm64", ""), ("arm64", "v8"), ("amd64", ""), ("arm", "v7"))
+"""An image has the same version on all of them."""
+CONVERSION = "A new major version may not open its data: make a dump first, as its makers describe"
+
+
+@dataclass(slots=True)
+class Finding:
+    service: Service
+    image: str
+    before: str = ""
+    latest: str = ""
+    """The digests behind its tag: the noted one, and today's. Empty if the inventory names one."""
+    versions: tuple[str, str] = ("", "")
+    """What these two images call themselves."""
+    newer: NewerTags = field(default_factory=NewerTags)
+    problem: str = ""
+    chosen: str = ""
+
+    @property
+    def tag(self) -> str:
+        return Reference.read(self.image).tag
+
+    @property
+    def has_moved(self) -> bool:
+        return bool(self.before) and self.before != self.latest
+
+    @property
+    def is_held_back(self) -> bool:
+        """Whether a database's tag, such as `latest`, now names another major version."""
+        may_leave_major = is_database(self.image) and is_other_major(self.image, self.tag, self.tag)
+        is_asked = self.chosen == self.tag
+        return self.has_moved and may_leave_major and not is_asked and is_other_major(self.image, *self.versions)
 
 
 def update_images(arguments: argparse.Namespace) -> int:
-    """All services, or the one that is named. Only notes the digests: `picluster up` brings the images."""
+    """All services, or those with the given name."""
     path = find_inventory(arguments.inventory)
     inventory = read_inventory(path)
-    services = {service.name: service.container.image for service in inventory.services if service.container}
-    if arguments.service is not None:
-        named = [service.name for service in services_named(inventory, arguments.service) if service.container]
-        if not named:
-            mend = (
-                suggestion(arguments.service, tuple(services))
-                if services
-                else "docs/guides/services.md shows how to write one"
-            )
-            raise PiclusterError(f"{path} has no service {arguments.service} with an image. {mend}")
-        services = {name: services[name] for name in named}
-    images = container_images(path, tell)
-    found = {
-        name: (images.notes.get(image, ""), images.latest(image)) for name, image in services.items() if "@" not in image
-    }
-    newer = {name: digest for name, (before, digest) in found.items() if before != digest}
+    images, services = container_images(path, show_message), _named(inventory, path, arguments)
+    findings = [_look_up(service, service.container.image, images) for service in services if service.container]
+    for finding in findings:
+        if not arguments.json:
+            show_lines(*_told(finding))
+        finding.chosen = _choice(finding, arguments)
+    digests = {found.image: found.latest for found in findings if found.before != found.latest and not found.is_held_back}
+    written: dict[Path, None] = {}
     if not arguments.dry_run:
-        images.choose({services[name]: digest for name, digest in newer.items()})
+        for finding in findings:
+            if finding.chosen not in ("", finding.tag):
+                written |= dict.fromkeys(_write_tag(path, finding, images))
+                digests.pop(finding.image, None)
+        images.choose(digests)
     if arguments.json:
-        print(json.dumps({name: {"before": old or None, "latest": new} for name, (old, new) in found.items()}, indent=2))
-        return 0
-    for name, image in services.items():
-        before, digest = found.get(name, ("", ""))
-        told = "has a new version" if name in newer else "is up to date" if digest else "is fixed to one version"
-        print(f"{name}: {image} {told}{f' ({before[:SHOWN]} → {digest[:SHOWN]})' if before and name in newer else ''}")
-    if newer and not arguments.dry_run:
-        print(f"{notes_path(path)} names them now. Next:\n  picluster up --only services     brings them to the Pis")
+        print(
+            json.dumps({found.service.name: _fields(found) for found in findings if found.latest or found.newer}, indent=2)
+        )
+    elif (written or digests) and not arguments.dry_run:
+        show_lines(*(f"✓ {file} has the new tag" for file in written), "Next:", "  picluster up     brings them to the Pis")
     return 0
+
+
+def _named(inventory: Inventory, path: Path, arguments: argparse.Namespace) -> Sequence[Service]:
+    names = tuple(service.name for service in inventory.services if service.container)
+    named = inventory.services if arguments.service is None else services_named(inventory, arguments.service)
+    images = {service.name: service.container.image for service in named if service.container}
+    if arguments.service is not None and not images:
+        mend = suggestion(arguments.service, names) if names else "docs/guides/services.md shows how to write one"
+        raise PiclusterError(f"{path} has no service {arguments.service} with an image. {mend}")
+    if arguments.to in (None, NEWEST):
+        return named
+    if not TAG.fullmatch(arguments.to):
+        raise PiclusterError(f"--to {quoted(arguments.to)} is not a tag. Write one such as 2.14.3, or {NEWEST}")
+    own = [service for service in named if service.name == arguments.service]
+    if arguments.service is None or not (own or len(set(images.values())) == 1):
+        raise PiclusterError(f"--to {arguments.to} is for one image. Name one of these services: {', '.join(images)}")
+    return own or named
+
+
+def _look_up(service: Service, image: str, images: ContainerImages) -> Finding:
+    finding, registry = Finding(service, image), images.registry
+    assert isinstance(registry, ImageRegistry)
+    if "@" not in image:
+        finding.before, finding.latest = images.notes.get(image, ""), images.latest(image)
+    if finding.has_moved:
+        finding.versions = _version(registry, image, finding.before), _version(registry, image, finding.latest)
+    if any(letter.isdecimal() for letter in finding.tag):
+        try:
+            finding.newer = newer_tags(image, registry.tags(Reference.read(image)))
+        except ImageError as error:
+            finding.problem = str(error)
+    return finding
+
+
+def _version(registry: ImageRegistry, image: str, digest: str) -> str:
+    """Empty where the image does not tell, or the registry has deleted it."""
+    reference = Reference.read(image)
+    with suppress(ImageError, ProvisionError):
+        manifest = registry.document(reference, digest)
+        if chosen := chosen_manifest(manifest, PLATFORMS):
+            manifest = registry.document(reference, f"sha256:{chosen}")
+        configuration = read_layers(manifest)[0]
+        registry.fetch(reference, configuration, lambda _size: None)
+        return version_in(image, b"".join(registry.blob(configuration).pieces()))
+    return ""
+
+
+def _told(finding: Finding) -> Iterator[str]:
+    name, newer, (old, new) = finding.service.name, finding.newer, finding.versions
+    change = f" ({old} → {new})" if old and new and old != new else ""
+    head, take = f"{name}: {finding.image.partition('@')[0]}", f"picluster services update {name} --to"
+    if finding.is_held_back:
+        yield f"! {head} has a new version{change}, which stays out. {CONVERSION}. Then: {take} {finding.tag}"
+    elif finding.has_moved:
+        yield f"{head} has a new version{change}"
+    elif not newer:
+        state = "is up to date" if finding.latest else "is fixed to one version"
+        yield f"{head} {'is unchanged' if finding.problem else state}"
+    if newer.same_major:
+        yield f"{head} → {newer.same_major}     {take} {newer.same_major}"
+    if newer.next_major:
+        advice = CONVERSION if is_database(finding.image) else "Read the notes of that major version first"
+        yield f"{head} → {newer.next_major}. {advice}. Then: {take} {newer.next_major}"
+    if finding.problem:
+        yield f"! {name}: newer tags are not known, since {finding.problem}"
+
+
+def _choice(finding: Finding, arguments: argparse.Namespace) -> str:
+    """The tag to write; empty: none. Only a tag that the owner has typed leads to another major version."""
+    name, newest = finding.service.name, finding.newer.same_major
+    if arguments.to == NEWEST:
+        return newest
+    if arguments.to is None:
+        asks = newest and has_keyboard() and not (arguments.yes or arguments.json or arguments.dry_run)
+        return newest if asks and confirmed(f"Take {newest} for {name}?", arguments) else ""
+    is_risky = is_database(finding.image) and is_other_major(finding.image, finding.tag, arguments.to)
+    question = f"{name} is a database. {CONVERSION}. Take {arguments.to}?"
+    return arguments.to if not is_risky or arguments.dry_run or confirmed(question, arguments) else ""
+
+
+def _write_tag(path: Path, finding: Finding, images: ContainerImages) -> list[Path]:
+    """Returns the changed files. Raises PiclusterError, and then they are as before."""
+    name, before = finding.service.name, _images(read_inventory(path))
+    digest = images.latest(with_version(finding.image, finding.chosen))
+    version = f"{finding.chosen}@{digest}" if "@" in finding.image else finding.chosen
+    wanted = with_version(finding.image, version)
+    if before[name] == wanted:  # together with another container of its app
+        return []
+    documents, texts = _edited(path, finding, version)
+    with ExitStack() as undo:
+        for file, text in texts.items():
+            undo.callback(renew_file, file, file.read_bytes())
+            renew_file(file, documents[file].encode(text))
+        after = _images(read_inventory(path))
+        if after[name] != wanted:
+            raise PiclusterError(f"the place of the tag of {name} was not found. Write {wanted} there yourself")
+        changed = {image for service, image in after.items() if image != before[service] and "@" not in image}
+        digests = {image: images.latest(image) for image in changed}
+        undo.pop_all()
+    images.choose(digests)
+    return list(texts)
+
+
+def _edited(path: Path, finding: Finding, version: str) -> tuple[dict[Path, Document], dict[Path, str]]:
+    """The files as they are, and the new texts of those that change."""
+    document, service = read_document(path), finding.service
+    app = apps_of(read_inventory(path)).get(service.app)
+    section = ("apps", app.name) if app else ("services", service.name)
+    if (text := retagged_section(document.text, section, finding.image, version)) != document.text:
+        return {path: document}, {path: text}
+    documents = {Path(file): read_file(Path(file), "Make it readable") for file in (app.sources if app else ())}
+    texts = retagged({str(file): found.text for file, found in documents.items()}, finding.image, version)
+    return documents, {Path(file): text for file, text in texts.items()}
+
+
+def _images(inventory: Inventory) -> dict[str, str]:
+    return {service.name: service.container.image for service in inventory.services if service.container}
+
+
+def _fields(finding: Finding) -> dict[str, object]:
+    return {
+        "before": finding.before or None,
+        "latest": finding.latest or None,
+        "tag": finding.tag,
+        "newer_tag": finding.newer.same_major or None,
+        "next_major": finding.newer.next_major or None,
+        "held_back": finding.is_held_back,
+        "chosen": finding.chosen or None,
+    }

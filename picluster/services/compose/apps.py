@@ -4,31 +4,37 @@ these whenever the controller reads the inventory. The result depends on nothing
 from __future__ import annotations
 
 import ipaddress
-import re
 import zlib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import product
 from typing import Any
 
 from picluster.core.model.containers import is_within
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory.apps import App, DataFolder
 from picluster.inventory.section import Expansion
+from picluster.inventory.survival import program_of
 from picluster.inventory.toml.positions import KeyPath, statements
 from picluster.inventory.value_reader import Table, quoted, suggestion
-from picluster.services.compose.draft import Keys, Target, Volume
+from picluster.services.compose.draft import FIXED_ADDRESS, Keys, Target, Volume
 from picluster.services.compose.inventory_text import section_text, service_keys
 from picluster.services.compose.project import ComposeProject, project_beside
 from picluster.services.compose.stack import Imported
 from picluster.volumes.inventory import is_path
 
-__all__ = ["KEEP", "expand_apps"]
+__all__ = ["KEEP", "address_keys", "expand_apps"]
 
 KEEP, LEASE_MS = "10 s", 3_000
 FIRST_ADDRESS, ADDRESSES = ipaddress.IPv4Address("10.88.144.0"), 111 * 256
 """In Podman's default network, above those of `services import`."""
-FIXED = re.compile(r"--ip=(10\.88\.\d{1,3}\.\d{1,3})\b")
 VOLUME_KEYS = ("nodes", "keep", "size", "disks")
+DOCKER_TOOLS = {
+    **dict.fromkeys(("traefik", "nginx-proxy", "caddy-docker-proxy"), "sites"),
+    **dict.fromkeys(("portainer", "portainer-ce", "portainer-ee", "dockge", "dozzle"), "picluster watch"),
+    **dict.fromkeys(("watchtower", "diun"), "picluster services update"),
+}
+"""Programs that are of no use without Docker, and what does their job here."""
 
 Sections = dict[KeyPath, dict[str, Any]]
 
@@ -44,13 +50,14 @@ class _Draft:
     imported: Imported
     address: str
     """The name of its floating address."""
+    ip_address: str
 
 
 class _ContainerAddresses:
     """A container's address follows from its name, so that an edit of one app leaves the others as they are."""
 
     def __init__(self, text: str) -> None:
-        self._owners = dict.fromkeys(FIXED.findall(text), "")
+        self._owners = dict.fromkeys(FIXED_ADDRESS.findall(text), "")
 
     def __call__(self, service: str) -> str:
         number = zlib.crc32(service.encode())
@@ -68,7 +75,7 @@ def expand_apps(root: Table, content: Mapping[str, Any], text: str) -> Expansion
     root.findings.raise_if_any()
     written = {(kind, name) for kind, some in content.items() if isinstance(some, dict) for name in some}
     origins: dict[KeyPath, KeyPath] = {}
-    apps = []
+    apps: list[App] = []
     for draft in drafts:
         _meet_neighbours(draft, drafts, root.findings.source)
         data = _place_data(draft)
@@ -78,10 +85,12 @@ def expand_apps(root: Table, content: Mapping[str, Any], text: str) -> Expansion
                 mend = "Delete that section, or rename one of the two"
                 root.findings.add(draft.table.path, f"it needs the name of [{'.'.join(path)}]", mend)
             origins |= _origins(path, draft)
-        apps.append(_app(draft, sections, tuple(data.values())))
+        apps.append(app := _app(draft, sections, tuple(data.values())))
+        _warn_of_split_folders(draft, app, apps[:-1])
     root.findings.raise_if_any()
     whole = "\n".join([_without_apps(text).rstrip("\n") + "\n", *(app.sections for app in apps)])
-    return Expansion(whole, origins, tuple(apps), tuple(note for draft in drafts for note in draft.imported.left))
+    left = (note for draft in drafts for note in draft.imported.left)
+    return Expansion(whole, origins, tuple(apps), (*left, *root.findings.warnings))
 
 
 def _read_app(
@@ -92,9 +101,10 @@ def _read_app(
     shares = table.words("shares", '["/mnt/nas"]', is_path) if "shares" in table else ()
     if path is None or address is None:
         return None
-    is_own = bool(set(address) & set(".:"))
-    own_ports = ":" not in _written_address(address, content)
+    ip_address = _written_address(address, content)
+    own_ports = ":" not in ip_address
     target = Target(name, "", is_app=True, own_ports=own_ports, shares=shares, container_address=addresses)
+    target = replace(target, main=table.text("main", '"server"') or "", site_ports=tuple(_site_ports(name, content)))
     try:
         project = project_beside(table.findings.source, path)
         imported = project.converted(target, table.findings.source)
@@ -104,8 +114,18 @@ def _read_app(
         wrong, _, mend = str(error).rpartition(". ")
         table.add("compose", wrong, f"{mend}. To take the app out, run picluster services remove {name}")
     else:
-        return _Draft(name, table, keys, project, target, imported, name if is_own else address)
+        if target.main and target.main not in imported.names:
+            wrong = f"the Compose file has no service {quoted(target.main)}"
+            table.add("main", wrong, suggestion(target.main, imported.names))
+        return _Draft(name, table, keys, project, target, imported, name if address_keys(keys) else address, ip_address)
     return None
+
+
+def _site_ports(app: str, content: Mapping[str, Any]) -> Iterator[int]:
+    sites = content.get("sites")
+    for site in sites.values() if isinstance(sites, dict) else ():
+        if isinstance(site, dict) and str(site.get("service")).partition("/")[0] == app and "port" in site:
+            yield site["port"]
 
 
 def _written_address(address: str, content: Mapping[str, Any]) -> str:
@@ -115,16 +135,41 @@ def _written_address(address: str, content: Mapping[str, Any]) -> str:
 
 
 def _meet_neighbours(draft: _Draft, drafts: Sequence[_Draft], source: str) -> None:
-    """Apps at one address are always on one node, so their containers can have names in a network that they share."""
-    others = (other.imported for other in drafts if other is not draft and other.address == draft.address)
-    names = {
-        name: address
-        for other in others
-        if other.networks & draft.imported.networks
-        for name, address in other.hosts.items()
-    }
+    """Gives it the names of the apps in its networks. Those at its address are always on its node; the others are reached
+    at their published ports."""
+    names: dict[str, str] = {}
+    for other in (other for other in drafts if other is not draft and other.imported.networks & draft.imported.networks):
+        if other.address == draft.address:
+            names |= other.imported.hosts
+        elif other.imported.published_hosts and ":" not in other.ip_address:
+            names = dict.fromkeys(other.imported.published_hosts, other.ip_address) | names
+        else:
+            wrong = f"{draft.name} is in its network, but has another address and so cannot reach it by name"
+            other.table.warn("address", wrong, f'Write address = "{draft.address}", or publish a port as in "8080:8080"')
     if names:
         draft.imported = draft.project.converted(replace(draft.target, neighbours=names), source)
+
+
+def _warn_of_split_folders(draft: _Draft, app: App, earlier: Sequence[App]) -> None:
+    """With Docker, two apps that mount the same folder see the same files."""
+    others = [(other, theirs) for other in earlier for theirs in other.data]
+    for data, (other, theirs) in product(app.data, others):
+        place, outer = sorted((app.place_of(data), other.place_of(theirs)), key=len, reverse=True)
+        if data.origin and theirs.origin and data.volume != theirs.volume and is_within(place, outer):
+            wrong = f"{other.name} mounts {place} too, but each has its own files there"
+            mend = (
+                f"Name it in shares if it is on a NAS. Otherwise give both one address, and use volumes for {theirs.volume}"
+            )
+            draft.table.warn("compose", wrong, mend)
+            return
+
+
+def _obstacle(draft: _Draft, sections: Sections) -> str:
+    for service in draft.imported.services:
+        program, mounts = program_of(service.image), str(sections["services", service.name].get("volumes"))
+        if program in DOCKER_TOOLS and service.name in draft.imported.without_socket and "docker.sock" not in mounts:
+            return f"{program} needs Docker's socket, and nodes have none. Instead, use {DOCKER_TOOLS[program]}"
+    return ""
 
 
 def _place_data(draft: _Draft) -> dict[str, DataFolder]:
@@ -159,12 +204,17 @@ def _check_apart(table: Table, volumes: Sequence[Volume], data: Mapping[str, Dat
             return
 
 
+def address_keys(app: Mapping[str, Any]) -> dict[str, Any]:
+    """Of the floating address for an app with these keys; none if it names another one."""
+    candidates = {"candidates": app["nodes"]} if "nodes" in app else {}
+    return {"address": app["address"], **candidates, "lease_ms": LEASE_MS} if set(app["address"]) & set(".:") else {}
+
+
 def _sections(draft: _Draft, data: Mapping[str, DataFolder]) -> Sections:
     keys, sections = draft.keys, Sections()
     own = keys.get("volume", draft.name)
-    if draft.address != keys["address"]:
-        candidates = {"candidates": keys["nodes"]} if "nodes" in keys else {}
-        sections["addresses", draft.name] = {"address": keys["address"], **candidates, "lease_ms": LEASE_MS}
+    if address := address_keys(keys):
+        sections["addresses", draft.name] = address
     if any(folder.volume == own for folder in data.values()):
         sections["volumes", own] = {"keep": KEEP} | {key: keys[key] for key in VOLUME_KEYS if key in keys}
     changes = _read_changes(draft)
@@ -225,6 +275,9 @@ def _app(draft: _Draft, sections: Sections, data: tuple[DataFolder, ...]) -> App
         imported.files,
         tuple(imported.executables),
         imported.secrets,
+        next((path[1] for path in sections if path[0] == "volumes"), ""),
+        draft.target.main,
+        _obstacle(draft, sections),
     )
 
 

@@ -16,6 +16,7 @@ from picluster.services.compose.section import Notes
 
 __all__ = [
     "FIRST_CONTAINER",
+    "FIXED_ADDRESS",
     "Declared",
     "Files",
     "Keys",
@@ -31,6 +32,8 @@ __all__ = [
 Value = str | bool | int | list[str] | Mapping[str, str | int | list[str]]
 FIRST_CONTAINER = IPv4Address("10.88.128.1")
 """In the middle of Podman's default network, 10.88.0.0/16. Containers without a fixed address get the lowest ones."""
+FIXED_ADDRESS = re.compile(r"--ip=(10\.88\.\d{1,3}\.\d{1,3})\b")
+"""In the text of an inventory."""
 
 
 class Files(Protocol):
@@ -71,6 +74,8 @@ class Target:
     """The volumes that the inventory has already."""
     is_app: bool = False
     """Whether the file is read again at each `up`. Then no name depends on how many services it has."""
+    main: str = ""
+    """The service of the file that has the app's own name."""
     own_ports: bool = False
     """Whether ports can be open at the floating address alone."""
     shares: Collection[str] = ()
@@ -78,7 +83,9 @@ class Target:
     container_address: Callable[[str], str] | None = None
     """By the service's name, instead of `first_container`."""
     neighbours: Mapping[str, str] = field(default_factory=dict)
-    """The addresses of other containers at this floating address, by their host names."""
+    """The addresses of the containers of other files, by their host names."""
+    site_ports: Collection[int] = ()
+    """Ports to which the front door forwards. It runs on other nodes too, so the loopback is not enough for them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,6 +171,8 @@ class Stack:
         """Services for whose health check others wait."""
         self.oneshots: set[str] = set()
         """Services for whose end others wait."""
+        self.without_socket: list[str] = []
+        """The names in the inventory of services that had Docker's socket."""
         self.restarts = False
         """Whether any service has the key `restart`."""
         self.declared: dict[str, Declared] = {}
@@ -191,7 +200,8 @@ class Stack:
 
     def add_service(self, name: str, *, alone: bool) -> None:
         """Choose its name in the inventory."""
-        wanted = part_name(self.target.name, name) if self.target.is_app else joined(self.target.name, "" if alone else name)
+        whole = self.target.name
+        wanted = part_name(whole, name, self.target.main) if self.target.is_app else joined(whole, "" if alone else name)
         self.names[name] = unused(wanted, {*self.target.services, *self.names.values()})
 
     def beside_inventory(self, path: str) -> str:
@@ -216,7 +226,7 @@ def project_name(name: str) -> str:
 def unused(name: str, taken: Collection[str]) -> str:
     """The name, or one like it that nothing has."""
     numbers = (f"{name[: LONGEST_NAME - 1 - max(3, len(str(number)))]}-{number}" for number in count(2))
-    return next(one for one in chain([name], numbers) if one not in taken)
+    return next(choice for choice in chain([name], numbers) if choice not in taken)
 
 
 def joined(name: str, word: str) -> str:

@@ -16,7 +16,7 @@ __all__ = ["add_volumes_from", "join_folders"]
 
 def join_folders(services: Sequence[Keys], stack: Stack) -> None:
     """Also with the volumes that the inventory has already, so that apps from two files can share a folder."""
-    known = sorted((volume for volume in stack.volumes.values() if volume.origin), key=lambda one: len(_place(one, stack)))
+    known = sorted((volume for volume in stack.volumes.values() if volume.origin), key=lambda data: len(_place(data, stack)))
     outer: dict[str, str] = {}
     moved: dict[str, str] = {}
     for volume in known:

@@ -51,6 +51,8 @@ def read_health_check(name: str, section: Section, keys: Keys, stack: Stack) -> 
     retries = inner.text("retries") or ""
     failures = int(retries) if retries.isdecimal() and len(retries) < 4 else DEFAULT_RETRIES
     every = min(3_600, max(5, round(every_s or DEFAULT_S)))
+    timing = {"every_s": every, "timeout_s": min(60, max(1, round(timeout_s or DEFAULT_S)))}
+    timing["failures"] = min(100, max(1, failures))
     if name in stack.oneshots:
         return
     if disabled or test[:1] == ("NONE",):
@@ -64,14 +66,16 @@ def read_health_check(name: str, section: Section, keys: Keys, stack: Stack) -> 
         if stack.target.is_app:
             found = {"inside": _without_password(command, inner, keys, stack)}
         if found:
-            timeout = min(60, max(1, round(timeout_s or DEFAULT_S)))
-            keys.others["check"] = {**found, "every_s": every, "timeout_s": timeout, "failures": min(100, max(1, failures))}
+            keys.others["check"] = {**found, **timing}
         else:
             wrong = "this check runs only until it first passes" if name in stack.awaited else "this check does not run"
             mend = "picluster notices when the container ends. For more, add check = { inside = […] } with this command"
             inner.notes.change(inner.at("test"), wrong, mend)
-    elif name in stack.awaited:
-        keys.others["ready"] = [*IMAGE_CHECK]
+    else:
+        if name in stack.awaited:
+            keys.others["ready"] = [*IMAGE_CHECK]
+        if stack.target.is_app and (name in stack.awaited or inner.keys):  # such as `disable: false`
+            keys.others["check"] = {"inside": [*IMAGE_CHECK], **timing}
     if keys.ports or "ready" in keys.others or "check" in keys.others:
         keys.others["start_s"] = min(LONGEST_START_S, max(START_S, math.ceil(start_s or 0) + every * failures))
     if "ready" in keys.others:

@@ -25,9 +25,9 @@ def written(imported: Imported, address: str, node: str, new_address: str = "", 
     `existing` are volumes that have their sections already."""
     parts = [f"[addresses.{address}]\naddress = {_spelled(new_address)}\n{SHORT_LEASE}\n"] if new_address else []
     parts += [section_text(("services", keys.name), service_keys(keys, address)) for keys in imported.services]
-    for volume in imported.volumes:
+    for volume in (volume for volume in imported.volumes if volume.name not in existing):
         path = {"path": volume.path} if volume.path != f"/srv/{volume.name}" else {}
-        parts += [section_text(("volumes", volume.name), {"nodes": [node], **path})] * (volume.name not in existing)
+        parts.append(section_text(("volumes", volume.name), {"nodes": [node], **path}))
     return "\n".join(parts)
 
 
@@ -35,7 +35,7 @@ def service_keys(keys: Keys, address: str) -> dict[str, object]:
     settings: dict[str, Value] = {
         "image": keys.image,
         "address": address,
-        "network": "host" * keys.host_network,
+        "network": "host" if keys.host_network else "",
         "ports": keys.ports,
         "volumes": keys.volumes,
         "shares": keys.shares,
@@ -63,11 +63,11 @@ def _spelled(value: object) -> str:
     if isinstance(value, str):
         return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
     if isinstance(value, Mapping):
-        return f"{{ {', '.join(f'{_key(name)} = {_spelled(one)}' for name, one in value.items())} }}"
+        return f"{{ {', '.join(f'{_key(name)} = {_spelled(item)}' for name, item in value.items())} }}"
     if not isinstance(value, list):
         return str(value).lower()
     line = f"[{', '.join(map(_spelled, value))}]"
-    return line if len(line) <= WIDEST else "".join(["[\n", *(f"    {_spelled(one)},\n" for one in value), "]"])
+    return line if len(line) <= WIDEST else "".join(["[\n", *(f"    {_spelled(item)},\n" for item in value), "]"])
 
 
 def _key(name: str) -> str:

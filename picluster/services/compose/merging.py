@@ -132,9 +132,9 @@ class _Merger:
             if isinstance(inner, Replacement):
                 return Replacement(mapped(inner.value, depth)) if keeps_tags else mapped(inner.value, depth)
             if isinstance(inner, dict):
-                return {key: mapped(one, depth + 1) for key, one in inner.items()}
+                return {key: mapped(item, depth + 1) for key, item in inner.items()}
             if isinstance(inner, list):
-                return [mapped(one, depth + 1) for one in inner]
+                return [mapped(item, depth + 1) for item in inner]
             return change(inner) if isinstance(inner, str) else inner
 
         return mapped(value, 0)
@@ -191,7 +191,7 @@ def _rebased(content: Content, folder: str) -> Content:
         **dict.fromkeys(("configs", "secrets"), lambda shared: _with_path(shared, "file", folder)),
     }
     found = {kind: some for kind in changes if isinstance(some := content.get(kind), dict)}
-    return content | {kind: {name: changes[kind](one) for name, one in some.items()} for kind, some in found.items()}
+    return content | {kind: {name: changes[kind](part) for name, part in some.items()} for kind, some in found.items()}
 
 
 def _rebased_service(service: Any, folder: str) -> Any:

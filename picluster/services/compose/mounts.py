@@ -30,7 +30,13 @@ SYSTEM = re.compile(
 )
 """Paths that belong to each node's own system, and are never treated as data: folders that only hold others, and whole
 trees. People keep data elsewhere below /etc, /home and /var/lib."""
-REMOVABLE = re.compile(r"/(?:mnt|media|nas|net|nfs|smb)(?:/|$)")
+DATA_IN_SYSTEM = re.compile(
+    r"/run/media/.+|/usr/(?:share|local|local/share)/"
+    r"(?!(?:s?bin|ca-certificates|etc|fonts|hwdata|include|lib\w*|share|X11|zoneinfo)(?:/|$)).+"
+)
+"""Data, if an app may write there. An import would make the node's own folder a volume, so it only warns."""
+MAY_HAVE_DATA = re.compile(r"/(?:usr|tmp|run/media|var/(?:log|tmp))(?:/|$)")
+REMOVABLE = re.compile(r"/(?:mnt|media|nas|net|nfs|smb|run/media)(?:/|$)")
 """Where people mount shares and disks."""
 VOLUME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 MOST_VOLUMES = 200
@@ -77,8 +83,8 @@ def _read_long(item: Section, keys: Keys, stack: Stack, path: KeyPath) -> None:
     if kind == "tmpfs":
         inner = item.section("tmpfs")
         size, mode = megabytes(inner.text("size") or ""), file_mode(inner.text("mode") or "")
-        how = [f"size={size}m"] * bool(size) + ([] if mode is None else [f"mode={mode:o}"])
-        keys.options.append(f"--tmpfs={target}{':' * bool(how)}{','.join(how)}")
+        settings = ",".join(filter(None, (f"size={size}m" if size else "", "" if mode is None else f"mode={mode:o}")))
+        keys.options.append(f"--tmpfs={target}:{settings}".removesuffix(":"))
     elif kind in ("bind", "volume"):
         bind = item.section("bind")
         bind.skip("create_host_path", "selinux", "recursive")
@@ -87,7 +93,7 @@ def _read_long(item: Section, keys: Keys, stack: Stack, path: KeyPath) -> None:
             source = f"./{source}"
         volume = item.section("volume")
         volume.skip("labels")
-        how = ["ro"] * read_only + ["nocopy"] * volume.flag("nocopy") + [spread or ""] * bool(spread)
+        how = filter(None, ("ro" if read_only else "", "nocopy" if volume.flag("nocopy") else "", spread))
         _mount(keys, stack, path, (source, target, tuple(how)), volume.text("subpath") or "")
     else:
         item.skip("image", "npipe", "cluster")
@@ -101,7 +107,7 @@ def _mount(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, tuple
     if not is_path(target) or target == "/":
         stack.notes.mistake(path, f"{quoted(target)} is not a path in the container", 'Write "./config:/config"')
         return
-    if unknown := [one for one in how if one not in (*WITHOUT_MEANING, *PROPAGATION, "ro", "U")]:
+    if unknown := [word for word in how if word not in (*WITHOUT_MEANING, *PROPAGATION, "ro", "U")]:
         stack.notes.leave(path, f"picluster does not know {quoted(unknown[0])}", "Look whether the service works without")
     if "nocopy" in how and "ro" not in how:
         stack.notes.change(path, "an empty volume gets the image's files in spite of nocopy", "Put a file into it first")
@@ -126,7 +132,8 @@ def _is_share(path: str, stack: Stack) -> bool:
 
 def _share(keys: Keys, source: str, target: str) -> None:
     keys.volumes.append(f"{source}:{target}")
-    keys.shares += [source] * (source not in keys.shares)
+    if source not in keys.shares:
+        keys.shares.append(source)
 
 
 def _named(stack: Stack, source: str, target: str, path: KeyPath) -> str:
@@ -162,12 +169,12 @@ def _relative(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, bo
         origin = source if source.startswith((".", "~")) else f"./{source}"
         if not is_path(f"/{words_of}") and stack.target.is_app:
             stack.notes.mistake(path, f"{quoted(source)} is not a path for Podman", "Use one without special characters")
-        keys.volumes.append(f"{stack.volume(origin, words_of)}:{target}{':ro' * read_only}")
+        keys.volumes.append(f"{stack.volume(origin, words_of)}:{target}{':ro' if read_only else ''}")
         return
     text = stack.files.text(source)
     if is_file is None:
         keys.files[target] = stack.beside_inventory(source)
-        mend = f"Put the file at {keys.files[target]} beside the inventory. If it is a folder, create it before the import"
+        mend = f"Put the file at {keys.files[target]} beside the inventory. If it is a folder, create it first"
         stack.notes.leave(path, f"there is no {source}", mend)
         return
     if text is None:
@@ -190,6 +197,7 @@ def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, st
     if source in SOCKETS:
         mend = f'If it needs one, add "/run/podman/podman.sock:{target}" to its volumes, and run `{ENABLE}`'
         notes.leave(path, "nodes run Podman, and have no socket of Docker", mend)
+        stack.without_socket.append(keys.name)
     elif _is_share(source, stack) and is_path(source) and not set(how) & set(PROPAGATION):
         _share(keys, source, f"{target}{read_only}")
     elif is_within(source, "/var/lib/docker") and not source.startswith(f"{DOCKER}/"):
@@ -199,13 +207,15 @@ def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, st
         keys.options.append("--tz=local")
     elif not is_path(source):
         notes.leave(path, f"{quoted(source)} is not a path for Podman", "Use one without .. and special characters")
-    elif spread := [one for one in how if one in PROPAGATION]:
-        keys.options.append(f"--volume={source}:{target}:{','.join([*['ro'] * bool(read_only), *spread])}")
-    elif SYSTEM.fullmatch(source):
-        if re.fullmatch(r"/(?:home|root|opt|srv)(?:/.*)?", source) or (is_within(source, "/usr") and not read_only):
+    elif spread := [word for word in how if word in PROPAGATION]:
+        keys.options.append(f"--volume={source}:{target}:{'ro,' if read_only else ''}{','.join(spread)}")
+    elif SYSTEM.fullmatch(source) and not (stack.target.is_app and not read_only and DATA_IN_SYSTEM.fullmatch(source)):
+        if re.fullmatch(r"/(?:home|root|opt|srv)(?:/.*)?", source) or (MAY_HAVE_DATA.match(source) and not read_only):
             wrong = f"{source} is the folder of whichever node runs the service, and is not copied or backed up"
             notes.change(path, wrong, "If it has data, mount the folder with the data instead")
         keys.volumes.append(f"{source}:{target}{read_only}")
+    elif stack.target.is_app and stack.files.text(source) is not None:
+        _relative(keys, stack, path, (source, target, bool(read_only)))
     elif (is_file := stack.files.is_file(source)) or (is_file is None and _looks_like_file(source, target)):
         notes.change(
             path,

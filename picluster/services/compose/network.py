@@ -1,21 +1,20 @@
 """How the services of a compose file reach each other.
 
-Compose gives them a network with a name server. Podman's default network has none, and another network would need one more
-program on each node. So each container gets a fixed address, and the names of all others in its /etc/hosts: Podman 4.3 of
-Debian 12 can do that as well as 5.4 of Debian 13. Services of one file follow the same floating address, so they are always
-on the same node.
+Podman's default network has no name server, and that of its other networks needs port 53 of the node. So each container gets
+a fixed address, and the names of all others in its /etc/hosts; that of an app also in a name server of its own. Services of
+one file follow the same floating address, so they are always on the same node.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from itertools import combinations
 
 from picluster.services.compose.draft import Keys, Stack
 from picluster.services.compose.section import Section
 
-__all__ = ["add_hosts", "host_names", "join_networks", "note_docker_addresses", "read_networks"]
+__all__ = ["add_hosts", "host_names", "join_networks", "note_docker_addresses", "published_hosts", "read_networks"]
 
 DOCKER_ADDRESS = re.compile(r"(?<![\d.])172\.(?:1[6-9]|2\d|3[01])\.\d{1,3}\.\d{1,3}(?:/\d\d?)?")
 OF_A_NETWORK = ("--publish=", "--add-host=", "--dns", "--mac-address=")
@@ -56,7 +55,9 @@ def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -
         stack.aliases[name] = tuple(dict.fromkeys(aliases))
         if len(services) > 1 or stack.replaced or stack.networks:
             stack.containers[name] = address
-    if separate := next(((one, other) for one, other in combinations(joined, 2) if not joined[one] & joined[other]), None):
+    if separate := next(
+        ((first, other) for first, other in combinations(joined, 2) if not joined[first] & joined[other]), None
+    ):
         wrong = f"{' and '.join(separate)} were in separate networks, but all containers of a node can reach each other"
         stack.notes.change(("networks",), wrong, "Protect them with passwords")
 
@@ -64,6 +65,13 @@ def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -
 def host_names(stack: Stack) -> dict[str, str]:
     """The addresses of the file's containers, by all of their names."""
     return {alias: address for name, address in stack.containers.items() for alias in stack.aliases[name]}
+
+
+def published_hosts(services: Mapping[str, Keys], stack: Stack) -> Iterator[str]:
+    """For these names, NAME:PORT can lead to the floating address instead of the container."""
+    for name, aliases in stack.aliases.items():
+        if any(":" not in port for port in services[name].ports):
+            yield from aliases
 
 
 def join_networks(services: Mapping[str, Keys], stack: Stack) -> None:

@@ -7,8 +7,9 @@ import re
 from picluster.services.compose.draft import Keys, Stack
 from picluster.services.compose.section import Section
 from picluster.services.containers.limits import megabytes
+from picluster.services.containers.name_server import ADDRESS, GATEWAY
 
-__all__ = ["GATEWAY", "read_options"]
+__all__ = ["read_options"]
 
 TEXTS = {
     "hostname": "hostname",
@@ -33,8 +34,6 @@ LISTS = {
 PAIRS = {"sysctls": "sysctl", "labels": "label", "annotations": "annotation"}
 FLAGS = {"privileged": "privileged", "init": "init", "read_only": "read-only"}
 PI = re.compile(r"linux/(?:arm.*|aarch64)")
-GATEWAY = "10.88.0.1"
-"""The node, seen from a container in Podman's default network. Podman 4.3, of Debian 12, does not know `host-gateway`."""
 OTHER_CONTAINER = re.compile(r"(?:service|container):.*")
 
 
@@ -47,7 +46,8 @@ def read_options(section: Section, keys: Keys, stack: Stack) -> None:
                 _add(section, key, keys, f"{option}={value}")
     for key, option in LISTS.items():
         for value in section.texts(key):
-            _add(section, key, keys, f"{option}={value}")
+            if (key, value) != ("dns", ADDRESS):  # Docker's own, which would forward to itself here
+                _add(section, key, keys, f"{option}={value}")
     for key, option in PAIRS.items():
         for name, named in section.pairs(key).items():
             _add(section, key, keys, f"{option}={name}" if named is None else f"{option}={name}={named}")
@@ -82,7 +82,8 @@ def _read_security(section: Section, keys: Keys, stack: Stack) -> None:
     for text in section.texts("security_opt"):
         name, value = [*re.split("[=:]", text, maxsplit=1), ""][:2]
         if name == "no-new-privileges":
-            keys.options += ["--security-opt=no-new-privileges"] * (value != "false")
+            if value != "false":
+                keys.options.append("--security-opt=no-new-privileges")
         elif name == "systempaths":
             keys.options.append("--security-opt=unmask=ALL")
         elif name == "seccomp" and value != "unconfined":

@@ -35,8 +35,8 @@ def read_conditions(services: Mapping[str, Section], carried: Mapping[str, Secti
                 stack.notes.mistake(inner.at("condition"), f"{quoted(condition)} is no condition", mend)
             elif other not in services and required:
                 stack.notes.mistake(inner.path, f"the file has no service {quoted(other)}", suggestion(other, [*services]))
-            stack.awaited.update([other] * (condition == HEALTHY))
-            stack.oneshots.update([other] * (condition == COMPLETED))
+            if condition in (HEALTHY, COMPLETED):
+                (stack.awaited if condition == HEALTHY else stack.oneshots).add(other)
             after.append(other)
         stack.after[name] = [stack.names[other] for other in dict.fromkeys(after) if other in carried]
 

@@ -58,15 +58,19 @@ def _read_port(stack: Stack, keys: Keys, path: KeyPath, words: tuple[str, str, s
         stack.notes.change(path, "Compose would choose one of these ports", f"It is {outer[0]} now")
         outer = outer[:1]
     keys.published.update({(port, protocol): number for number, port in zip(outer, inner, strict=True)})
+    if host in LOOPBACK and len(outer) == 1 and protocol == "tcp" and outer[0] in stack.target.site_ports:
+        host = ""
     if host in LOOPBACK or len(inner) > MOST or protocol not in ("tcp", "udp"):
         if host in LOOPBACK:
-            mend = f"For a site, or for other machines, remove {host} from it"
+            site = f'Add a site with service = "{stack.target.name}" and port = {outer[0]}, or remove {host} from it'
+            mend = site if stack.target.is_app else f"For a site, or for other machines, remove {host} from it"
             stack.notes.change(path, "it is open only to programs on the Pi itself, and not at the floating address", mend)
         here = f"{host}:" if host in LOOPBACK else ""
         keys.options.append(f"--publish={here.replace('localhost', '127.0.0.1')}{_range(outer)}:{_range(inner)}/{protocol}")
         return
     if host not in EVERYWHERE:
-        stack.notes.change(path, f"it was open at {host} only", "It is open at all addresses of the node now")
+        place = "its floating address" if stack.target.own_ports else "all addresses of the node"
+        stack.notes.change(path, f"it was open at {host} only", f"It is open at {place} now")
     keys.ports += [_spelled(number, port, protocol) for number, port in zip(outer, inner, strict=True)]
 
 

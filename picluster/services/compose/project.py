@@ -87,7 +87,7 @@ class ComposeProject:
                 data = stream.read(4 * LARGEST)
         except (OSError, ValueError) as error:
             raise PiclusterError(
-                f"{file} cannot be read: {getattr(error, 'strerror', error)}. Name a compose file"
+                f"{file} cannot be read: {getattr(error, 'strerror', error)}. Name a compose file, at its present path"
             ) from error
         self.files.note(file)
         return parse_document(decode(data, str(file)).text, str(file), is_part=not is_first)
@@ -104,7 +104,8 @@ class ComposeProject:
                 found |= parse_environment_file(text, {}, {**HOME_FOLDERS, **found}, missing)
             except ValueError as error:
                 raise PiclusterError(f"{place}, {error}. Correct that line") from None
-            self._unset += [Mistake(str(place), None, "", f"it {UNSET}", LITERAL)] * bool(missing)
+            if missing:
+                self._unset.append(Mistake(str(place), None, "", f"it {UNSET}", LITERAL))
         return {name: value for name, value in found.items() if value is not None}
 
     def _merged_files(self) -> list[str]:

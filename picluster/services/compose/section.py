@@ -151,7 +151,7 @@ class Section:
                     self.notes.count(path, len(str(name)))
                     pairs[str(name)] = None if value is None else self._scalar(value, path)
             elif text := self._scalar(item, (*self.at(key), str(number))):
-                at = min((text.find(one) for one in separators if one in text), default=-1)
+                at = min((text.find(sign) for sign in separators if sign in text), default=-1)
                 pairs[text if at < 0 else text[:at].strip()] = None if at < 0 else text[at + 1 :]
         return pairs
 

@@ -79,7 +79,8 @@ def _read_command(section: Section, keys: Keys, stack: Stack) -> None:
         words = list(section.texts(key))
         if key in section and not any(words) and len(words) < 2:
             words = []
-            keys.options += ["--entrypoint="] * (key == "entrypoint")  # not that of the image
+            if key == "entrypoint":
+                keys.options.append("--entrypoint=")  # not that of the image
         if len(words) == 1 and not section.is_list(key):
             words = _split(section, key, words[0])
         if not all(map(is_argument, words)):

@@ -12,12 +12,19 @@ from picluster.inventory.value_reader import quoted
 from picluster.services.compose.document import Document
 from picluster.services.compose.draft import Declared, Files, Keys, Shared, Stack, Target, Volume, joined
 from picluster.services.compose.folders import add_volumes_from, join_folders
-from picluster.services.compose.network import add_hosts, host_names, join_networks, note_docker_addresses, read_networks
-from picluster.services.compose.options import GATEWAY
+from picluster.services.compose.network import (
+    add_hosts,
+    host_names,
+    join_networks,
+    note_docker_addresses,
+    published_hosts,
+    read_networks,
+)
 from picluster.services.compose.order import read_conditions
 from picluster.services.compose.proxy_labels import ProxiedName, read_proxy_labels
 from picluster.services.compose.section import Notes, Section
 from picluster.services.compose.service import read_service
+from picluster.services.containers.name_server import GATEWAY
 
 __all__ = ["Imported", "convert", "proposed_name"]
 
@@ -48,6 +55,10 @@ class Imported:
     """The addresses of the containers, by their host names."""
     networks: frozenset[str]
     sites: tuple[ProxiedName, ...]
+    published_hosts: tuple[str, ...]
+    """The host names of containers that publish a port under its own number."""
+    without_socket: tuple[str, ...]
+    """The services that had Docker's socket."""
 
 
 def convert(document: Document, variables: Mapping[str, str], files: Files, target: Target) -> Imported:
@@ -90,16 +101,13 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
     notes.raise_if_any()
     if not all_keys:
         raise InventoryError(notes.left)
-    left, changed = (
-        tuple(sorted(dict.fromkeys(some), key=lambda note: note.line or 0)) for some in (notes.left, notes.changed)
-    )
     return Imported(
         tuple(all_keys),
         tuple(stack.volumes.values()),
         stack.copies,
         stack.private,
-        left,
-        changed,
+        _by_line(notes.left),
+        _by_line(notes.changed),
         tuple(notes.own),
         stack.executables,
         tuple(services),
@@ -107,7 +115,13 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
         host_names(stack),
         frozenset(stack.networks),
         tuple(sites),
+        tuple(published_hosts(by_name, stack)),
+        tuple(stack.without_socket),
     )
+
+
+def _by_line(notes: Sequence[Mistake]) -> tuple[Mistake, ...]:
+    return tuple(sorted(dict.fromkeys(notes), key=lambda note: note.line or 0))
 
 
 def _choose_port_addresses(services: Sequence[Keys], target: Target) -> None:

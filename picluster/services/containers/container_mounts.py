@@ -26,7 +26,7 @@ STARTER_TEXT = r"""#!/bin/sh
 # Containers can change the part of a path after /./, even at this moment, so no symbolic link in it is followed. Podman
 # would follow one. Its --volume therefore gets a mount point that only root can reach, until COMMAND has ended.
 set -eu
-helper=$1.first image=$2 user=$3 pins=/run/picluster-mounts/$1
+container=$1 helper=$1.first image=$2 user=$3 pins=/run/picluster-mounts/$1
 shift 3
 
 enter() { # FOLDER, which is created if it is missing
@@ -101,6 +101,12 @@ done
 cd /
 [ "$count" != 0 ] || exec "$@"
 "$@"
+# systemd drops a message whose sender has gone when it reads it, as Podman has if systemd is busy for a moment. So it is
+# sent again, in the name of conmon, which stays. A container that has ended by now has none.
+case " $* " in *" --sdnotify=conmon "*)
+    conmon=$(podman container inspect --format='{{.State.ConmonPid}}' "$container" 2>/dev/null) || exit 0
+    [ "$conmon" = 0 ] || systemd-notify --no-block --ready --pid="$conmon" || :
+esac
 """
 INSIDE = "/./"
 """For the starter, it separates a volume from a path in it."""

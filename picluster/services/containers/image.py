@@ -24,6 +24,7 @@ __all__ = [
     "Layer",
     "Reference",
     "chosen_manifest",
+    "page_size_advice",
     "platforms_of",
     "read_health_check",
     "read_layers",
@@ -77,7 +78,7 @@ def platforms_of(facts: Facts) -> tuple[tuple[str, str], ...]:
     if facts.architecture not in ARCHITECTURES:
         raise ProvisionError(f"no containers are known for the architecture {facts.architecture or '(unknown)'}")
     found = ARCHITECTURES[facts.architecture]
-    return tuple(one for one in found if one != ("arm", "v7")) if OLD_BOARDS.match(facts.model) else found
+    return tuple(variant for variant in found if variant != ("arm", "v7")) if OLD_BOARDS.match(facts.model) else found
 
 
 def chosen_manifest(document: bytes, platforms: Sequence[tuple[str, str]]) -> str | None:
@@ -87,10 +88,10 @@ def chosen_manifest(document: bytes, platforms: Sequence[tuple[str, str]]) -> st
     if "manifests" not in table:
         return None
     offered: dict[tuple[str, str], str] = {}
-    for one in table["manifests"]:
-        platform = one.get("platform", {})
+    for entry in table["manifests"]:
+        platform = entry.get("platform", {})
         if platform.get("os") == "linux":
-            offered.setdefault((str(platform.get("architecture")), str(platform.get("variant", ""))), _digest(one))
+            offered.setdefault((str(platform.get("architecture")), str(platform.get("variant", ""))), _digest(entry))
     found = next((offered[platform] for platform in platforms if platform in offered), None)
     if found is None:
         names = ", ".join(sorted({architecture for architecture, _ in offered})) or "none"
@@ -102,7 +103,7 @@ def read_layers(manifest: bytes) -> tuple[Layer, ...]:
     """The configuration, then the layers, each once. Raises ProvisionError for another kind of document."""
     table = _table(manifest)
     try:
-        found = [Layer(_digest(one), int(one["size"])) for one in (table["config"], *table["layers"])]
+        found = [Layer(_digest(part), int(part["size"])) for part in (table["config"], *table["layers"])]
     except (KeyError, TypeError, ValueError):
         raise ProvisionError("the registry has it in a format that Podman no longer reads") from None
     return tuple(dict.fromkeys(found))
@@ -151,3 +152,12 @@ def _digest(described: dict[str, Any]) -> str:
     if found is None:
         raise ProvisionError("the registry names it by another digest than SHA-256")
     return found[1]
+
+
+def page_size_advice(lines: Sequence[str]) -> list[str]:
+    """For the last lines of a program. One whose jemalloc was built for pages of 4 KiB aborts on the kernel of a Pi 5, which
+    has 16 KiB (fluent/fluent-bit issue 9730)."""
+    if not any("unsupported system page size" in line.lower() for line in lines):
+        return []
+    mend = "On each Pi 5, add kernel=kernel8.img to /boot/firmware/config.txt, and reboot it"
+    return [f"picluster: this program needs memory pages of 4 KiB. {mend}"]

@@ -56,8 +56,8 @@ class Registry(Protocol):
         """Whether this layer is here."""
         ...
 
-    def fetch(self, reference: Reference, layer: Layer, tell: Callable[[int], None]) -> None:
-        """`tell` receives the number of bytes so far. Raises ImageError."""
+    def fetch(self, reference: Reference, layer: Layer, emit: Callable[[int], None]) -> None:
+        """`emit` receives the number of bytes so far. Raises ImageError."""
         ...
 
 
@@ -89,16 +89,16 @@ class ContainerImages:
     notes: dict[str, str]
     keep: Callable[[Notes], None]
     """Writes them."""
-    tell: Callable[[str], None]
+    emit: Callable[[str], None]
 
     def for_nodes(self, inventory: Inventory, facts: Mapping[str, Facts]) -> Mapping[str, Mapping[str, NodeImage | str]]:
         """The images of the services that may run on each of these nodes; a text is the reason why one is missing."""
         found: dict[str, dict[str, NodeImage | str]] = {}
-        for name, one in facts.items():
+        for name, known in facts.items():
             node = inventory.node(name)
             services = services_of(inventory, node) if node else ()
             references = [service.container.image for service in services if service.container]
-            found[name] = {reference: self._for_node(reference, one) for reference in dict.fromkeys(references)}
+            found[name] = {reference: self._for_node(reference, known) for reference in dict.fromkeys(references)}
         return found
 
     def latest(self, reference: str) -> str:
@@ -110,7 +110,7 @@ class ContainerImages:
         """Note these images, and remember those that they replace."""
         for reference, digest in digests.items():
             earlier = [self.notes.get(reference, ""), *self.notes.get(reference + EARLIER, "").split()]
-            if known := [one for one in dict.fromkeys(earlier) if one not in ("", digest)]:
+            if known := [other for other in dict.fromkeys(earlier) if other not in ("", digest)]:
                 self.notes[reference + EARLIER] = " ".join(known[:MOST_EARLIER])
             self.notes[reference] = digest
         self.keep(self.notes)
@@ -133,10 +133,14 @@ class ContainerImages:
         for step in {step.number: step for step in steps}.values():
             missing = [part for part in step.parts if not self.registry.has(part.digest)]
             whole = sum(part.size for part in missing)
-            report = _Report(step.reference, whole, self.tell)
+            report = _Report(step.reference, whole, self.emit, told_s=time.monotonic())
+            if whole >= MEGABYTE:
+                self.emit(f"fetching {step.reference}, {whole // MEGABYTE} MB")
             for part in missing:
                 self.registry.fetch(Reference.read(step.reference), Layer(part.digest, part.size), report.so_far)
                 report.before += part.size
+            if whole >= MEGABYTE:
+                self.emit(f"✓ {step.reference} is fetched")
 
     def _for_node(self, text: str, facts: Facts) -> NodeImage | str:
         try:
@@ -161,10 +165,8 @@ class ContainerImages:
             if made_for not in {architecture for architecture, _ in platforms}:
                 raise ProvisionError(f"it is not made for this board: {platforms[0][0]} is needed, and it is for {made_for}")
         parts = tuple(map(self.registry.blob, layers))
-        digest = hashlib.sha256(manifest).hexdigest()
-        return NodeImage(
-            text, layers[0].digest, manifest, digest, parts, read_volumes(configuration), read_health_check(configuration)
-        )
+        about = (read_volumes(configuration), read_health_check(configuration))
+        return NodeImage(text, layers[0].digest, manifest, hashlib.sha256(manifest).hexdigest(), parts, *about, digest)
 
 
 @dataclass
@@ -173,7 +175,7 @@ class _Report:
 
     reference: str
     whole: int
-    tell: Callable[[str], None]
+    emit: Callable[[str], None]
     before: int = 0
     told_s: float = 0.0
 
@@ -181,4 +183,4 @@ class _Report:
         now_s = time.monotonic()
         if now_s >= self.told_s + REPORT_S:
             self.told_s = now_s
-            self.tell(f"fetching {self.reference}: {(self.before + size) // MEGABYTE} of {self.whole // MEGABYTE} MB")
+            self.emit(f"fetching {self.reference}: {(self.before + size) // MEGABYTE} of {self.whole // MEGABYTE} MB")

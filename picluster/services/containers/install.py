@@ -21,6 +21,7 @@ from picluster.provision.restarts import Effect
 from picluster.services.containers.container_mounts import STARTER, device_option, mounts_of, option_values
 from picluster.services.containers.inventory import IMAGE_CHECK
 from picluster.services.containers.limits import limits_of
+from picluster.services.containers.name_server import has_name_server, with_name_server
 from picluster.services.install.container_firewall import CLOSE_UNPUBLISHED
 
 __all__ = [
@@ -77,7 +78,7 @@ WATCH_HEALTH = (
     "while :; do "
     'if said=$(printf %s "$process" | timeout -k 1 "$most" crun exec --process=/dev/stdin "${found%% *}" 2>&1); '
     'then : >"$file"; pause=$every before=; '
-    'else echo "its health check exits with $?" >"$file"; '
+    'else echo "its health check ends with code $?" >"$file"; '
     '[ ".$said" = "${before-}" ] || echo "not healthy: $said"; before=.$said; fi; '
     'sleep "$pause"; '
     "done </dev/null &"
@@ -93,8 +94,9 @@ UNTIL_FREE = (
 """The `up` that brings a container with such a port also makes the front door leave it, but a little later."""
 DOOR_PORTS = ("80", "443")
 IS_MOUNTED = (
-    'for path; do [ "$(findmnt --noheadings --output=TARGET --target "$path/." || echo /)" != / ] || '
-    '{ echo "$path is not on a mounted share or disk. Mount it on this node, in /etc/fstab"; exit 1; }; done'
+    'for path; do case $(cd "$path" && findmnt --noheadings --raw --output=FSTYPE,TARGET --target . | tail -n 1) in '
+    '""|*" /"|"autofs "*|"tmpfs "*) '
+    'echo "$path is missing, or not on a mounted share or disk. Mount it on this node, in /etc/fstab"; exit 1; esac; done'
 )
 """Without its share, the folder would be an empty one on the card."""
 BESIDE_DOCKER = (
@@ -191,7 +193,7 @@ def unit_text(
         # Podman copies resolv.conf only at the start. Services that run once start on a node that holds an address.
         *(["Wants=network-online.target", "After=network-online.target"] if everywhere else []),
         *(f"{key}={unit_of(container.network_of)}" for key in ("BindsTo", "After") if container.network_of),
-        *(f"RequiresMountsFor={_line(path).replace('$$', '$')}" for path in container.shares),
+        *(f"{key}={' '.join(_mount_units(container.shares))}" for key in ("Wants", "After") if container.shares),
         "",
         "[Service]",
         "Type=notify",
@@ -222,6 +224,17 @@ def unit_text(
     return HEADING + "".join(f"{line}\n" for line in lines)
 
 
+def _mount_units(paths: Sequence[str]) -> list[str]:
+    """Of all folders at which these may be mounted (man 5 systemd.unit, "String escaping"). They are only wanted: a unit
+    whose requirement fails does not start, and tells no reason."""
+    units = []
+    for path in paths:
+        escaped = re.sub(rb"^\.|[^\w:./]", lambda found: b"\\x%02x" % found[0][0], path.strip("/").encode())
+        parts = escaped.decode().split("/")
+        units += [f"{'-'.join(parts[:length])}.mount" for length in range(1, len(parts) + 1)]
+    return list(dict.fromkeys(units))
+
+
 def _health_lines(service: Service, command: Sequence[str]) -> Iterator[str]:
     if service.check and service.container and service.container.health:
         file, times = health_file(service.name), (str(service.check.every_s), str(service.check.timeout_s))
@@ -235,9 +248,8 @@ def _network_options(service: Service, container: Container) -> Iterator[str]:
         yield "--network=host" if container.host_network else f"--network=container:{container.network_of}"
         return
     yield f"--hostname={service.name}"
-    yield from (
-        f"--publish={f'{port.at}:' * bool(port.at)}{port.number}:{port.inside}/{port.protocol}" for port in service.ports
-    )
+    for port in service.ports:
+        yield f"--publish={f'{port.at}:' if port.at else ''}{port.number}:{port.inside}/{port.protocol}"
     fixed = ["", *option_values(container.options, "--ip")][-1]
     if IPV4.fullmatch(fixed) and not option_values(container.options, "--mac-address"):
         # With a new MAC address at each start, the others would use the old one until their ARP entry expires.
@@ -258,12 +270,12 @@ def _run_command(service: Service, container: Container, number: str, declared: 
         *(PODMAN, "run", f"--name={service.name}", "--replace", "--rm", *waiting, "--cgroups=disabled"),
         *("--pull=never", f"--log-driver={log}", "--image-volume=ignore"),
         # Podman would run the image's check by a timer, and write each result to the card.
-        *["--no-healthcheck"] * (not uses_health),
+        *([] if uses_health else ["--no-healthcheck"]),
         *_network_options(service, container),
-        *(f"--volume={mount.source}:{mount.target}{':ro' * mount.read_only}" for mount in mounts.bound),
+        *(f"--volume={mount.source}:{mount.target}{':ro' if mount.read_only else ''}" for mount in mounts.bound),
         *map(device_option, service.devices),
         *(f"--env={name}={value}" for name, value in container.environment),
-        *container.options,
+        *(with_name_server(container.options) if has_name_server(service) else container.options),
         number,
         *container.command,
     )

@@ -41,11 +41,11 @@ class AllowedRequests:
         file: Path,
         read_inventory: Callable[[], Units],
         now_ns: Callable[[], int],
-        tell: Callable[[str], None],
+        emit: Callable[[str], None],
         running: Units = (),
     ) -> None:
         """`read_inventory` is called in the child. `running` are the services that an earlier executor has started."""
-        self._agent, self._file, self._read_inventory, self._now_ns, self._tell = agent, file, read_inventory, now_ns, tell
+        self._agent, self._file, self._read_inventory, self._now_ns, self._emit = agent, file, read_inventory, now_ns, emit
         self._known = {*running, *self._listed()}
         self._child = 0
         self._again_ns = 0
@@ -91,7 +91,7 @@ class AllowedRequests:
         try:
             self._child = os.fork()
         except OSError as error:
-            self._tell(f"cannot read the inventory: {error}")
+            self._emit(f"cannot read the inventory: {error}")
             return
         if not self._child:
             try:
@@ -106,4 +106,4 @@ class AllowedRequests:
             fresh.write_text("".join(f"{name} {unit}\n" for name, unit in units), encoding="utf-8")
             fresh.replace(self._file)
         except (PiclusterError, OSError, ImportError) as error:
-            self._tell(f"cannot read the inventory, so new services are not started: {error}")
+            self._emit(f"cannot read the inventory, so new services are not started: {error}")

@@ -12,6 +12,8 @@ from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, replace
 from typing import Protocol
 
+from picluster.core.conditions.notes import reasons_in
+from picluster.core.conditions.reasons import Code, Reason, reason
 from picluster.core.model.containers import copies_note
 from picluster.core.model.executor_messages import (
     Answer,
@@ -28,10 +30,11 @@ from picluster.core.model.executor_messages import (
     Status,
     Task,
 )
-from picluster.core.model.services import NEEDED_SIGKILL, ServiceReport, ServiceState
+from picluster.core.model.service_notes import start_note
+from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.core.model.volume_notes import closing_note, fault_note, opening_note, wear_note
 from picluster.services.daemon.start_permits import Permits
-from picluster.services.rules.endings import Endings, told_result
+from picluster.services.rules.endings import Endings, ending_reason
 from picluster.services.rules.lifecycle import GONE, Effect, Kill, Permit, Reset, Start, Stop, Tenancies, UnitView
 from picluster.services.rules.obstacles import Obstacles
 
@@ -43,8 +46,7 @@ STATUS_NS = 2_000_000_000
 """Interval of status reports to the agent while nothing changes."""
 PODMAN_S = 2
 """Podman kills a container so long before its `stop_s` is over."""
-UNCHECKED = "its copy was not checked yet"
-FULL_CARD = "its card is full"
+FULL_CARD = Reason(Code.CARD_FULL)
 UNKNOWN = "unknown"
 """The state of a unit until systemd has answered."""
 
@@ -85,7 +87,7 @@ class World:
     """The memory of this board."""
     reset: Callable[[str], None]
     """Resets the board; the argument is the reason."""
-    tell: Callable[[str], None]
+    emit: Callable[[str], None]
     """Writes a line to the journal."""
     volume_note: Callable[[str], str | None] = lambda _volume: ""
     """Why the copy of a volume here cannot be used, as the replicator notes it; empty where it can, None before it knows."""
@@ -96,6 +98,8 @@ class World:
     own_note: Callable[[str], str] = lambda _service: ""
     """What a service that runs notes about itself."""
     is_card_full: Callable[[], bool] = lambda: False
+    version: Callable[[str], tuple[int, str]] = lambda _service: (0, "")
+    """The number and the digest of a service's installed version."""
 
 
 class Executor:
@@ -111,14 +115,16 @@ class Executor:
         """By address, the requests that are under way."""
         self._endings: dict[str, Endings] = defaultdict(Endings)
         self._obstacles: dict[str, Obstacles] = defaultdict(Obstacles)
-        self._reasons: dict[str, str] = {}
+        self._reasons: dict[str, Reason | None] = {}
         """By service, why it last failed."""
-        self._full: dict[str, str] = {}
+        self._full: dict[str, list[Reason]] = {}
         """By service, the warning that a volume was full when it was last open."""
         self._started: set[str] = set()
         """The services that this executor has started, and not stopped since."""
         self._old_pids: dict[str, str] = {}
         """By service whose restart was ordered and not seen yet, its main process before that."""
+        self._knows_all = False
+        """Whether the agent has named all services. It would take those that a report lacks for missing."""
         self._told: tuple[ServiceReport, ...] = ()
         self._told_ns = 0
         self._maintenance = False
@@ -135,18 +141,19 @@ class Executor:
             self.pause_s = left_ns / 1e9
             return
         for request in requests:
-            self._obey(self._hear(request))
+            self._carry_out(self._hear(request))
         views = self._look()
         now_ns = world.now_ns()
         guarded = [task for task in self._tasks.values() if task.once]
         effects = self._lifecycle.tick(now_ns, guarded, views)
-        self._obey(effects)
+        self._carry_out(effects)
         for started in (effect.task for effect in effects if isinstance(effect, Start)):
             # After a kill it has been `failed`: that is not the result of this start.
             world.systemd.forget(started.unit)
             views[started.name] = replace(views.get(started.name, GONE), state=UNKNOWN)
         self._end_draining()
-        self._report(now_ns, list(self._tasks.values()), views)
+        if self._knows_all:
+            self._report(now_ns, list(self._tasks.values()), views)
         # systemd alone looks after services that run on every node, so they need no polling.
         watched = {task.name: views[task.name] for task in guarded}
         now_ns = world.now_ns()
@@ -156,6 +163,7 @@ class Executor:
     def _hear(self, request: Request) -> Collection[Effect]:
         match request:
             case Guard():
+                self._knows_all = True
                 self._maintain(on=request.maintenance)
                 self._guard(request.tasks)
                 return ()
@@ -171,7 +179,7 @@ class Executor:
                 self._guard(request.tasks)
                 return self._lifecycle.leave(request.address, request.number, request.until_ns, request.tasks)
             case Drain():
-                self._world.tell(f"lets the requests to {request.address} end")
+                self._world.emit(f"lets the requests to {request.address} end")
                 self._world.systemd.stop(request.unit)
                 self._world.systemd.forget(request.unit)
                 self._draining[request.address] = request
@@ -183,7 +191,7 @@ class Executor:
 
     def _maintain(self, *, on: bool) -> None:
         if on != self._maintenance:
-            self._world.tell("maintenance began: no service is started or stopped" if on else "maintenance ended")
+            self._world.emit("maintenance began: no service is started or stopped" if on else "maintenance ended")
         self._maintenance = on
         self._lifecycle.maintain(on=on)
 
@@ -193,7 +201,7 @@ class Executor:
         self._tasks.update((task.name, task) for task in tasks)
         for task in () if self._maintenance else tasks:
             if task.stopped and not task.once and self._world.systemd.state(task.unit) == "active":
-                self._world.tell(f"stops {task.name} ({task.unit}): ordered by a user")
+                self._world.emit(f"stops {task.name} ({task.unit}): ordered by a user")
                 self._world.systemd.stop(task.unit)
 
     def _end_draining(self) -> None:
@@ -211,7 +219,7 @@ class Executor:
         self._forget_failures(service)
         if task.once:
             return self._lifecycle.restart(service, self._world.now_ns())
-        self._world.tell(f"restarts {service} ({task.unit})")
+        self._world.emit(f"restarts {service} ({task.unit})")
         self._world.detail(task.unit, "MainPID")  # systemd answers this before it restarts
         self._old_pids[service] = ""
         self._world.systemd.restart(task.unit)
@@ -257,9 +265,9 @@ class Executor:
         if task.stopped or self._maintenance or obstacles.cause:
             endings.forget_crashes()
         if crashing := endings.keeps_crashing(now_ns):
-            self._reasons[task.name] = crashing
+            self._reasons[task.name] = Reason(Code.KEEPS_CRASHING)
         pids, is_sending = world.processes.pids(task.name), self._is_sending(task, now_ns)
-        return UnitView(state, pids, is_sending, crashing=bool(crashing), blocked=bool(obstacles.cause))
+        return UnitView(state, pids, is_sending, crashing=crashing, blocked=bool(obstacles.cause))
 
     def _has_restarted(self, task: Task, state: str) -> bool:
         """Between two looks, by order. The agent has to hear of the new run, or it gives that no time to answer."""
@@ -277,58 +285,62 @@ class Executor:
         obstacles, is_active = self._obstacles[task.name], state in ("active", "reloading")
         was_blocked = bool(obstacles.cause)
         notes = () if is_active else (self._world.volume_note(opening_note(volume)) or "" for volume in task.volumes)
-        obstacles.update(now_ns, next(self._lacks(task, state), ""), notes)
+        refusal = "" if is_active or task.stopped else self._world.own_note(start_note(task.name))
+        if task.stopped:  # as for the restore that mends it
+            obstacles.dismiss_refusal(now_ns)
+        obstacles.update(now_ns, next(self._lacks(task, state), None), notes, refusal, is_retried=task.once)
         if was_blocked and not obstacles.cause:
             self._lifecycle.unblock(task.name)
         return obstacles
 
-    def _lacks(self, task: Task, state: str) -> Iterator[str]:
+    def _lacks(self, task: Task, state: str) -> Iterator[Reason]:
         """What this board lacks for the service."""
         world = self._world
-        yield from (f"no {device}" for device in task.devices if not world.exists(device))
+        yield from (reason(Code.NO_DEVICE, device) for device in task.devices if not world.exists(device))
         if task.image and not world.exists(task.image):
-            yield "no image; run picluster up"
+            yield Reason(Code.NO_IMAGE)
         if task.memory_mb > world.memory_mb:
-            yield f"needs {task.memory_mb} MB of memory, and this board has {world.memory_mb}"
+            yield reason(Code.LOW_MEMORY, task.memory_mb, world.memory_mb)
         # Podman writes to the card at each start. Other programs may do without, so only their failures are put down to it.
         has_failed = state == "failed" or self._obstacles[task.name].cause == FULL_CARD
         if task.once and state not in ("active", "reloading") and (task.image or has_failed) and world.is_card_full():
             yield FULL_CARD
-        yield from filter(None, map(world.volume_note, map(fault_note, task.volumes)))
-        notes = map(world.volume_note, task.volumes)  # last, since a planned move can bring a copy up to date
-        yield from filter(None, (UNCHECKED if note is None else note for note in notes))
+        for volume in task.volumes:
+            yield from reasons_in(world.volume_note(fault_note(volume)) or "")
+        for note in map(world.volume_note, task.volumes):  # last, since a planned move can bring a copy up to date
+            yield from (Reason(Code.COPY_UNCHECKED),) if note is None else reasons_in(note)
 
     def _learn_reason(self, task: Task) -> bool:
         """Of a unit that has failed; returns whether systemd has told it yet."""
         result, status = (self._world.detail(task.unit, name) for name in ("Result", "ExecMainStatus"))
         if result is None or status is None:
             return False
-        self._reasons[task.name] = told_result(result, status)
+        self._reasons[task.name] = ending_reason(result, status)
         return True
 
     def _is_sending(self, task: Task, now_ns: int) -> bool:
         notes = (self._world.volume_note(closing_note(volume)) or "" for volume in task.volumes)
         return any(note.isdecimal() and now_ns < int(note) for note in notes)
 
-    def _obey(self, effects: Collection[Effect]) -> None:
+    def _carry_out(self, effects: Collection[Effect]) -> None:
         world = self._world
         for effect in effects:
             match effect:
                 case Permit():
                     self._permit(effect)
                 case Start(task=task):
-                    world.tell(f"starts {task.name} ({task.unit})")
+                    world.emit(f"starts {task.name} ({task.unit})")
                     world.systemd.start(task.unit)
                     self._started.add(task.name)
                 case Stop(task=task):
                     self._started.discard(task.name)
-                    world.tell(f"stops {task.name} ({task.unit})")
+                    world.emit(f"stops {task.name} ({task.unit})")
                     world.systemd.stop(task.unit)
                 case Kill(task=task):
-                    world.tell(f"kills {task.name}: its lease ends")
+                    world.emit(f"kills {task.name}: its lease ends")
                     world.processes.kill(task.name)
                 case Reset():
-                    world.tell(f"resets this board: {effect.reason}")
+                    world.emit(f"resets this board: {effect.reason}")
                     world.reset(effect.reason)
                 case Left():
                     world.agent.say(effect)
@@ -345,41 +357,46 @@ class Executor:
         try:
             self._world.permits.write(permit, self._tasks[permit.service])
         except OSError as error:
-            self._world.tell(f"cannot record the lease of {permit.service}: {error}")
+            self._world.emit(f"cannot record the lease of {permit.service}: {error}")
 
     def _report(self, now_ns: int, tasks: list[Task], views: dict[str, UnitView]) -> None:
         unexplained = [task for task in tasks if views[task.name].state == "failed" and not self._learn_reason(task)]
         if unexplained and now_ns < self._told_ns + 2 * STATUS_NS:
             return  # systemd's answer causes the next turn
         reports = tuple(self._judged(report) for report in self._lifecycle.reports(now_ns, tasks, views))
-        changed = [(one.service, one.state, one.note) for one in reports] != [
-            (one.service, one.state, one.note) for one in self._told
+        changed = [(report.service, report.state, report.note) for report in reports] != [
+            (report.service, report.state, report.note) for report in self._told
         ]
         if changed or now_ns >= self._told_ns + STATUS_NS:
             self._told, self._told_ns = reports, now_ns
-            self._world.agent.say(Status(reports))
+            self._world.agent.say(Status(tuple(map(self._with_version, reports))))
+
+    def _with_version(self, report: ServiceReport) -> ServiceReport:
+        number, digest = self._world.version(report.service)
+        return replace(report, version=number, digest=digest)
 
     def _judged(self, report: ServiceReport) -> ServiceReport:
         """The report, with the state `MISSING` where something keeps the service from running on this board, and a note
         while there is one copy of its data."""
         if cause := self._obstacles[report.service].cause:
-            return replace(report, state=ServiceState.MISSING, note=cause)
+            return report.having(ServiceState.MISSING, cause)
         volumes = self._tasks[report.service].volumes if report.state is not ServiceState.STOPPED else ()
         notes = (self._world.volume_note(name_of(volume)) for name_of in (copies_note, wear_note) for volume in volumes)
-        return replace(report, note=self._note(report, "; ".join(dict.fromkeys(filter(None, notes)))))
+        warnings = [warning for note in notes for warning in reasons_in(note or "")]
+        return report.having(report.state, *self._reasons_of(report, warnings))
 
-    def _note(self, report: ServiceReport, warnings: str) -> str:
+    def _reasons_of(self, report: ServiceReport, warnings: list[Reason]) -> list[Reason | None]:
         """`warnings` are those of the replicator, which knows the space of a volume only while that is open."""
         name = report.service
-        if full := "; ".join(warning for warning in warnings.split("; ") if warning.endswith(" is full")):
+        if full := [warning for warning in warnings if warning.code is Code.VOLUME_FULL]:
             self._full[name] = full
         elif report.state is ServiceState.RUNNING and report.for_s > 2 * STATUS_NS / 1e9:
             self._full.pop(name, None)
         if report.state is ServiceState.RUNNING:
-            return "; ".join(filter(None, (warnings, self._world.own_note(name))))
-        killed = NEEDED_SIGKILL if self._endings[name].was_killed else ""
+            return [*warnings, *reasons_in(self._world.own_note(name))]
+        killed = Reason(Code.NEEDED_SIGKILL) if self._endings[name].was_killed else None
         if report.state is ServiceState.STARTING and (delay := self._obstacles[name].delay):
-            return delay
+            return [delay]
         if report.state is not ServiceState.FAILED:
-            return killed
-        return "; ".join(filter(None, (killed or self._reasons.get(name), self._full.get(name))))
+            return [killed]
+        return [killed or self._reasons.get(name), *self._full.get(name, ())]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import select
 import sys
 from contextlib import ExitStack
 from functools import partial
@@ -16,13 +15,13 @@ from picluster.core.model.services import LEASES
 from picluster.core.signal_orders import Order
 from picluster.core.system import board_reset
 from picluster.core.system.clock import BootClock
+from picluster.core.system.daemon import Daemon, log
 from picluster.core.system.realtime import become_urgent
-from picluster.core.system.sd_notify import Supervisor
-from picluster.core.system.signals import Signals
-from picluster.core.system.systemd import Systemd
 from picluster.services.daemon.allowed_requests import AllowedRequests
 from picluster.services.daemon.daemon import Executor, World
 from picluster.services.daemon.start_permits import Permits
+from picluster.services.system.reported_version import reported_version
+from picluster.services.system.systemd_bus import Systemd
 from picluster.volumes.system.drbd_kernel import end_wait
 from picluster.volumes.system.replicator_socket import read_note
 
@@ -38,37 +37,40 @@ def run_executor() -> None:
     with ExitStack() as last:
         agent = ExecutorEnd(EXECUTOR_SOCKET, is_agent)
         last.callback(agent.close)
-        systemd, supervisor, signals, clock = Systemd(), Supervisor(), Signals(), BootClock()
-        last.callback(supervisor.close)
+        systemd, daemon, clock = Systemd(), Daemon(), BootClock()
         last.callback(systemd.close)
         for gap in become_urgent():
-            tell(gap)
+            log(gap)
         permits = Permits(Path(LEASES))
         running = [(task.name, task.unit) for task, _ in permits.read()]
         world = World(
             now_ns=clock.now_ns,
-            agent=AllowedRequests(agent, EXECUTOR_SOCKET.with_name("units"), inventory_units, clock.now_ns, tell, running),
+            agent=AllowedRequests(agent, EXECUTOR_SOCKET.with_name("units"), inventory_units, clock.now_ns, log, running),
             systemd=systemd,
             processes=ServiceProcesses(),
             permits=permits,
             exists=os.path.exists,
             memory_mb=os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") >> 20,
             reset=reset,
-            tell=tell,
+            emit=log,
             volume_note=read_note,
             own_note=own_note,
             detail=systemd.detail,
-            end_wait=partial(end_wait, log=tell),
+            end_wait=partial(end_wait, log=log),
             is_card_full=is_card_full,
+            version=reported_version,
         )
         executor = Executor(world)
-        supervisor.ready()
-        while True:
+
+        def turn() -> float:
             executor.turn()
-            supervisor.alive(clock.now_ns())
-            watched = [one for one in (agent.fileno(), signals.fileno(), systemd.fileno()) if one >= 0]
-            readable, _, _ = select.select(watched, [], [], executor.pause_s)
-            if signals.fileno() in readable and Order.STOP in signals.given():
+            daemon.supervisor.alive(clock.now_ns())
+            return executor.pause_s
+
+        while True:
+            daemon.watch(agent)
+            daemon.watch(systemd)
+            if daemon.run(turn) is Order.STOP:
                 return
 
 
@@ -99,9 +101,4 @@ def reset(_reason: str) -> None:
     try:
         board_reset.reset()
     except OSError as error:
-        tell(f"this board cannot be reset: {error}")
-
-
-def tell(text: str) -> None:
-    """Write a line to the journal."""
-    print(text, file=sys.stderr, flush=True)
+        log(f"this board cannot be reset: {error}")

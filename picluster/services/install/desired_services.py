@@ -7,17 +7,20 @@ that `up` can remove what the inventory no longer has.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections import Counter
+from collections.abc import Iterator
 from dataclasses import replace
 
 from picluster.core.model.containers import Container, place_of
 from picluster.core.model.inventory import Inventory, Node
-from picluster.core.model.services import Run, Service, drain_unit, slice_of
+from picluster.core.model.services import Run, Service, drain_unit, drop_in_path, slice_of
 from picluster.core.units import MEGABYTE
+from picluster.inventory.groups import groups_of, in_order
 from picluster.provision.facts import Question
 from picluster.provision.node_context import NodeContext, NodeImage, services_of
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.settings import Packages
+from picluster.provision.versions import stamp_name
 from picluster.services.containers.container_mounts import STARTER, STARTER_TEXT, mounts_of
 from picluster.services.containers.install import (
     UNKNOWN,
@@ -31,6 +34,7 @@ from picluster.services.containers.install import (
 )
 from picluster.services.containers.inventory import IMAGE_CHECK
 from picluster.services.containers.limits import limits_of
+from picluster.services.containers.name_server import DNSMASQ, HOOK, has_name_server, hook_text
 from picluster.services.install.draining import drain_path, drain_text, is_drained
 from picluster.services.install.service_resources import (
     DropIn,
@@ -38,14 +42,14 @@ from picluster.services.install.service_resources import (
     Leftovers,
     Once,
     ServiceFile,
-    drop_in_path,
     drop_in_text,
     file_entry,
     listed,
     unit_entry,
 )
 from picluster.services.install.slurm_limits import is_unavailable
-from picluster.volumes.install import volume_disks, volume_space
+from picluster.services.updates.versions import Content, GroupVersion
+from picluster.volumes.install import disk_formatting, volume_space
 from picluster.volumes.install.volume_space import COPIES
 
 __all__ = ["conditions", "files", "handlers", "notes", "packages", "question", "unable"]
@@ -63,11 +67,12 @@ def question(inventory: Inventory, node: Node) -> Question:
     images = (image_marker(service.name) for service in services if service.container)
     return Question(
         secrets=tuple(images),
+        stamps=tuple(stamp_name(service.name) for service in services),
         devices=tuple(dict.fromkeys(devices)),
         sizes=volume_space.files(inventory, node.name),
         space=(COPIES,) if volume_space.files(inventory, node.name) else (),
         modules=needed_modules(inventory, node),
-        disks=volume_disks.serials(services, node.name),
+        disks=disk_formatting.serials(services, node.name),
     )
 
 
@@ -90,6 +95,7 @@ def packages(context: NodeContext) -> tuple[str, ...]:
     able = _able(context)
     found = [name for service in able for name in service.packages if not is_unavailable(name, context.facts)]
     found += [name for service in able if service.container for name in packages_of(service.container)]
+    found += [DNSMASQ for service in able if has_name_server(service)]
     volumes = [volume for service in able for volume in service.volumes]
     found += COPYING if any(volume.copy_s or volume.disks for volume in volumes) else ()
     found += MIRRORING if any(volume.mirrored for volume in volumes) else ()
@@ -101,10 +107,12 @@ def files(context: NodeContext) -> Iterator[Resource]:
     if any(name not in context.facts.packages for name in packages(context)):
         yield Packages(PART, packages(context))
     able = _able(context)
-    yield from (volume_disks.VolumeDisk(PART, serial) for serial in volume_disks.serials(able, context.node.name))
+    yield from (disk_formatting.VolumeDisk(PART, serial) for serial in disk_formatting.serials(able, context.node.name))
     yield from (DataDirectory(PART, path) for path in dict.fromkeys(volume.path for some in able for volume in some.volumes))
     if any(service.container for service in able):
         yield TextFile(PART, STARTER, STARTER_TEXT.encode(), 0o755)
+    if any(map(has_name_server, able)):
+        yield TextFile(PART, HOOK, hook_text().encode())
     yield from _images(context)
     for service in able:
         yield from (file for file in _files(context, service) if not _is_of_another_unit(file))
@@ -115,7 +123,8 @@ def handlers(context: NodeContext) -> Iterator[Resource]:
     which has read the inventory by then, and no longer starts a service that left it."""
     expected = {entry for service in _expected(context) for entry in _entries(service)}
     yield Leftovers(PART, frozenset(expected))
-    for service in _in_order(_able(context)):
+    yield from _versions(context)
+    for service in in_order(_able(context)):
         brought = _files(context, service)
         # A container sees the file that was there at its start.
         restart_for = tuple(file for file in brought if service.container or file.path.startswith(UNIT_FILES))
@@ -149,6 +158,22 @@ def unable(context: NodeContext) -> tuple[tuple[str, str], ...]:
     return tuple((name, why) for name, why in lacks if why)
 
 
+def _versions(context: NodeContext) -> Iterator[GroupVersion]:
+    """Files of other units are needed before packages, and a file of several services cannot go back for one of them."""
+    services, able = services_of(context.inventory, context.node), _able(context)
+    brought = {service.name: _files(context, service) for service in services}
+    users = Counter(file.path for some in brought.values() for file in some if not _is_of_another_unit(file))
+
+    def content(service: Service) -> Content:
+        image, unit = _image(service, context), unit_path(service) if service.container else ""
+        own = [file for file in brought[service.name] if users[file.path] == 1 and file.path != unit]
+        return Content(own, image if isinstance(image, NodeImage) else None, service in able)
+
+    for group in groups_of(services):
+        if any(service in able for service in group.services):
+            yield GroupVersion(PART, group, {service.name: content(service) for service in group.services}, context)
+
+
 def _container_notes(service: Service, container: Container, image: NodeImage, context: NodeContext) -> Iterator[str]:
     if paths := [mount.target for mount in mounts_of(service, container, image.volumes).local]:
         wrong = f"{service.name} keeps data in {' and '.join(paths)} without a volume, so it is not copied or backed up"
@@ -157,23 +182,6 @@ def _container_notes(service: Service, container: Container, image: NodeImage, c
         yield f"the image of {service.name} has no HEALTHCHECK, so nothing waits for it. Write a command as its key ready"
     if limits_of(container.options).memory_mb and not context.counts_memory:
         yield f"the memory limit of {service.name} has no effect until the kernel counts memory. See picluster doctor"
-
-
-def _in_order(services: Sequence[Service]) -> list[Service]:
-    """Each after those that it waits for, so that a new version migrates its database before it starts."""
-    by_name = {service.name: service for service in services}
-    ordered: dict[str, Service] = {}
-
-    def add(service: Service) -> None:
-        if service.name not in ordered:
-            for name in service.after:
-                if name in by_name:
-                    add(by_name[name])
-            ordered[service.name] = service
-
-    for service in services:
-        add(service)
-    return list(ordered.values())
 
 
 def _lack(service: Service, context: NodeContext) -> str:
@@ -187,7 +195,7 @@ def _lack(service: Service, context: NodeContext) -> str:
         return away
     if without := [name for name in _modules(service) if name in context.facts.missing_modules]:
         return f"its kernel has no module {without[0]}, which volumes that move need. Raspberry Pi OS has it"
-    if without_disk := volume_disks.lack(service, context):
+    if without_disk := disk_formatting.lack(service, context):
         return without_disk
     image = _image(service, context)
     return f"its image is not available: {image}" if isinstance(image, str) else ""
@@ -215,7 +223,14 @@ def _images(context: NodeContext) -> tuple[ContainerImage, ...]:
 
 
 def _able(context: NodeContext) -> tuple[Service, ...]:
-    return tuple(one for one in services_of(context.inventory, context.node) if not _lack(one, context))
+    """An installed service that runs once is kept up to date while its device is unplugged, since it may return any time."""
+    services, there = services_of(context.inventory, context.node), listed(context.facts)
+    waiting = {service.name for service in services if service.run is Run.ONCE and unit_entry(service.unit) in there}
+    return tuple(
+        service
+        for service in services
+        if not _lack(replace(service, devices=()) if service.name in waiting else service, context)
+    )
 
 
 def _expected(context: NodeContext) -> Iterator[Service]:

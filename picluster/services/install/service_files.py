@@ -65,12 +65,12 @@ def read_service_files(inventory: Inventory, path: Path, secrets: Secrets) -> Se
         private |= {name: for_linux(text.encode()) if WINDOWS else text.encode() for name, text in app.secrets.items()}
     for service in inventory.services:
         for _, name in service.files:
-            files |= {} if name in files else read(service, "files", name, lambda one: _file(path.parent / one))
+            files |= {} if name in files else read(service, "files", name, lambda source: _file(path.parent / source))
         for _, name in service.secrets:
-            private |= {} if name in private else read(service, "secrets", name, lambda one: _secret(secrets, one))
+            private |= {} if name in private else read(service, "secrets", name, lambda source: _secret(secrets, source))
         for _, name in service.certificates:
             if (secrets.directory / name).exists():
-                private |= read(service, "certificates", name, lambda one: _secret(secrets, one))
+                private |= read(service, "certificates", name, lambda source: _secret(secrets, source))
     if mistakes:
         raise InventoryError(mistakes)
     return ServiceFiles(files, private)

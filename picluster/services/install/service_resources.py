@@ -12,9 +12,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
+from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model import services as model
-from picluster.core.model.backup import restore_conditions
+from picluster.core.model.backup import REFILLING, restore_conditions
 from picluster.core.model.containers import VOLUME_CLIENT, service_of
+from picluster.core.model.service_notes import start_check
 from picluster.provision import steps
 from picluster.provision.facts import Facts, Question, UnitFact
 from picluster.provision.plan import Change
@@ -24,13 +26,11 @@ from picluster.provision.steps import Step
 
 __all__ = [
     "LIST",
-    "REFILLING",
     "DropIn",
     "Everywhere",
     "Leftovers",
     "Once",
     "ServiceFile",
-    "drop_in_path",
     "drop_in_text",
     "file_entry",
     "listed",
@@ -38,14 +38,7 @@ __all__ = [
 ]
 
 LIST = "services"
-REFILLING = ".picluster-refilling"
-"""A file in a mirrored volume while an update puts earlier data back. No service starts while it exists."""
-UNITS = "/etc/systemd/system"
 ORDERS = f"/run/picluster/{model.ORDERS_FILE_NAME}"
-
-
-def drop_in_path(unit: str) -> str:
-    return f"{UNITS}/{unit}.d/picluster.conf"
 
 
 def drop_in_text(service: model.Service) -> str:
@@ -53,7 +46,8 @@ def drop_in_text(service: model.Service) -> str:
     the data. A refusal then skips the start. The commands run as root, outside the service's sandbox (the plus sign, man 5
     systemd.service): otherwise a service without access to /run could never start."""
     copied = [volume.name for volume in service.volumes if volume.is_copied]
-    mirrors = [volume.path.replace("%", "%%").replace("$", "$$") for volume in service.volumes if volume.mirrored]
+    markers = [f"{volume.path}/{REFILLING}" for volume in service.volumes if volume.mirrored]
+    refill_check = start_check(service.name, markers, Code.REFILL_UNFINISHED, str(Reason(Code.REFILL_UNFINISHED)))
     lines = (
         "[Service]",
         f"ExecCondition=+{model.start_condition(service.name)}",
@@ -61,8 +55,8 @@ def drop_in_text(service: model.Service) -> str:
         f"TimeoutStartSec={service.start_s}",
         f"TimeoutStopSec={service.stop_s}",
         *(f"ExecCondition=+{VOLUME_CLIENT} open {volume} {service.name}" for volume in copied),
-        *restore_conditions(service.name, (volume.path for volume in service.volumes)),
-        *(f'ExecStartPre=+/usr/bin/test ! -e "{path}/{REFILLING}"' for path in mirrors),
+        *restore_conditions(service.name, (volume.path for volume in service.volumes), is_last=not markers),
+        *([f"ExecStartPre=+{refill_check}"] if markers else []),
         *(f"ExecStopPost=+{VOLUME_CLIENT} close {volume} {service.name}" for volume in copied),
     )
     return HEADING + "".join(f"{line}\n" for line in lines)
@@ -204,8 +198,7 @@ class Leftovers:
                 images = (steps.RemoveImages(service_of(name)),) if service_of(name) else ()
                 done: tuple[Step, ...] = (steps.ChangeUnit(name, enabled=False, state="stopped"), *images)
             else:
-                reread = (steps.Run("systemctl", "daemon-reload"),) if name.startswith(f"{UNITS}/") else ()
-                done = (steps.Restore(name), *reread)
+                done = (steps.Restore(name),)
             yield Change(self.part, name, "is no longer needed here", (*done, _list(there)))
 
 

@@ -18,6 +18,7 @@ __all__ = [
     "NODE",
     "NODES",
     "PASSWORD",
+    "RANGE",
     "ZONE",
     "RecipeQuestion",
     "known_answer",
@@ -29,7 +30,7 @@ __all__ = [
 FREE_ADDRESS = "free address"
 ADDRESSES = "addresses"
 NODE, NODES, ZONE, PASSWORD = "node", "nodes", "time zone", "password"
-HOST, WORD = "host", "word"
+HOST, WORD, RANGE = "host", "word", "range"
 ADAPTER = "zigbee adapter"
 STICKS = {
     "deconz": r"conbee",
@@ -49,6 +50,7 @@ SHAPES = {
         "path below /dev/serial/by-id, and no tcp://ADDRESS:PORT",
     ),
     ADAPTER: (re.compile("|".join((*STICKS, "ezsp", "zoh"))), "type of Zigbee adapter"),
+    RANGE: (re.compile(r"[\d.]{7,15}-[\d.]{7,15}"), "range of addresses, FIRST-LAST"),
     ZONE: (TIME_ZONE, "time zone"),
 }
 """Kinds of answers that are one word, each with what it is."""
@@ -107,7 +109,7 @@ def known_answer(question: RecipeQuestion, inventory: Inventory) -> str:
         return inventory.system.time_zone or ""
     if question.kind in (NODE, NODES):
         return members(inventory)[0] if len(members(inventory)) == 1 else ""
-    service = next((one for one in inventory.services if one.name == question.service), None)
+    service = next((other for other in inventory.services if other.name == question.service), None)
     if service is None or question.kind == PASSWORD:
         return ""
     floating = inventory.configuration.floating(service.address) if service.address else None

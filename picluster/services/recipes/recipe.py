@@ -5,11 +5,14 @@ inventory.
     inventory = '''…'''       appended to the inventory
     then = "…"                what is left to do by hand, such as in the router
     untested = true           marks it in the list: no test runs it with its real program
+    earlier = ["…"]           marks of the files and keys of its earlier releases (`renewal.py`)
     [questions]
     address = { words = "…", kind = "free address" }
     upstream = { words = "…", kind = "addresses", proposal = "9.9.9.9 1.1.1.1" }
     [files]
     "dns/dnsmasq.conf" = '''…'''     written beside the inventory
+    [programs]
+    "pihole/sync.py" = "pihole_sync.py"     the same, but copied unchanged from a file beside the recipe
     [secrets]
     "app-users" = "home:{password:mosquitto}"     written among the cluster's secrets
 
@@ -22,7 +25,7 @@ from __future__ import annotations
 
 import re
 import tomllib
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import asdict, dataclass, field
 
 from picluster.core.model.inventory import Inventory
@@ -32,13 +35,22 @@ from picluster.inventory.value_reader import quoted, suggestion
 from picluster.services.recipes.answer_forms import FORMS
 from picluster.services.recipes.question import ADDRESSES, KINDS, PASSWORD, RecipeQuestion
 
-__all__ = ["FACTS", "RANDOM_KEY", "Filled", "ServiceRecipe", "parse_service_recipe", "refuse_existing", "with_service"]
+__all__ = [
+    "FACTS",
+    "NAME",
+    "RANDOM_KEY",
+    "Filled",
+    "ServiceRecipe",
+    "parse_service_recipe",
+    "refuse_existing",
+    "with_service",
+]
 
 RANDOM_KEY = "random_key"
 FACTS = ("members", "http_port", "alerts", RANDOM_KEY)
 """The nodes that run services, the port of picluster's pages, its alert rules for Prometheus, and a new key, which only
 `[secrets]` may have."""
-KEYS = ("title", "inventory", "then", "untested", "questions", "files", "secrets")
+KEYS = ("title", "inventory", "then", "untested", "earlier", "questions", "files", "programs", "secrets")
 NAME = re.compile(r"\{(\w+)(?::(\w+))?\}")
 FILE = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*(?:/[A-Za-z0-9_][A-Za-z0-9._-]*)*")
 """A file below the inventory's folder: no part begins with a dot."""
@@ -67,6 +79,14 @@ class ServiceRecipe:
     secrets: Mapping[str, str]
     untested: bool = False
     """Whether no test runs it with its real program."""
+    programs: Mapping[str, str] = field(default_factory=dict)
+    """Files without answers."""
+    earlier: frozenset[str] = frozenset()
+
+    @property
+    def companions(self) -> list[str]:
+        """Its other services, such as `pihole-sync`, which are of no use alone."""
+        return [name for name in re.findall(r"(?m)^\[services\.([\w-]+)\]", self.inventory) if name != self.key]
 
     def filled(self, answers: Mapping[str, str], salt: bytes = b"") -> Filled:
         """`salt` goes into the hashes of passwords, and differs each time."""
@@ -79,27 +99,31 @@ class ServiceRecipe:
             return "".join(_filled(line, answers, lists, salt) for line in kept)
 
         files, secrets = ({name: fill(text) for name, text in some.items()} for some in (self.files, self.secrets))
-        return Filled(fill(self.inventory), files, fill(self.then), secrets)
+        return Filled(fill(self.inventory), {**files, **self.programs}, fill(self.then), secrets)
 
 
-def parse_service_recipe(text: str, source: str) -> ServiceRecipe:
-    """Raises InventoryError where it is no recipe."""
+def parse_service_recipe(text: str, source: str, beside: Callable[[str], str] = str) -> ServiceRecipe:
+    """`beside` reads a file in the recipe's folder. Raises InventoryError where it is no recipe."""
     key = source.rpartition("/")[2].removesuffix(".toml")
     try:
         table = tomllib.loads(text)
         questions = tuple(RecipeQuestion(name, **asked) for name, asked in table.get("questions", {}).items())
         texts = (table["title"], table["inventory"], table["then"])
-        files, secrets = ({**table.get(name, {})} for name in ("files", "secrets"))
+        files, programs, secrets = ({**table.get(name, {})} for name in ("files", "programs", "secrets"))
+        earlier = frozenset(table.get("earlier", ()))
     except (ValueError, LookupError, TypeError, AttributeError) as error:
         raise _mistake(source, f"this is not a recipe for a service: {error}") from None
-    if not all(isinstance(one, str) for one in (*texts, *files.values(), *secrets.values())):
+    if not all(isinstance(value, str) for value in (*texts, *files.values(), *programs.values(), *secrets.values())):
         raise _mistake(source, "this is not a recipe for a service: title, inventory, then, files and secrets are texts")
     for question in questions:
         if wrong := [name for name, value in asdict(question).items() if not isinstance(value, str)]:
             raise _mistake(source, f"{wrong[0]} of the question {question.name} is not a text. Put it in quotes")
     if unknown := [name for name in table if name not in KEYS]:
         raise InventoryError([Mistake(source, None, "", f"unknown key {quoted(unknown[0])}", suggestion(unknown[0], KEYS))])
-    recipe = ServiceRecipe(key, texts[0], texts[1], texts[2], questions, files, secrets, bool(table.get("untested")))
+    if wrong := [name for name in programs.values() if not FILE.fullmatch(name)]:
+        raise _mistake(source, f"{wrong[0]!r} is not a file in the recipe's folder")
+    programs = {name: beside(file) for name, file in programs.items()}
+    recipe = ServiceRecipe(key, *texts, questions, files, secrets, bool(table.get("untested")), programs, earlier)
     if problem := _problem(recipe):
         raise _mistake(source, problem)
     return recipe
@@ -125,16 +149,19 @@ def _problem(recipe: ServiceRecipe) -> str:
     kept = [question.secret for question in recipe.questions if question.kind == PASSWORD]
     if wrong := [name for name in (*recipe.secrets, *kept) if not SECRET.fullmatch(name)]:
         return f"{wrong[0]!r} is not a name of a file in the cluster's secrets"
-    if wrong := [name for name in recipe.files if not FILE.fullmatch(name)]:
+    if wrong := [name for name in (*recipe.files, *recipe.programs) if not FILE.fullmatch(name)]:
         return f"{wrong[0]!r} is not a file in the inventory's folder"
     return ""
 
 
 def refuse_existing(inventory: Inventory, recipe: ServiceRecipe, source: str) -> None:
     """Raises PiclusterError where the inventory has a service or an address of that name."""
-    names = {one.name for one in inventory.services} | {one.name for one in inventory.configuration.addresses}
+    names = {service.name for service in inventory.services}
+    names |= {floating.name for floating in inventory.configuration.addresses}
     if recipe.key in names:
-        raise PiclusterError(f"{source} has {recipe.key} already: change it there, or remove its sections first")
+        raise PiclusterError(
+            f"{source} has {recipe.key} already: change it there, or run picluster services renew {recipe.key}"
+        )
 
 
 def with_service(text: str, source: str, filled: Filled) -> str:

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from picluster.core.conditions.reasons import Code, Reason, reason
 from picluster.core.units import NS_PER_S
 
-__all__ = ["Endings", "told_result"]
+__all__ = ["Endings", "ending_reason", "told_result"]
 
 MOST_CRASHES = 3
 """A service counts as failed after so many short runs in a row."""
@@ -41,6 +42,12 @@ def told_result(result: str, status: str) -> str:
     if result in ("signal", "core-dump") and status == "0":
         return "a command before or after its start was killed"
     return RESULTS.get(result, "").format(status=status)
+
+
+def ending_reason(result: str, status: str) -> Reason | None:
+    if result == "start-limit-hit":
+        return Reason(Code.KEEPS_CRASHING)
+    return reason(Code.ENDED, text) if (text := told_result(result, status)) else None
 
 
 @dataclass(slots=True)
@@ -74,11 +81,8 @@ class Endings:
             self._longest_ns = max(self._longest_ns, run_ns)
         return True
 
-    def keeps_crashing(self, now_ns: int) -> str:
-        """The note for a service that does; otherwise empty."""
-        if self._crashes < MOST_CRASHES or now_ns >= self._began_ns + self._proof_ns:
-            return ""
-        return "keeps crashing"
+    def keeps_crashing(self, now_ns: int) -> bool:
+        return self._crashes >= MOST_CRASHES and now_ns < self._began_ns + self._proof_ns
 
     def forget_crashes(self) -> None:
         self._crashes, self._longest_ns = 0, 0

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from picluster.core.conditions.notes import reasons_in
+from picluster.core.conditions.reasons import Code, Reason, reason
 from picluster.core.model.volume_notes import read_opening
 from picluster.core.units import NS_PER_S
 
@@ -24,24 +26,37 @@ OPENING_NS = NS_PER_S
 class Obstacles:
     """Of one service."""
 
-    cause: str = ""
-    """Why it cannot run; empty if it can."""
-    delay: str = ""
+    cause: Reason | None = None
+    """Why it cannot run."""
+    delay: Reason | None = None
     """What its start waits for, if that is known."""
     is_waiting: bool = False
     """Whether its start has not got as far as its program, for some time."""
     _dismissed_ns: int = 0
     """Earlier refusals do not count."""
 
-    def update(self, now_ns: int, lack: str, opening_notes: Iterable[str]) -> None:
-        """`lack` is what the node is known to lack for it. A refusal in that time is explained by it, and ends with it."""
+    def update(
+        self,
+        now_ns: int,
+        lack: Reason | None,
+        opening_notes: Iterable[str],
+        start_note: str = "",
+        *,
+        is_retried: bool = True,
+    ) -> None:
+        """`lack` is what the node is known to lack for it. A refusal in that time is explained by it, and ends with it.
+        `start_note` is that of a start condition; unless the service `is_retried`, nothing would renew it."""
         if lack:
             self.dismiss_refusal(now_ns)
         openings = [opening for opening in map(read_opening, opening_notes) if opening is not None]
-        oldest_ns = max(self._dismissed_ns, now_ns - REFUSAL_NS)
-        refusals = (cause for since_ns, cause, refused in openings if refused and since_ns > oldest_ns)
-        self.cause = lack or next((f"its volume cannot be opened: {cause}" for cause in refusals), "")
-        self.delay = next((cause for _, cause, refused in openings if cause and not refused), "")
+        oldest_ns = max(self._dismissed_ns, now_ns - REFUSAL_NS) if is_retried else self._dismissed_ns
+        refusals = [
+            reason(Code.VOLUME_REFUSED, cause) for since_ns, cause, refused in openings if refused and since_ns > oldest_ns
+        ]
+        if (check := read_opening(start_note.strip())) and check[0] > oldest_ns:
+            refusals.append(Reason(Code(check[1])))
+        self.cause = lack or next(iter(refusals), None)
+        self.delay = next((reasons_in(cause)[0] for _, cause, refused in openings if cause and not refused), None)
         self.is_waiting = any(now_ns >= since_ns + OPENING_NS for since_ns, _, _ in openings)
 
     def dismiss_refusal(self, now_ns: int) -> None:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 import shlex
 import shutil
-import subprocess
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from picluster.core.portable.processes import interact
 from picluster.errors import PiclusterError
 
 __all__ = ["edited"]
@@ -30,7 +30,7 @@ def edited(name: str, content: bytes) -> Iterator[bytes]:
         file.write_bytes(content)
         try:
             words = [named] if shutil.which(named) else shlex.split(named)
-            code = subprocess.run([shutil.which(words[0]) or words[0], *words[1:], str(file)], check=False).returncode
+            code = interact([shutil.which(words[0]) or words[0], *words[1:], str(file)])
         except (OSError, ValueError, IndexError) as error:
             raise PiclusterError(f"the editor {named!r} cannot be started ({error}). Check the variable EDITOR") from error
         if code:

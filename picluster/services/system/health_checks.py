@@ -104,15 +104,10 @@ def _dns(check: Check) -> str:
 
 
 def _command(check: Check) -> str:
-    import subprocess  # noqa: PLC0415  as above
+    from picluster.core.portable.processes import capture  # noqa: PLC0415  as above
 
-    try:
-        done = subprocess.run(
-            check.target, capture_output=True, text=True, errors="replace", timeout=check.timeout_s, check=False
-        )
-    except subprocess.TimeoutExpired:
-        raise TimeoutError from None
-    if done.returncode == 0:
+    done = capture(check.target, check.timeout_s)
+    if done.code == 0:
         return ""
-    said = _without_arguments(done.stderr or done.stdout, check.target[1:]).strip().splitlines()
-    return f"{check.target[0]} exits with {done.returncode}{f': {said[-1]}' if said else ''}"
+    said = _without_arguments(done.errors or done.output, check.target[1:]).strip().splitlines()
+    return f"{check.target[0]} exits with {done.code}{f': {said[-1]}' if said else ''}"

@@ -1,4 +1,4 @@
-"""Gets container images from their registries (opencontainers/distribution-spec, "Pulling manifests" and "Pulling blobs").
+"""Gets container images from their registries (opencontainers/distribution-spec, "Pull" and "Listing Tags").
 
 This machine gets each layer once, and sends it to all nodes. So they need no internet, and the home's line carries it once.
 What was fetched stays in a directory, under its SHA-256.
@@ -16,6 +16,7 @@ import re
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
+from operator import methodcaller
 from pathlib import Path
 from typing import TypeVar
 from urllib.parse import urlencode, urlsplit
@@ -27,7 +28,7 @@ from picluster.provision.steps import StoredBlob
 from picluster.services.containers.image import INDEX_TYPES, MANIFEST_TYPES, Layer, Reference
 from picluster.services.system.registry_logins import Login, Logins
 
-__all__ = ["ImageRegistry", "layer_directory"]
+__all__ = ["TAG", "ImageRegistry", "layer_directory"]
 
 Found = TypeVar("Found")
 
@@ -36,6 +37,8 @@ HOSTS = {"docker.io": "registry-1.docker.io"}
 OWN = re.compile(r"(localhost|127\.\d+\.\d+\.\d+)(:\d+)?")
 """Registries on this machine need no certificate, as for Docker and Podman."""
 LONGEST_DOCUMENT = 4 << 20
+MOST_PAGES = 300
+TAG = re.compile(r"\w[\w.-]{0,127}", re.ASCII)
 CHALLENGE = re.compile(r'(\w+)="([^"]*)"')
 PIECE_BYTES = 1 << 18
 KEPT_S = 60 * 86_400
@@ -75,6 +78,23 @@ class ImageRegistry:
             part.finish(digest)
         return found
 
+    def tags(self, reference: Reference) -> list[str]:
+        """All of them. A page may be shorter than was asked for, so only one without news is the last. Raises ImageError."""
+        found: dict[str, None] = {}
+        query = {"n": "1000"}
+        for _ in range(MOST_PAGES):
+            url = f"{_base(reference)}/tags/list?{urlencode(query)}"
+            answer = self._asked(reference, url, methodcaller("get", url, LONGEST_DOCUMENT), {})
+            try:
+                page = dict.fromkeys(tag for tag in json.loads(answer)["tags"] or () if TAG.fullmatch(tag))
+            except (ValueError, LookupError, TypeError):
+                raise ImageError(f"{url} is no list of tags") from None
+            if page.keys() <= found.keys():
+                return list(found)
+            found |= page
+            query["last"] = next(reversed(page))
+        raise ImageError(f"{reference.name} has more than {len(found)} tags")
+
     def blob(self, layer: Layer) -> StoredBlob:
         """The layer, which has to be fetched before it is read."""
         path = self._cache.path(layer.digest)
@@ -87,13 +107,19 @@ class ImageRegistry:
             return True
         return False
 
-    def fetch(self, reference: Reference, layer: Layer, tell: Callable[[int], None]) -> None:
-        """`tell` receives the number of bytes so far. Raises ImageError."""
+    def fetch(self, reference: Reference, layer: Layer, emit: Callable[[int], None]) -> None:
+        """`emit` receives the number of bytes so far. Raises ImageError."""
         url = f"{_base(reference)}/blobs/sha256:{layer.digest}"
         with self._cache.part(layer.digest, url, self._waiting) as part:
             if self.has(layer.digest):
                 return
-            self._asked(reference, url, lambda web: web.fetch(url, part, layer.size, tell), {})
+            while part.size != layer.size:
+                before = part.size
+                try:
+                    self._asked(reference, url, lambda web: web.fetch(url, part, layer.size, emit), {})
+                except RefusedError:
+                    if part.size <= before:  # otherwise the token has expired during a long download
+                        raise
             if _digest_of(part.path) != layer.digest:
                 part.begin("")
                 raise ImageError(f"{url} does not match its digest. Try again later")
@@ -126,7 +152,7 @@ class ImageRegistry:
             except RefusedError as refused:
                 if refused.status not in (401, 403):
                     raise
-        raise ImageError(f"{reference.registry} has no {reference.name}, or it is private. {problem}")
+        raise RefusedError(f"{reference.registry} has no {reference.name}, or it is private. {problem}", 401, challenge)
 
     def _login(self, registry: str) -> tuple[Login | None, str]:
         """With what to say if the registry refuses."""

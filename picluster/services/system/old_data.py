@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import shlex
 import shutil
-import subprocess
 from collections.abc import Generator, Sequence
 from dataclasses import dataclass
 
 from picluster.core.portable.console import has_keyboard
+from picluster.core.portable.processes import capture, start
 from picluster.errors import PiclusterError
 
 __all__ = ["Found", "OldMachine"]
@@ -57,19 +57,18 @@ class OldMachine:
     def find(self, paths: Sequence[str], projects: Sequence[str]) -> list[Found | None]:
         """For each path, None if there is no such folder. `projects` are Docker's names of the app, which must not run."""
         if any(path.startswith("~") for path in (self._folder, *paths)):
-            self._home = self._run('printf %s "$HOME"').stdout
+            self._home = capture(self._command('printf %s "$HOME"'), None).output
         whole = [self._from_home(path) for path in paths]
-        done = self._run(FIND, self._from_home(self._folder), " ".join(projects), *whole)
-        if done.returncode == NOT_ALLOWED:
+        done = capture(self._command(FIND, self._from_home(self._folder), " ".join(projects), *whole), None)
+        if done.code == NOT_ALLOWED:
             self._sudo = ("sudo",) if has_keyboard() and not self._ssh else ("sudo", "-n")
-            done = self._run(FIND, self._from_home(self._folder), " ".join(projects), *whole)
-        if done.returncode == IN_USE:
+            done = capture(self._command(FIND, self._from_home(self._folder), " ".join(projects), *whole), None)
+        if done.code == IN_USE:
             raise PiclusterError(f"the app still runs on {self._name}, and changes its data. Run docker compose stop there")
-        lines = done.stdout.split()[-len(paths) :]
-        if done.returncode or len(lines) != len(paths):
-            reason = "".join(done.stderr.strip().splitlines()[-1:]) or f"exit code {done.returncode}"
+        lines = done.output.split()[-len(paths) :]
+        if done.code or len(lines) != len(paths):
             mend = "Log in as root, or allow sudo without a password" if self._sudo else "Check the machine and the folder"
-            raise PiclusterError(f"the data on {self._name} cannot be read ({reason}). {mend}")
+            raise PiclusterError(f"the data on {self._name} cannot be read ({done.reason}). {mend}")
         return [
             Found(path, int(line) * 1_024) if line.isdecimal() else None for path, line in zip(whole, lines, strict=True)
         ]
@@ -77,7 +76,7 @@ class OldMachine:
     def archive(self, path: str) -> Generator[bytes, None, None]:
         """The pieces of a tar file. It raises after the last one if a file was unreadable, or changed meanwhile."""
         command = self._command(PACK, self._from_home(self._folder), path)
-        with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as packing:
+        with start(command, errors=False) as packing:
             assert packing.stdout is not None
             while piece := packing.stdout.read(PIECE_BYTES):
                 yield piece
@@ -86,12 +85,6 @@ class OldMachine:
 
     def _from_home(self, path: str) -> str:
         return self._home + path[1:] if path == "~" or path.startswith("~/") else path
-
-    def _run(self, script: str, *words: str) -> subprocess.CompletedProcess[str]:
-        command = self._command(script, *words)
-        return subprocess.run(
-            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", check=False
-        )
 
     def _command(self, script: str, *words: str) -> list[str]:
         command = [*self._sudo, "sh", "-c", script, "-", *words]

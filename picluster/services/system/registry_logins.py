@@ -7,13 +7,13 @@ import base64
 import json
 import os
 import re
-import subprocess
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 from picluster.core.model.encoding import decode
+from picluster.core.portable.processes import capture
 from picluster.core.secret_files import lines_of, value_of
 from picluster.errors import ImageError, InventoryError
 
@@ -85,19 +85,12 @@ class Logins:
     def _of_helper(self, program: str, registry: str) -> Login | None:
         asked = HUB_KEY if registry in HUB else registry
         try:
-            done = subprocess.run(
-                [program, "get"],
-                input=asked.encode(),
-                env=self._environment,
-                capture_output=True,
-                timeout=HELPER_S,
-                check=False,
-            )
-            if b"credentials not found" in done.stdout:
+            done = capture([program, "get"], HELPER_S, text=asked, environment=self._environment)
+            if "credentials not found" in done.output:
                 return None
-            told = json.loads(done.stdout)
+            told = json.loads(done.output)
             return Login(told["Username"], told["Secret"], program)
-        except (OSError, subprocess.TimeoutExpired, ValueError, KeyError, TypeError):
+        except (OSError, ValueError, KeyError, TypeError):
             raise ImageError(f"{program} gave no login for {registry}. Write one into {self.path}") from None
 
 

@@ -2,27 +2,96 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from picluster.agent.install.agent import INVENTORY
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import ProvisionError
+from picluster.inventory.groups import Group, groups_of
 from picluster.provision.facts import Facts
-from picluster.provision.nodes.node_client import labelled, obey
+from picluster.provision.nodes.node_client import apply_steps, labelled
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change, NodePlan, Plan
-from picluster.provision.steps import RemoveImages, Restore, Stamp
-from picluster.services.containers.install import image_marker
-from picluster.services.install.service_resources import LIST, file_entry, listed, unit_entry
-from picluster.services.updates.changes import Group, Held, groups_of, hold_back, notes_of
-from picluster.services.updates.record import PROGRAM
-from picluster.services.updates.rollout import Ending, Rollout, offer_of
+from picluster.provision.steps import ChangeUnit, LoadImage, RefreshUnit, RemoveImages, Restore, Stamp, Step, Write, encoded
+from picluster.provision.versions import OFFERED, VersionChange
+from picluster.services.containers.install import image_marker, unit_path
+from picluster.services.install.service_resources import LIST, file_entry
+from picluster.services.updates.record import PROGRAM, Update, UpdateVolume, step_texts
+from picluster.services.updates.rollout import Ending, Rollout
+from picluster.services.updates.versions import paths_of, stamps_of
 
-__all__ = ["PlanUpdates"]
+__all__ = ["GroupUpdate", "PlanUpdates", "updates_of", "without"]
 
 KNOWS_UPDATES = f"{PROGRAM[0]} -c 'import picluster.services.updates' 2>&1"
+
+
+@dataclass(frozen=True, slots=True)
+class GroupUpdate:
+    """The update of one group on all nodes."""
+
+    group: Group
+    """The services that restart."""
+    changed: tuple[str, ...]
+    versions: Mapping[str, VersionChange]
+    changes: Mapping[str, tuple[Change, ...]]
+    """By node, as the plan has them."""
+    running: Group
+    """Parts of an app that keep running, so that their data cannot go back."""
+
+    def steps(self, *nodes: str) -> list[Step]:
+        """On these nodes, or on all."""
+        changes = (change for node in nodes or self.changes for change in self.changes[node] if not change.version)
+        return [step for change in changes for step in change.steps]
+
+    @property
+    def reloads(self) -> bool:
+        return {step.state for step in self.steps() if isinstance(step, ChangeUnit | RefreshUnit)} == {"reloaded"}
+
+    def notes(self) -> Iterator[str]:
+        """What the user should know before agreeing."""
+        names = " and ".join(self.changed)
+        if others := " and ".join(service.name for service in self.group.services if service.name not in self.changed):
+            yield f"the update of {names} also restarts {others}, so that all of their data can go back if it fails"
+        if outside := " and ".join(service.name for service in self.group.outside):
+            why = "which keeps running" if self.running.services else "which does not move with it"
+            yield f"if the update of {names} fails, the data of {outside}, {why}, is not put back"
+
+
+def updates_of(inventory: Inventory, plan: Plan) -> Iterator[GroupUpdate]:
+    """A node joins even if it has the new files already, as after a power cut in a trial."""
+    for group in groups_of(inventory.services):
+        names = {service.name for service in group.services}
+        planned = [(node, change.version) for node in plan.nodes for change in node.changes if change.version]
+        planned = [(node, own) for node, own in planned if names.issuperset(own.version.services)]
+        planned = [(node, own) for node, own in planned if own.changed or (own.before.parts and not own.before.digest)]
+        changed = [service for service in group.services if any(service.name in own.changed for _, own in planned)]
+        changes = {node.node: tuple(_changes_of(node, own, replace(group, services=(*changed,)))) for node, own in planned}
+        versions, running = {node.node: own for node, own in planned}, Group("", ())
+        update = GroupUpdate(group, tuple(service.name for service in changed), versions, changes, running)
+        if all(service.app for service in group.services) and not any(isinstance(s, LoadImage) for s in update.steps()):
+            running = Group("", tuple(service for service in group.services if service not in changed))
+            outside = (*group.outside, *(service for service in running.services if service.volumes))
+            update = replace(update, group=Group(group.name, tuple(changed), outside), running=running)
+        if any(isinstance(step, Write | Restore | LoadImage) for step in update.steps()):
+            yield update
+
+
+def without(node: NodePlan, held: Collection[Change]) -> NodePlan:
+    """Only what the running versions do not notice. Images are brought at once."""
+
+    def preparation(change: Change) -> Iterator[Step]:
+        for step in change.steps:
+            if isinstance(step, LoadImage):
+                yield replace(step, service=step.service + OFFERED)
+            elif isinstance(step, Stamp) and step.name == LIST and not _is_removal(change):
+                yield step
+
+    changes = (
+        replace(change, steps=(*preparation(change),), rolls="") if change in held else change for change in node.changes
+    )
+    return replace(node, changes=tuple(change for change in changes if change.steps and RemoveImages() not in change.steps))
 
 
 @dataclass
@@ -38,116 +107,113 @@ class PlanUpdates:
     rehearses: bool = True
     keep_image: Callable[[str, str, Facts], bool] = lambda _reference, _manifest, _facts: False
     """Makes later runs choose the image with this manifest again; returns whether they will."""
-    _held: dict[str, dict[str, Held]] = field(default_factory=dict)
-    """By group and node."""
-    _tidying: dict[str, tuple[Change, ...]] = field(default_factory=dict)
+    left_out: dict[str, list[Change]] = field(default_factory=dict)
+    """By node with updates, the changes that it has not got, since their update has failed."""
+    _updates: Sequence[GroupUpdate] = ()
+    _later: dict[str, list[Change]] = field(default_factory=dict)
     _facts: Mapping[str, Facts] = field(default_factory=dict)
-    _left: dict[str, list[Change]] = field(default_factory=dict)
 
-    def with_notes(self, plan: Plan, facts: Mapping[str, Facts]) -> Plan:
+    def with_notes(self, plan: Plan) -> Plan:
         """The plan, which also tells what else an update affects, and what an undo would not put back."""
-        groups = groups_of(self.inventory.services)
-        notes = {node.node: tuple(notes_of(groups, node.changes, facts[node.node])) for node in plan.nodes if node.steps}
-        return Plan(tuple(replace(node, notes=(*node.notes, *notes.get(node.node, ()))) for node in plan.nodes))
+        updates = [update for update in updates_of(self.inventory, plan) if not update.reloads]
+        notes = (
+            (note for update in updates if node.node in update.changes for note in update.notes()) for node in plan.nodes
+        )
+        return Plan(tuple(replace(node, notes=(*node.notes, *own)) for node, own in zip(plan.nodes, notes, strict=True)))
 
     def hold_back(self, plan: Plan, facts: Mapping[str, Facts], *, upgrades: bool) -> Plan:
         """The plan without updates. `upgrades`: whether it also brings this version of picluster to the nodes."""
-        groups, self._facts = groups_of(self.inventory.services), facts
-        split = {node.node: hold_back(groups, node.changes, facts[node.node]) for node in plan.nodes if node.steps}
-        names = [name for name, (_, held) in split.items() if held]
+        updates = list(updates_of(self.inventory, plan))
+        names = [node.node for node in plan.nodes if any(node.node in update.changes for update in updates)]
         if not names or not (upgrades or self._can_update(names)):
             return plan
-        nodes: list[NodePlan] = []
+        self._updates, self._facts, nodes = updates, facts, []
         for node in plan.nodes:
-            direct, held = split[node.node] if node.node in names else (node.changes, {})
-            for group, some in held.items():
-                self._held.setdefault(group, {})[node.node] = some
+            held = [change for update in updates for change in update.changes.get(node.node, ())]
+            nodes.append(without(node, held) if held else node)
             if held:
-                self._tidying[node.node] = tuple(filter(_removes_old_images, direct))
-                direct = tuple(change for change in direct if not _removes_old_images(change))
-            nodes.append(replace(node, changes=direct))
+                self.left_out[node.node] = []
+                self._later[node.node] = [change for change in node.changes if RemoveImages() in change.steps]
         return Plan(tuple(nodes))
-
-    @property
-    def nodes(self) -> frozenset[str]:
-        """Those with updates."""
-        return frozenset(self._tidying)
-
-    def left_out(self, node: str) -> list[Change]:
-        """The changes that the node has not got, since their update has failed."""
-        return self._left.get(node, [])
 
     def carry_out(self, ready: Collection[str]) -> list[Ending]:
         """`ready` are the nodes that have all other changes."""
-        endings = []
-        for group in groups_of(self.inventory.services):
-            if held := self._held.get(group.name):
-                endings.append(ending := self._update(group.narrowed(held.values()), held, ready))
-                for name in held.keys() - ending.updated:
-                    self._left.setdefault(name, []).extend((*held[name].changes, *self._tidying[name]))
+        endings = [self._update(update, ready) for update in self._updates]
         with suppress(ProvisionError):  # the check afterwards finds what is left
-            self.rollout.on([name for name in self._tidying if name in ready], self._tidy)
+            self.rollout.on([name for name in self._later if name in ready], self._tidy)
         return endings
 
-    def _update(self, group: Group, held: Mapping[str, Held], ready: Collection[str]) -> Ending:
-        ending = Ending(tuple(dict.fromkeys(name for some in held.values() for name in some.changed)), self.new_id)
-        ending.reloads = all(some.reloads for some in held.values())
-        names, nodes = " and ".join(ending.names), [name for name in held if name in ready]
-        copies = {name for one in group.services for volume in one.volumes if volume.is_copied for name in volume.nodes}
-        if (absent := sorted(copies - {*ready})) and any(some.images for some in held.values()):
-            wrong = f"{names} stays as it was, since {' and '.join(absent)} would run the old version on the new data"
-            return replace(ending, failure=f"{wrong}. Run this with all of its nodes, or add --no-undo")
-        others = [name for name in ready if name not in held and self._has_open_update(name, group)]
-        offers = {name: held.get(name, Held(ending.names, ())) for name in (*nodes, *others)}
-        try:
-            self.rollout.stage(
-                {name: offer_of(group, some, self.new_id, self.text, self._before(name)) for name, some in offers.items()}
-            )
-            self.rollout.decide(group, list(offers), ending, rehearses=self.rehearses)
-        except ProvisionError as error:
-            unknown = f"the update of {names} did not end: {error}"
-            ending.failure = ending.failure or f"{unknown}\nIts data decides which version starts. Run picluster up again"
+    def _update(self, update: GroupUpdate, ready: Collection[str]) -> Ending:
+        ending, names = Ending(update.changed, self.new_id, reloads=update.reloads), " and ".join(update.changed)
+        offers = {name: self._offer(update, name) for name in update.changes if name in ready}
+        absent = sorted({name for volume in update.group.volumes if volume.is_copied for name in volume.nodes} - {*ready})
+        has_image = any(isinstance(step, LoadImage) for step in update.steps())
+        if has_image and (unaware := self.rollout.unaware(absent, list(offers))):
+            wrong = f"{names} stays as it was, since {' and '.join(unaware)} might run the old version on the new data"
+            ending.failure = f"{wrong}. Run this with all of its nodes, or add --no-undo"
+        else:
+            self.rollout.update(update.group, offers, ending, rehearses=self.rehearses and not update.running.services)
         if ending.is_undone:
-            ending.notes.append(self._keep_images(group, held, ending))
+            ending.notes.append(self._keep_images(update, ending))
+        elif absent and not ending.failure:
+            ending.notes.append(f"{' and '.join(absent)} takes over only if it has this version too: picluster up")
+        for name, changes in update.changes.items():
+            if name not in ending.updated:
+                self.left_out[name] += [*changes, *self._later[name]]
+            elif version := offers[name].version:  # a node with picluster 0.3.0 has not recorded it
+                self._later[name] += [Change("services", "the version", "", stamps_of(version))]
         return ending
 
-    def _has_open_update(self, node: str, group: Group) -> bool:
-        """After a power cut in a trial a node has the new files, so the plan has nothing for it, and yet would go back."""
-        if not any(unit_entry(service.unit) in listed(self._facts[node]) for service in group.services):
-            return False
-        members = (*group.services, *group.running)
-        line = "grep -qs . " + " ".join(f"/var/lib/picluster/updates/{one.name}/open.json" for one in members)
-        with suppress(ProvisionError):
-            return self.rollout.on([node], lambda _, shell: shell.run(line, lambda _line: None, root=True))[node] == 0
-        return False
+    def _offer(self, update: GroupUpdate, node: str) -> Update:
+        steps, planned, inventory = update.steps(node), update.versions[node], self._facts[node].files.get(INVENTORY)
+        links = [{"do": "image_link", "service": step.service} for step in steps if isinstance(step, LoadImage)]
+        files = [step for step in steps if isinstance(step, Write | Restore | Stamp) and not _is_list(step)]
+        volumes = (volume for volume in update.group.volumes if volume not in update.running.volumes)
+        number = max(other.version.number for other in update.versions.values())
+        return Update(
+            update.group.name,
+            self.new_id,
+            tuple(service.unit for service in update.group.services),
+            update.changed,
+            tuple(UpdateVolume(volume.name, volume.path, volume.copy_s > 0, volume.mirrored) for volume in volumes),
+            step_texts((*links, *map(encoded, files))),
+            inventory=self.text,
+            inventory_before=((inventory and inventory.content) or b"").decode(errors="replace"),
+            reloads=update.reloads,
+            version=replace(planned.version, number=number, update=self.new_id),
+            version_before=planned.before,
+        )
 
-    def _keep_images(self, group: Group, held: Mapping[str, Held], ending: Ending) -> str:
+    def _keep_images(self, update: GroupUpdate, ending: Ending) -> str:
         """Note the earlier images again, so that the next run does not repeat the update. Returns what the user should
         know."""
-        name = next(name for name in held if name not in ending.updated)
+        name = next(name for name in update.changes if name not in ending.updated)
         facts, kept = self._facts[name], []
-        for step in held[name].images:
-            users = [one for one in self.inventory.services if one.container and one.container.image == step.reference]
+        others = [service for service in self.inventory.services if service not in update.group.services]
+        for step in (step for step in update.steps(name) if isinstance(step, LoadImage)):
             before = facts.files.get(image_marker(step.service))
-            is_alone = all(one in group.services for one in users) and not ending.updated
-            kept.append(before is not None and is_alone and self.keep_image(step.reference, before.digest, facts))
+            is_shared = ending.updated or any(
+                other.container and other.container.image == step.reference for other in others
+            )
+            kept.append(before is not None and not is_shared and self.keep_image(step.reference, before.digest, facts))
         if kept and all(kept):
             return "picluster up stays with the earlier image, until the next picluster services update"
         return "the inventory still has the change, so the next picluster up tries it again"
 
     def _tidy(self, node: Node, shell: Shell) -> None:
         """Remove images that nothing uses, and take removed files off the node's list."""
-        changes, left = self._tidying[node.name], self.left_out(node.name)
-        if left:
-            changes = tuple(replace(change, steps=(RemoveImages(),)) for change in changes)
-        done = [change for held in self._held.values() if node.name in held for change in held[node.name].changes]
-        if gone := {file_entry(one.what) for one in done if one not in left and _is_removal(one)}:
+        left = self.left_out[node.name]
+        changes = [
+            replace(change, steps=(RemoveImages(),)) if change in left else change for change in self._later[node.name]
+        ]
+        done = [change for update in self._updates for change in update.changes.get(node.name, ()) if change not in left]
+        if gone := {file_entry(change.what) for change in done if _is_removal(change)}:
             lines: list[str] = []
             shell.run(f"cat /var/lib/picluster/stamps/{LIST}", lines.append, root=True)
             stamp = Stamp(LIST, "\n".join(line for line in lines if line not in gone))
-            changes = (*changes, Change("services", "the list of files", "", (stamp,))) if lines else changes
+            changes += [Change("services", "the list of files", "", (stamp,))] if lines else []
         if changes:
-            obey(shell, node.name, labelled(changes), (), self.who, lambda _progress: None)
+            apply_steps(shell, node.name, labelled(changes), (), self.who, lambda _progress: None)
 
     def _can_update(self, names: list[str]) -> bool:
         """Nodes with picluster 0.2.0 get their changes directly."""
@@ -155,14 +221,23 @@ class PlanUpdates:
             return not any(self.rollout.on(names, lambda _, shell: shell.run(KNOWS_UPDATES, lambda _line: None)).values())
         return False
 
-    def _before(self, node: str) -> str:
-        found = self._facts[node].files.get(INVENTORY)
-        return ((found.content if found else None) or b"").decode(errors="replace")
 
-
-def _removes_old_images(change: Change) -> bool:
-    return RemoveImages() in change.steps
+def _changes_of(node: NodePlan, planned: VersionChange, changed: Group) -> Iterator[Change]:
+    """Those that lead to this version: images, files and restarts of the changed services."""
+    names, subjects = {service.name for service in changed.services}, set()
+    for service in changed.services:
+        subjects |= {service.unit.removesuffix(".service"), *paths_of(service.name, planned.version, planned.before)}
+        subjects |= {unit_path(service)} if service.container else set()
+    for change in node.changes:
+        images = {step.service for step in change.steps if isinstance(step, LoadImage)}
+        if change.version is planned or images & names or (change.part == "services" and change.what in subjects):
+            yield change
 
 
 def _is_removal(change: Change) -> bool:
     return any(isinstance(step, Restore) for step in change.steps)
+
+
+def _is_list(step: Step) -> bool:
+    """The stamps of files and images cover all services."""
+    return isinstance(step, Stamp) and step.name in (LIST, "images")

@@ -4,34 +4,30 @@ from __future__ import annotations
 
 import enum
 import json
-import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from picluster.core.model.file_format import newer_format
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.errors import ProvisionError
+from picluster.provision.versions import Version
 
 __all__ = [
     "PROGRAM",
     "Data",
     "Phase",
+    "Rehearser",
     "Result",
     "Side",
     "Update",
     "UpdateVolume",
     "Verdict",
     "offer_name",
-    "own_part",
     "step_texts",
 ]
 
 PROGRAM = ("/opt/picluster/bin/python3", "-m", "picluster.services.updates.system.program")
-GENERATED = re.compile(
-    rb"(?m)^ExecStartPre=.* inet picluster_containers .*\n| --no-healthcheck| --mac-address=02:70:[0-9a-f:]+|/\.(?=/)"
-)
-"""What the unit of a container has had only since picluster 0.4.0."""
 
 
 class Phase(enum.Enum):
@@ -100,6 +96,19 @@ class Update:
     data: Data = Data.UNTOUCHED
     proven_s: float = 0.0
     """When its trial began, in seconds since 1970; 0 on nodes that did not make it."""
+    version: Version | None = None
+    """None in records of picluster 0.3.0."""
+    version_before: Version | None = None
+
+    @property
+    def mark(self) -> str:
+        """Of the data that the new version has written."""
+        return self.version.mark if self.version else self.id
+
+    def is_named_by(self, mark: str) -> bool:
+        """Another run of `up` may have brought the same version."""
+        is_whole = len(mark.split()) == len(self.mark.split())
+        return is_whole and (Version.of_mark(mark).digest == self.version.digest if self.version else mark == self.id)
 
     @property
     def saved_name(self) -> str:
@@ -128,6 +137,8 @@ class Verdict(enum.Enum):
     UNDONE = "undone"
     IDLE = "idle"
     """The service does not run on this node."""
+    UNSAVED = "unsaved"
+    """Some data can neither be saved nor backed up, so the owner has to agree first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,15 +157,16 @@ class Result:
     """Whether the earlier version has failed too."""
 
 
+@dataclass(frozen=True, slots=True)
+class Rehearser:
+    """The part of a feature that can try an update on a second copy. Its second argument receives the progress."""
+
+    rehearse: Callable[[Update, Callable[[str], None]], Result]
+
+
 def offer_name(name: str) -> str:
     """The stamp in which the controller hands an update to a node."""
     return f"update-{name}"
-
-
-def own_part(path: str, content: bytes) -> bytes:
-    """What counts as the service's version in a file. The rest differs between releases of picluster, and an upgrade must
-    not take the place of the user's last update."""
-    return GENERATED.sub(b"", content) if path.startswith("/etc/systemd/system/container-") else content
 
 
 def step_texts(steps: Iterable[Mapping[str, Any]]) -> tuple[str, ...]:

@@ -13,36 +13,29 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
-from picluster.agent.clients.agent_client import ask_agent, ask_status
+from picluster import __version__
+from picluster.agent.clients.agents import holder_of
+from picluster.agent.clients.cluster import Cluster
+from picluster.agent.requests import RestartService
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.serialization import rebuilt
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.errors import ControlError, ProvisionError
-from picluster.provision.nodes.node_client import Labelled, obey
+from picluster.inventory.groups import Group
+from picluster.provision.nodes.node_client import Labelled, apply_steps
 from picluster.provision.nodes.pool import NodePool, Task, Value
+from picluster.provision.nodes.privileges import inspect
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.shell import Shell
-from picluster.provision.steps import Stamp, encoded
-from picluster.services.control import OneAgent, move_address_away
-from picluster.services.updates.changes import Group, Held
-from picluster.services.updates.record import (
-    PROGRAM,
-    Result,
-    Update,
-    UpdateVolume,
-    Verdict,
-    offer_name,
-    step_texts,
-)
+from picluster.provision.steps import Stamp
+from picluster.services.updates.record import PROGRAM, Result, Update, Verdict, offer_name
 
-__all__ = ["Ending", "Rollout", "offer_of"]
+__all__ = ["Ending", "Rollout"]
 
-ANSWER_S = 300.0
+ANSWER_S, MOVING_S = 300.0, 60.0
 TRIAL_S = 30_000.0
 """The node has its own limits, from the inventory."""
-LOOK_S = 0.5
-MOVING_LOOKS = 120
 
 
 @dataclass(slots=True)
@@ -61,48 +54,54 @@ class Ending:
     is_undone: bool = False
     """Whether the new version itself has failed."""
     reloads: bool = False
-    """Whether the services go on answering, so that their address can stay."""
-
-
-def offer_of(group: Group, held: Held, new_id: str, inventory: str, inventory_before: str) -> Update:
-    links = ({"do": "image_link", "service": step.service} for step in held.images)
-    return Update(
-        group.name,
-        new_id,
-        tuple(service.unit for service in group.services),
-        held.changed,
-        tuple(UpdateVolume(one.name, one.path, one.copy_s > 0, one.mirrored) for one in group.volumes),
-        step_texts((*links, *map(encoded, held.steps))),
-        inventory=inventory,
-        inventory_before=inventory_before,
-        reloads=held.reloads,
-    )
+    """Whether a reload is enough, if the units can do that."""
 
 
 class Rollout:
-    """Methods raise ProvisionError if a node fails."""
+    """Methods raise ProvisionError if a node fails. `confirm` asks the owner."""
 
-    def __init__(self, pool: NodePool, inventory: Inventory, who: str, pause: Callable[[float], None]) -> None:
-        self._pool, self._inventory, self._who, self._pause = pool, inventory, who, pause
+    def __init__(
+        self,
+        pool: NodePool,
+        inventory: Inventory,
+        who: str,
+        pause: Callable[[float], None],
+        confirm: Callable[[str], bool] = lambda _question: True,
+    ) -> None:
+        self._pool, self._inventory, self._who, self._confirm = pool, inventory, who, confirm
+        self.cluster = Cluster(pool, inventory, pause)
 
-    def stage(self, offers: Mapping[str, Update]) -> None:
-        """`offers` by node. They may contain secrets, so they travel as a step."""
+    def update(self, group: Group, offers: Mapping[str, Update], ending: Ending, *, rehearses: bool) -> None:
+        """`offers` by node. They may contain secrets, so they travel as a step. Failures are in the ending."""
 
-        def task(node: Node, shell: Shell) -> None:
-            offer = offers[node.name]
-            step = Stamp(offer_name(offer.name), offer.written())
-            obey(shell, node.name, [Labelled(step, f"the new version of {offer.name}")], (), self._who, lambda _: None)
-            self.call(node, shell, "stage", offer.name)
+        def stage(node: Node, shell: Shell) -> None:
+            step = Stamp(offer_name(group.name), offers[node.name].written())
+            apply_steps(
+                shell, node.name, [Labelled(step, f"the new version of {group.name}")], (), self._who, lambda _: None
+            )
+            self.call(node, shell, "stage", group.name)
 
-        self.on(list(offers), task)
+        try:
+            self.on(list(offers), stage)
+            self.decide(group, list(offers), ending, rehearses=rehearses)
+        except ProvisionError as error:
+            unknown = f"the update of {' and '.join(ending.names)} did not end: {error}"
+            ending.failure = ending.failure or f"{unknown}\nIts data decides which version starts. Run picluster up again"
 
     def decide(self, group: Group, nodes: Sequence[str], ending: Ending, *, rehearses: bool, follows: bool = False) -> None:
-        """Try what is staged on these nodes, and conclude it on all of them. `follows`: the others change when the data has
-        reached them."""
-        places = self._places(group, nodes)
-        waiting = list(nodes)
+        """Try what is staged on these nodes, and conclude it on all of them. `follows`: it brings other data, so it needs a
+        trial, and the other nodes change when that data has reached them."""
+        places, waiting, options = self._places(group, nodes), list(nodes), ["rehearse"] if rehearses else []
         for name in places:
-            result = self._try(group, name, ending, rehearses=rehearses)
+            result = self._try(group, name, ending, options)
+            if result.verdict is Verdict.UNSAVED:
+                risk = f"{' and '.join(result.unsaved)} on {name} is too large to copy, and has no backup: {result.reason}"
+                if not self._confirm(f"{risk}. If the new version fails, this data cannot go back. Go on?"):
+                    ending.failure = f"{' and '.join(ending.names)} stays as it was, since {risk}"
+                    self._finish(group, waiting, ending, "old")
+                    return
+                options.append("unsaved")
+                result = self._try(group, name, ending, options)
             ending.notes += [f"{name}: {note}" for note in result.notes]
             if result.verdict is Verdict.IDLE:
                 continue
@@ -112,10 +111,18 @@ class Rollout:
                 self._finish(group, waiting, ending, "old")
                 return
             ending.updated.append(name)
-        is_tried = bool(ending.updated)
-        self._finish(group, waiting, ending, "follow" if follows and is_tried and group.run is Run.ONCE else "new")
+        if follows and not ending.updated:
+            ending.failure = f"{' and '.join(ending.names)} stays as it was, since no node has tried it. Run this again"
+            self._finish(group, waiting, ending, "old")
+            return
+        self._finish(group, waiting, ending, "follow" if follows and group.run is Run.ONCE else "new")
         ending.updated += waiting
         self._start(group, waiting, every=group.run is Run.EVERYWHERE or bool({*places} & {*waiting}))
+
+    def unaware(self, absent: Sequence[str], nodes: Sequence[str]) -> list[str]:
+        """Those of the absent nodes that are not known to check the version of data: picluster 0.3.0 does not."""
+        seen = self.snapshot(nodes) if absent else None
+        return sorted({*absent} - {node.name for node in (seen.nodes if seen else ()) if node.version == __version__})
 
     def _finish(self, group: Group, nodes: Sequence[str], ending: Ending, how: str) -> None:
         self.on(nodes, lambda node, shell: self.call(node, shell, "finish", group.name, how, f"id={ending.id}"))
@@ -136,66 +143,56 @@ class Rollout:
             if not line.startswith("{"):
                 last = {"error": line} if line.strip() and "result" not in last else last
             elif "say" in (message := json.loads(line)):
-                self._pool.prompts.tell(Progress(node.name, Kind.STAGE, message["say"]))
+                self._pool.prompts.emit(Progress(node.name, Kind.STAGE, message["say"]))
             else:
                 last = message
 
-        shell.run(f"{shlex.join((*PROGRAM, *words))} 2>&1", hear, root=True)
+        if words[0] != "previous" or inspect(shell, words, hear) is None:  # looking needs no password
+            shell.run(f"{shlex.join((*PROGRAM, *words))} 2>&1", hear, root=True)
         if "error" in last:
             raise ProvisionError(last["error"])
         return last["result"]
 
     def snapshot(self, nodes: Sequence[str]) -> ClusterSnapshot | None:
         for name in nodes:
-            with suppress(ProvisionError):
-                return self.on([name], lambda _, shell: ask_status(shell).cluster)[name]
+            with suppress(ControlError):
+                return self.cluster.snapshot(name)
         return None
 
-    def _try(self, group: Group, name: str, ending: Ending, *, rehearses: bool) -> Result:
-        words = ("try", group.name, *["rehearse"] * rehearses, *["first"] * (not ending.updated), f"id={ending.id}")
-
-        def task(node: Node, shell: Shell) -> Any:
-            for service in (
-                one for one in group.services if one.run is Run.EVERYWHERE and one.address and not ending.reloads
-            ):
-                move_address_away(OneAgent(shell), service.name, name, self._pause)
-            return self.call(node, shell, *words)
-
+    def _try(self, group: Group, name: str, ending: Ending, options: Sequence[str]) -> Result:
+        words = ("try", group.name, *options, *([] if ending.updated else ["first"]), f"id={ending.id}")
+        if group.run is Run.EVERYWHERE and ending.reloads:
+            self.cluster.before_reload(name, group.services)
+        elif group.run is Run.EVERYWHERE:
+            self.cluster.before_restart(name, [service.name for service in group.services])
         try:
-            return rebuilt(Result, self.on([name], task, TRIAL_S)[name])
+            return rebuilt(Result, self.on([name], lambda node, shell: self.call(node, shell, *words), TRIAL_S)[name])
         finally:
             self._pool.prompts.watcher.hear(Progress(name, Kind.ENDED, ""))
 
     def _places(self, group: Group, nodes: Sequence[str]) -> list[str]:
         """The nodes for trials, in their order. A service that is just moving or starting is waited for."""
-        names, address, holder = {service.name for service in group.services}, group.services[0].address, None
-        for _ in range(MOVING_LOOKS):
+        names, holder = {service.name for service in group.services}, None
+        for _ in self.cluster.waiting(MOVING_S):
             seen = self.snapshot(nodes)
             views = [view for view in seen.services if view.name in names and not view.stopped] if seen else []
-            holder = next((one.holder for one in seen.addresses if one.name == address), None) if seen else None
-            states = [one.state for view in views for one in view.nodes if one.node == holder]
+            holder = seen and holder_of(seen, group.services[0].address)
+            states = [report.state for view in views for report in view.nodes if report.node == holder]
             is_settled = states and all(state is ServiceState.RUNNING or state.is_trouble for state in states)
             if group.run is Run.EVERYWHERE or is_settled or (seen and not views):
                 break
-            self._pause(LOOK_S)
         if group.run is Run.ONCE:
-            return [name for name in nodes if name == holder or holder is None]
+            return [name for name in nodes if holder in (name, None)]
         return sorted(nodes, key=lambda name: name == holder)
 
     def _start(self, group: Group, nodes: Sequence[str], *, every: bool) -> None:
         """On nodes without a trial, services that have failed get a new chance. `every`: all of them are started."""
-        seen = self.snapshot(nodes)
-        views = [view for view in seen.services if not view.stopped] if seen else []
-        names = {service.name for service in group.services}
-
-        def task(node: Node, shell: Shell) -> None:
-            for view in views:
-                has_failed = any(one.node == node.name and one.state.is_trouble for one in view.nodes)
-                if view.name in names and (every or has_failed):
-                    with suppress(ControlError):  # as in maintenance
-                        ask_agent(shell, do="restart-service", service=view.name)
-
-        self.on(nodes, task)
+        seen, names = self.snapshot(nodes), {service.name for service in group.services}
+        for view in (view for view in (seen.services if seen else ()) if view.name in names and not view.stopped):
+            failed = {report.node for report in view.nodes if report.state.is_trouble}
+            for node in (node for node in nodes if every or node in failed):
+                with suppress(ControlError):  # as in maintenance
+                    self.cluster.ask(node, RestartService(view.name))
 
 
 def _told_failure(result: Result, node: str, ending: Ending, group: Group) -> str:
@@ -205,9 +202,9 @@ def _told_failure(result: Result, node: str, ending: Ending, group: Group) -> st
         text = f"{names} stays as it was, since the new version failed in its rehearsal on {node}: {result.reason}"
     elif left or result.is_down:
         text = f"the new version of {names} failed on {node}: {result.reason}\nThe earlier version is installed again"
-        text += ", but does not work" * result.is_down
-        text += f". The data of {left} was not put back; if it was changed, see picluster restore" * bool(left)
+        text += ", but does not work" if result.is_down else ""
+        text += f". The data of {left} was not put back; if it was changed, see picluster restore" if left else ""
     else:
         text = f"{names} is back as it was on {node}, since the new version failed: {result.reason}"
-    others = [f"{' and '.join(ending.updated)} kept the new version, which works there"] * bool(ending.updated)
+    others = [f"{' and '.join(ending.updated)} kept the new version, which works there"] if ending.updated else []
     return "\n".join([text, *(f"| {line}" for line in result.lines), *others])

@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import math
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from picluster.core.model.services import Service
 from picluster.services.rules.endings import told_result
 
 __all__ = ["Trial", "UnitState"]
+
+CHECKED_S, UNCHECKED_S = 2, 10
+"""A database may still refuse clients for so long after its port has opened; and after its start, if it has no check."""
+NOTICING_S = 5
+"""How long a program may take to end, after it did not reach its database."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,51 +44,90 @@ class Trial:
     """Of one service. Call `look` until it has passed or failed."""
 
     service: Service
-    ask: Callable[[], str]
+    ask: Callable[[], str] | None
     """Makes its check, and returns the problem."""
     watch_s: float
     before: str
     """The invocation that has to end first; empty if the present one counts."""
+    needs: Sequence[Trial] = ()
+    """Of the services in its `after`. It may end while it waits for them; any later crash counts, since a second start may
+    skip the migration that has failed."""
+    is_working: Callable[[float, float], bool] = lambda _waited_s, _limit_s: False
+    """Asked when it is late: whether it gets as long again."""
     crashes_allowed: int = 0
-    """A service that depends on another one may end until that answers."""
     has_passed: bool = False
+    answers_s: float | None = None
+    ready_s: float = math.inf
+    """From when other services can count on it."""
     _invocation: str = ""
+    _has_ended: bool = False
     _began_s: float | None = None
     _active_s: float | None = None
-    _answers_s: float | None = None
+    _inactive_s: float = -math.inf
+    """The last look before its new run was active."""
+    _extra_s: float = 0.0
     _silent_s: float | None = None
+
+    @property
+    def has_begun(self) -> bool:
+        return self._began_s is not None
+
+    @property
+    def is_starting(self) -> bool:
+        return self.has_begun and self.answers_s is None and not self._has_ended
+
+    @property
+    def _is_ready_when_active(self) -> bool:
+        """systemd starts other services at that moment, which lies before the look that notices it, and before its check."""
+        container = self.service.container
+        return container is not None and bool(container.oneshot or container.ready)
 
     def look(self, now_s: float, unit: UnitState) -> str:
         """Why it has failed; empty while it has not."""
         if not self._invocation and (unit.invocation in ("", self.before) or unit.sub == "condition"):
+            self._inactive_s = now_s
             return ""
         has_ended = unit.active in ("inactive", "failed", "deactivating") or unit.sub.startswith("auto-restart")
-        has_restarted = self._invocation not in ("", unit.invocation)
+        has_restarted = self._invocation not in ("", unit.invocation) and bool(unit.invocation)
         self._invocation, self.has_passed = unit.invocation or self._invocation, False
-        if has_restarted:
-            self.crashes_allowed -= 1
-            self._active_s = self._answers_s = self._silent_s = None
-        if self.crashes_allowed < 0 or unit.active == "failed" or (has_ended and not self.crashes_allowed):
+        if (has_ended or has_restarted) and not self._has_ended and not self._is_excused(now_s):
             if unit.result == "exec-condition":
                 return "was not started, since its volume or its address is not available"
             return ("" if has_restarted else told_result(unit.result, unit.status)) or "ended by itself"
-        if self._began_s is None or has_restarted:
-            self._began_s = now_s
+        if has_restarted or self._began_s is None:
+            self._began_s, self._active_s, self.answers_s, self._silent_s = now_s, None, None, None
+        self._has_ended = has_ended and not has_restarted
         if not unit.is_active:
-            is_late = now_s > self._began_s + self.service.start_s
-            return f"did not start within {self.service.start_s} s" if is_late else ""
+            self._inactive_s = now_s
+            return self._lateness(now_s - self._began_s, self.service.start_s, "did not start within {} s")
         self._active_s = now_s if self._active_s is None else self._active_s
-        return self._judge_answer(now_s, self._active_s, self.ask())
+        if self._is_ready_when_active:
+            self.ready_s = self._inactive_s
+        return self._judge_answer(now_s, self._active_s, self.ask() if self.ask else "")
+
+    def _is_excused(self, now_s: float) -> bool:
+        ready_s = max((need.ready_s for need in self.needs), default=-math.inf)
+        if (now_s if self._began_s is None else self._began_s) < ready_s and now_s < ready_s + NOTICING_S:
+            return True
+        self.crashes_allowed -= 1
+        return self.crashes_allowed >= 0
 
     def _judge_answer(self, now_s: float, active_s: float, problem: str) -> str:
         service = self.service
         if not problem:
-            self._answers_s, self._silent_s = now_s if self._answers_s is None else self._answers_s, None
-            self.has_passed = now_s >= self._answers_s + self.watch_s
+            self.answers_s, self._silent_s = now_s if self.answers_s is None else self.answers_s, None
+            if not self._is_ready_when_active:
+                self.ready_s = self.answers_s + (CHECKED_S if self.ask else UNCHECKED_S)
+            self.has_passed = now_s >= self.answers_s + self.watch_s
             return ""
-        if self._answers_s is None:
-            is_late = now_s > active_s + service.patience_s
-            return f"did not answer within {service.patience_s} s ({problem})" if is_late else ""
+        if self.answers_s is None:
+            return self._lateness(now_s - active_s, service.patience_s, "did not answer within {} s", f" ({problem})")
         self._silent_s = now_s if self._silent_s is None else self._silent_s
         allowed_s = service.check.failures * service.check.every_s if service.check else service.start_s
         return f"stopped answering ({problem})" if now_s >= self._silent_s + allowed_s else ""
+
+    def _lateness(self, waited_s: float, limit_s: int, text: str, detail: str = "") -> str:
+        if waited_s > limit_s + self._extra_s and self.is_working(waited_s, limit_s):
+            self._extra_s += limit_s
+        told = f"{text.format(round(limit_s + self._extra_s))}{detail}. If it needs longer, raise its start_s"
+        return told if waited_s > limit_s + self._extra_s else ""

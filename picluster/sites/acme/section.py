@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import re
 from collections.abc import Sequence
@@ -102,8 +103,19 @@ def _read_domain(name: str, section: Table, sites: Sequence[str]) -> Domain:
         _text(section, "email", f"hostmaster@{name}"),
         _text(section, "server", LETS_ENCRYPT),
         section.words("resolvers", json.dumps(RESOLVERS)) if "resolvers" in section else RESOLVERS,
-        section.words("options", '["--dns.disable-cp"]') if "options" in section else (),
+        _options(section) if "options" in section else (),
     )
+
+
+def _options(section: Table) -> tuple[str, ...]:
+    """Which options exist depends on the Pis' version of lego, so only their shape is checked."""
+    options = section.words("options", '["--dns.disable-cp"]')
+    for before, option in itertools.pairwise(("", *options)):
+        if found := re.fullmatch(r"(--?[\w.-]+) +(.*)", option):
+            section.warn("options", f"lego gets {quoted(option)} as one word", f"Write {quoted(f'{found[1]}={found[2]}')}")
+        elif not option.startswith("-") and not re.fullmatch(r"-[^= ]+", before):
+            section.warn("options", f"lego takes {quoted(option)} for a command", "Begin each option with --")
+    return options
 
 
 def _text(section: Table, key: str, default: str | None) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from picluster.agent.clients.waiting import Wait
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.sites.acme.rules.notes import ADVICE, is_waiting, lacks_certificate, notes_in
@@ -11,7 +12,7 @@ from picluster.sites.settings import Sites
 
 __all__ = ["until_certified"]
 
-LOOK_S, LONGEST_S = 1.0, 300.0
+LONGEST_S = 300.0
 
 
 def until_certified(
@@ -25,12 +26,11 @@ def until_certified(
     sites = inventory.setting(Sites)
     if sites is None or not sites.public_domains:
         return []
-    end_s = now_s() + LONGEST_S
-    while True:
+    for _ in Wait(LONGEST_S, pause, now_s):
         cluster = snapshot()
-        notes = [note for _, note in notes_in(cluster) if lacks_certificate(note)] if cluster else []
-        waiting = next(filter(is_waiting, notes), "")
-        if not waiting or now_s() >= end_s:
-            return [f"{note}. The Pis keep trying; see {ADVICE}" for note in dict.fromkeys(notes)]
-        report(waiting)
-        pause(LOOK_S)
+        notes = [note for note in notes_in(cluster) or () if lacks_certificate(note)] if cluster else []
+        waiting = next(filter(is_waiting, notes), None)
+        if not waiting:
+            break
+        report(str(waiting))
+    return [f"{note}. The Pis keep trying; see {ADVICE}" for note in notes]

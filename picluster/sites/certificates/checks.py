@@ -19,8 +19,8 @@ ROOT_SOON_S = 365 * 86_400
 
 def look(evidence: Evidence) -> Iterator[Finding]:
     snapshot = next((node.snapshot for node in evidence.patients if node.snapshot), None)
-    for note in dict.fromkeys(note for _, note in notes_in(snapshot) if note) if snapshot else ():
-        yield warning(note, "See what lego said", ADVICE)
+    for note in (notes_in(snapshot) if snapshot else None) or ():
+        yield warning(str(note), "See what lego said", ADVICE)
     store = evidence.found(Store)
     if store is None:
         return
@@ -29,7 +29,7 @@ def look(evidence: Evidence) -> Iterator[Finding]:
         found = store.certificates.get(site)
         if found is None:
             why_not = refusal(site, store)
-            yield bad(f"{site} has no certificate" + f": {why_not}" * bool(why_not), "", "" if why_not else up)
+            yield bad(f"{site} has no certificate" + (f": {why_not}" if why_not else ""), "", "" if why_not else up)
         else:
             yield _judged(site, found, store, up)
     yield from (_judged_public(site, served, store.now_s) for site, served in store.served.items())

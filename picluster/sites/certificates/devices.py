@@ -1,5 +1,9 @@
 """How a root certificate is installed on each system: the one text for the command line and the page that devices open.
-docs/guides/certificates.md has the same steps, with the makers' pages."""
+
+The steps follow the makers' help: "Certificate stores" (Microsoft), "Change certificate trust policies on Mac" (Apple),
+"Linux Cert Management" (Chromium), "Automatically trust third-party certificates" (Mozilla), and
+man 8 update-ca-certificates.
+"""
 
 from __future__ import annotations
 

@@ -88,7 +88,7 @@ def told(store: Store) -> Iterator[str]:
             yield f"✗ {site:<{width}}  {problem}"
         else:
             whose = f"your own, issued by {found.issuer}" if found.origin is Origin.OWN else f"issued by {found.issuer}"
-            whose += ", renewed by the Pis" * (found.origin is Origin.PUBLIC)
+            whose += ", renewed by the Pis" if found.origin is Origin.PUBLIC else ""
             yield f"✓ {site:<{width}}  until {date(found.ends_s)}, {whose}"
     for domain, root in store.roots.items():
         yield f"  root certificate for .{domain}: until {date(root.ends_s)}. For phones: picluster certificates root"

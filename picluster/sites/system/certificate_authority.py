@@ -195,4 +195,6 @@ def _belongs(certificate: x509.Certificate, content: bytes) -> bool:
 
 def _common_name(name: x509.Name) -> str:
     """As people know it; the whole name where it has no common one."""
-    return next((str(one.value) for one in name.get_attributes_for_oid(NameOID.COMMON_NAME)), name.rfc4514_string())
+    return next(
+        (str(attribute.value) for attribute in name.get_attributes_for_oid(NameOID.COMMON_NAME)), name.rfc4514_string()
+    )

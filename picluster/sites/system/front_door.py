@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import threading
 from collections.abc import Callable
 from contextlib import AsyncExitStack, suppress
 from pathlib import Path
@@ -18,7 +19,6 @@ LONGEST_LINE = 256
 LONGEST_S = 2.0
 """How long a connection may take."""
 MOST_CONNECTIONS = 64
-LOOK_S = 0.5
 
 
 def is_leaving(service: str) -> bool:
@@ -42,12 +42,12 @@ def serve(
     word_for: Callable[[str], str],
     names: socket.socket | None,
     answer: Callable[[bytes], bytes],
-    is_over: Callable[[], bool],
+    wait_for_end: Callable[[], object],
     serves: Callable[[str], bool] = lambda _: True,
 ) -> None:
-    """Answer until it `is_over`; then the sockets are closed. `word_for` gets a line and returns one; `serves` decides
-    whether connections to an own address are answered."""
-    asyncio.run(_serve(listener, word_for, names, answer, is_over, serves))
+    """Answer until `wait_for_end` returns; then the sockets are closed. `word_for` gets a line and returns one; `serves`
+    decides whether connections to an own address are answered."""
+    asyncio.run(_serve(listener, word_for, names, answer, wait_for_end, serves))
 
 
 async def _serve(
@@ -55,10 +55,10 @@ async def _serve(
     word_for: Callable[[str], str],
     names: socket.socket | None,
     answer: Callable[[bytes], bytes],
-    is_over: Callable[[], bool],
+    wait_for_end: Callable[[], object],
     serves: Callable[[str], bool],
 ) -> None:
-    room = asyncio.Semaphore(MOST_CONNECTIONS)
+    room, loop, ended = asyncio.Semaphore(MOST_CONNECTIONS), asyncio.get_running_loop(), asyncio.Event()
 
     async def meet(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(OSError, TimeoutError, ValueError, EOFError):
@@ -72,11 +72,10 @@ async def _serve(
     server = await asyncio.start_server(meet, sock=listener, limit=LONGEST_LINE)
     async with server, AsyncExitStack() as opened:
         if names is not None:
-            loop = asyncio.get_running_loop()
             transport, _ = await loop.create_datagram_endpoint(lambda: _Names(answer), sock=names)
             opened.callback(transport.close)
-        while not is_over():
-            await asyncio.sleep(LOOK_S)
+        threading.Thread(target=lambda: (wait_for_end(), loop.call_soon_threadsafe(ended.set)), daemon=True).start()
+        await ended.wait()
     await asyncio.sleep(0)  # the transport closes its socket in the loop's next turn
 
 

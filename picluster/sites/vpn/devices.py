@@ -67,7 +67,9 @@ def free_address(server: str, template: str, source: str) -> IPv4Address:
         raise PiclusterError(f"{source} has no network for the devices. Write Address = 10.213.0.0/24") from None
     try:
         taken = [
-            ip_network(one.strip(), strict=False) for value in _values(server, "AllowedIPs") for one in value.split(",")
+            ip_network(network.strip(), strict=False)
+            for value in _values(server, "AllowedIPs")
+            for network in value.split(",")
         ]
     except ValueError as error:
         raise PiclusterError(f"a line AllowedIPs of the server's configuration is wrong: {error}") from None
@@ -96,7 +98,7 @@ def without_device(server: str, name: str) -> str:
 
 def dns_address(inventory: Inventory) -> IPAddress | None:
     """Of the cluster's own DNS service."""
-    serving = (one for one in inventory.services if any(port.number == DNS_PORT for port in one.ports))
+    serving = (service for service in inventory.services if any(port.number == DNS_PORT for port in service.ports))
     addresses = (inventory.configuration.floating(service.address or "") for service in serving)
     return next((floating.address for floating in addresses if floating), None)
 

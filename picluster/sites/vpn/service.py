@@ -90,7 +90,7 @@ def with_vpn_rules(root: Table, inventory: Inventory) -> Inventory:
     made = ((RULES, rules), (f"/etc/systemd/system/{UNIT}.d/rules.conf", UNIT_TEXT))
     limit = limit_files(inventory, UNIT, INTERFACE, TEMPLATE)
     completed = replace(service, made_files=(*service.made_files, *made), firewall_files=limit)
-    return replace(inventory, services=tuple(completed if one is service else one for one in inventory.services))
+    return replace(inventory, services=tuple(completed if other is service else other for other in inventory.services))
 
 
 def _to_door(inventory: Inventory, own: FloatingAddress) -> str:

@@ -7,12 +7,12 @@ import argparse
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from picluster.core.console.dialogue import tell, typed
+from picluster.core.console.dialogue import show_message, typed
 from picluster.core.model.inventory import Inventory
 from picluster.errors import AccessError, PiclusterError
 from picluster.provision.facts import DiskFact, Facts
 from picluster.provision.node_context import services_of
-from picluster.volumes.install.volume_disks import NodeDisk, serials, unconfirmed
+from picluster.volumes.install.disk_formatting import NodeDisk, serials, unconfirmed
 
 __all__ = ["Erasure", "add_erase"]
 
@@ -56,7 +56,7 @@ class Erasure:
         except AccessError as error:
             raise PiclusterError(command) from error
         if answer != disk.serial:
-            tell(f"{disk.serial} of {node} stays as it is")
+            show_message(f"{disk.serial} of {node} stays as it is")
         return answer == disk.serial
 
 

@@ -3,7 +3,7 @@
     python3 -m picluster.volumes.daemon.client open home SERVICE
 
 A takeover waits for this program twice, and writes wait for it if a node falls silent. So it imports little, and not the
-command line with all verbs.
+command line with all verbs, nor the classes of `picluster.volumes.requests`.
 """
 
 from __future__ import annotations
@@ -11,21 +11,21 @@ from __future__ import annotations
 import sys
 
 from picluster.volumes.system.opening_note import note_answer, note_request
-from picluster.volumes.system.replicator_request import NoReplicatorError, request
+from picluster.volumes.system.replicator_request import send_request
 
-__all__ = ["obey"]
+__all__ = ["run_request"]
 
 PEER_IS_OUT = 7
 """What DRBD wants to hear from its handler `fence-peer` (man 5 drbd.conf-8.4); 1 is a refusal."""
 
 
-def obey(do: str, volume: str, service: str = "") -> int:
+def run_request(do: str, volume: str, service: str = "") -> int:
     """Returns the exit code. `service` is the one that starts or has stopped."""
     if is_start := do == "open" and bool(service):
         note_request(volume)
     try:
-        answer = request({"do": do, "volume": volume, "service": service})
-    except NoReplicatorError as error:
+        answer = send_request({"do": do, "volume": volume, "service": service}, RuntimeError)
+    except RuntimeError as error:
         answer = {"error": error}
     if is_start:
         note_answer(volume, str(answer.get("error", "")))
@@ -38,4 +38,4 @@ def obey(do: str, volume: str, service: str = "") -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(obey(*sys.argv[1:4]))
+    sys.exit(run_request(*sys.argv[1:4]))

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from picluster.core.conditions.reasons import Code, reason
 from picluster.core.model.containers import Volume
-from picluster.core.texts.copies import told_lost
 from picluster.errors import DataElsewhereError, DataLostError, VolumeError, VolumeWaitsError
+from picluster.failover.configuration_step import supersedes
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.lineage import Holding, Obstacle, Refusal, refusal, valid_record
 from picluster.volumes.rules.messages import ListSnapshots
-from picluster.volumes.rules.record import Record
+from picluster.volumes.rules.record import Record, epoch_of
 
 __all__ = ["CopyChecks"]
 
@@ -45,7 +46,7 @@ class CopyChecks:
         # The start of a copy that was struck out is refused at once.
         is_struck = name not in record.current and is_urgent and bool(own.reached)
         if (found and not is_struck) or (not found and not is_compared):
-            others = {other: self._ask(other, volume) for other in others}
+            others = {other: self._ask(other, volume, record) for other in others}
             own = self.holding(volume)  # a snapshot may have arrived meanwhile
             found = refusal(name, record, own, others)
             self._compared[volume.name] = None not in others.values()
@@ -53,26 +54,26 @@ class CopyChecks:
             self._identities[volume.name] = max(seen, default="")
         if found:
             self._compared.pop(volume.name, None)
-            raise _error(found, volume, is_start=is_urgent and name not in record.current)
+            raise _error(found, volume)
         return valid_record(record, {name: own, **others}), own
 
-    def _ask(self, other: str, volume: Volume) -> Holding | None:
+    def _ask(self, other: str, volume: Volume, record: Record) -> Holding | None:
         try:
             return self._node.call(other, ListSnapshots(volume.name))
         except VolumeError:
-            return None
+            is_given_up = other not in self._node.voters() and supersedes(self._node.epoch(), epoch_of(record.turn))
+            return Holding() if is_given_up and record.had_data else None
 
 
-def _error(found: Refusal, volume: Volume, *, is_start: bool) -> VolumeError:
+def _error(found: Refusal, volume: Volume) -> VolumeError:
     nodes = " and ".join(found.nodes)
-    elsewhere = f"the newest data of {volume.name} is on {nodes}" if is_start else f"its newest data is on {nodes}"
+    elsewhere = reason(Code.DATA_ELSEWHERE, nodes)
     match found.obstacle:
         case Obstacle.ELSEWHERE:
             return DataElsewhereError(elsewhere)
         case Obstacle.SILENT:
             return VolumeWaitsError(f"waits for {nodes}: this node has lost its data")
         case Obstacle.OLD:
-            accept = f"sudo picluster volumes accept {volume.name}"
-            return DataElsewhereError(f"its newest data is lost. To use the older copy on {nodes}: {accept}")
+            return DataElsewhereError(reason(Code.NEWEST_DATA_LOST, nodes, volume.name))
         case Obstacle.LOST:
-            return DataLostError(elsewhere if nodes else told_lost(volume.name))
+            return DataLostError(elsewhere if nodes else reason(Code.DATA_LOST, volume.name))

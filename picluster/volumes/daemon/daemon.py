@@ -17,9 +17,11 @@ from contextlib import suppress
 from dataclasses import asdict, replace
 from typing import Any
 
+from picluster.core.conditions.notes import note_text
+from picluster.core.conditions.reasons import Code, Reason, reason, reason_of
 from picluster.core.model.containers import Volume, copies_note
 from picluster.core.model.volume_notes import opening_note, opening_text, size_note
-from picluster.core.texts.copies import told_copies, told_space
+from picluster.core.texts.copies import copy_reasons, space_reason
 from picluster.core.units import NS_PER_S
 from picluster.errors import (
     DataElsewhereError,
@@ -84,15 +86,18 @@ class Replicator:
                     self._stopped.discard(service)
                     node.check_place(volume)
                     about = self._way(volume).open(volume)
+                    node.check_place(volume)  # a mirror names its version only when it is mounted
                 break
             except VolumeWaitsError as error:
                 if node.now_ns() >= end_ns or node.lease_ns(name) <= node.now_ns() or name not in self._wanted:
                     raise
                 node.log(f"{name} {error}")
                 if service:
-                    node.write_note(opening_note(name), opening_text(end_ns - PATIENCE_S * NS_PER_S, f"its data {error}"))
+                    cause = note_text(reason(Code.DATA_WAITS, error))
+                    node.write_note(opening_note(name), opening_text(end_ns - PATIENCE_S * NS_PER_S, cause))
             except (DataElsewhereError, DiskMissingError) as error:
-                node.write_note(name, str(error))  # before its service fails, which counts for an hour if it lacks nothing
+                # Before its service fails, which counts for an hour if it lacks nothing.
+                node.write_note(name, note_text(reason_of(error)))
                 raise
             threading.Event().wait(RETRY_S)
         try:
@@ -225,13 +230,15 @@ class Replicator:
             self._lost.discard(name)
         except VolumeWaitsError as waits:
             if name not in self._checked:
-                self._node.write_note(name, f"its data {waits}")
+                self._node.write_note(name, note_text(reason(Code.DATA_WAITS, waits)))
             return  # a voter that cannot be asked proves nothing
         except (VolumeError, OSError) as failed:
             (self._lost.add if isinstance(failed, DataLostError) else self._lost.discard)(name)
             is_behind = type(failed) is DataElsewhereError  # its copy has to grow all the same
             error = "" if is_behind else str(failed)
-            self._node.write_note(name, "" if is_behind and self._way(volume).is_open(volume) else str(failed))
+            self._node.write_note(
+                name, "" if is_behind and self._way(volume).is_open(volume) else note_text(reason_of(failed))
+            )
         self._checked.add(name)
         if error != self._errors.get(name, ""):
             self._errors[name] = error
@@ -265,24 +272,24 @@ class Replicator:
             note = ""
         elif note is None:
             current = self._record.read(volume).current
-            note = "" if self._node.name in current else f"its newest data is on {' and '.join(current)}"
+            note = "" if self._node.name in current else note_text(reason(Code.DATA_ELSEWHERE, " and ".join(current)))
         self._node.write_note(volume.name, note)
 
     def _note_warnings(self, volume: Volume) -> None:
         """The service's state says so while there is one copy, or little space."""
         way = self._way(volume)
         state = way.state(volume)
-        warnings = [told_copies(volume.nodes, state)]
+        warnings: list[Reason | None] = [*copy_reasons(volume.nodes, state)]
         if way.is_open(volume):
             space, warned = way.space(volume), self._space_warnings.get(volume.name, 0)
             others = [node for node in state.get("current", ()) if node != self._node.name]
             ages_s = [state.get("copies_s", {}).get(node, 0.0 if volume.mirrored else volume.copy_s) for node in others]
             self._node.report_use(volume.name, space.percent, max(ages_s, default=None))
-            warnings.append(told_space(volume.name, space))
+            warnings.append(space_reason(volume.name, space))
             if (level := space.is_low + space.is_full) > warned:
-                self._node.report_space(warnings[-1])
+                self._node.report_space(str(warnings[-1]))
             self._space_warnings[volume.name] = 0 if space.is_ample else max(level, warned)
-        self._node.write_note(copies_note(volume.name), "; ".join(filter(None, warnings)))
+        self._node.write_note(copies_note(volume.name), note_text(*warnings))
 
     def end(self) -> None:
         """The replicator ends. Volumes that services use stay, and are copied again after its next start."""

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import select
-import sys
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -14,23 +12,27 @@ from pathlib import Path
 from typing import Any
 
 from picluster.agent.configuration import Place, read_place
-from picluster.agent.system.control import ask
+from picluster.agent.requests import DataDamaged, DataKept, LowSpace, StorageFailed, VolumeUse
+from picluster.agent.system.control import ask, local_status
 from picluster.agent.system.executor_socket import REPLICATOR_SOCKET, ExecutorEnd
 from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.core.model.containers import Volume, copies_note, mirror_number
+from picluster.core.model.events import LAST_SECONDS
 from picluster.core.model.executor_messages import SendData
 from picluster.core.model.volume_notes import closing_note
+from picluster.core.requests import Answer, Request
 from picluster.core.system import board_reset
 from picluster.core.system.clock import BootClock
-from picluster.core.system.sd_notify import Supervisor
-from picluster.core.system.signals import Signals
+from picluster.core.system.daemon import Daemon, Job, log
+from picluster.core.system.request_socket import RequestSocket
 from picluster.errors import ControlError, VolumeError
+from picluster.volumes import requests
 from picluster.volumes.daemon.daemon import LOOK_S, Replicator
 from picluster.volumes.daemon.damage_checks import CheckParts, DamageChecks, Data
 from picluster.volumes.daemon.handovers import Handovers
 from picluster.volumes.daemon.mirror_comparison import MirrorComparison
 from picluster.volumes.daemon.node import LocalNode
-from picluster.volumes.daemon.stalls import Stall
+from picluster.volumes.daemon.stalls import TICK_S, Stall
 from picluster.volumes.daemon.storage_watch import StorageWatch
 from picluster.volumes.daemon.warm_starts import WarmStarts
 from picluster.volumes.rules import messages
@@ -40,7 +42,8 @@ from picluster.volumes.system.drbd import DrbdDisks
 from picluster.volumes.system.owners import fit_owners, own_accounts
 from picluster.volumes.system.record_file import RecordFile
 from picluster.volumes.system.replication_channel import ANSWER_S, TRANSFER_S, ReplicationServer, call, own_address
-from picluster.volumes.system.replicator_socket import RUN_DIR, read_note, serve_locally, write_note
+from picluster.volumes.system.replicator_request import SOCKET
+from picluster.volumes.system.replicator_socket import RUN_DIR, read_note, write_note
 from picluster.volumes.system.service_leases import lease_end_ns
 from picluster.volumes.system.start_lists import StartListFiles
 from picluster.volumes.system.storage_probe import StorageProbe
@@ -54,6 +57,12 @@ KEY = "volumes.pem"
 VOTE_S = 5.0
 PATIENCE_S = {messages.ReadRecord: VOTE_S, messages.WriteRecord: VOTE_S, messages.TakeSnapshot: TRANSFER_S}
 """How long answers may take, where that is not `ANSWER_S`."""
+USE_S = 5.0
+"""The agent forgets a report of a volume's use after three times that."""
+ALIVE_S = 4.0
+"""How often systemd's watchdog is reset: its 30 s then allow a pause of `HANGING_TICKS`."""
+MOST_CALLERS = 256
+"""All services of a node may open their volumes at once."""
 PORT_STEP = 1
 """It listens on the TCP port after that of the agents."""
 
@@ -61,10 +70,10 @@ PORT_STEP = 1
 def run_replicator(path: Path) -> None:
     """Run until a signal asks to stop, or to read the files again. `path` is the agent's configuration file. Raises
     PiclusterError or OSError where it cannot start."""
-    signals, supervisor = Signals(), Supervisor()
+    daemon = Daemon()
     place, key = read_place(path), path.with_name(KEY)
     PLACE.mkdir(mode=0o700, parents=True, exist_ok=True)
-    RUN_DIR.mkdir(exist_ok=True)
+    callers = RequestSocket(RUN_DIR / SOCKET, "replicator", most_callers=MOST_CALLERS)
     for old in (*RUN_DIR.glob(f"{copies_note('*')}.note"), *RUN_DIR.glob(f"{closing_note('*')}.note")):
         old.unlink()
     reports, ended = Reports(place), threading.Event()
@@ -72,42 +81,57 @@ def run_replicator(path: Path) -> None:
     mine = [volume for volume in node.volumes().values() if node.name in volume.nodes]
     stalls = {volume.name: Stall(StorageProbe(volume, PLACE), node.now_ns) for volume in mine}
     node = replace(node, failed_since_ns=lambda name: stalls[name].failed_since_ns)
-    starts = WarmStarts(node, StartListFiles(PLACE / "start.lists", moving_services(place)))
+    starts = WarmStarts(
+        node, StartListFiles(PLACE / "start.lists", moving_services(place), partial(newest_copies, place, node))
+    )
     replicator = Replicator(node, starts)
     storage = {volume.name: storage_watch(node, replicator, reports, volume, stalls[volume.name]) for volume in mine}
     server = ReplicationServer(place.node.port + PORT_STEP, key, partial(answer, replicator, storage))
-    local, agent = serve_locally(partial(obey, replicator, storage)), ExecutorEnd(REPLICATOR_SOCKET)
-    handovers = Handovers(replicator.send_to, agent.say)
-    supervisor.ready()
-    watchers = [threading.Thread(target=watch, args=(replicator, volume, ended), daemon=True) for volume in mine]
-    watchers += [thread for watched in storage.values() for thread in watched.threads(ended)]
-    others = [threading.Thread(target=work, args=(ended,), daemon=True) for work in (reports.deliver_until, starts.work)]
-    for thread in (*watchers, *others):
-        thread.start()
-    while signals.fileno() not in select.select([signals.fileno(), agent.fileno()], [], [], LOOK_S)[0]:
-        if not all(watcher.is_alive() for watcher in watchers):
-            raise VolumeError("a volume is not watched any more; see the error above")
-        for request in agent.requests():
-            if isinstance(request, SendData):
-                handovers.handle(request)
+    daemon.serve(callers, requests.KINDS, partial(handle, replicator, storage))
+    agent = ExecutorEnd(REPLICATOR_SOCKET)
+    daemon.watch(agent, partial(hand_over, agent, Handovers(replicator.send_to, agent.say)))
+    # Each is a job of its own, so that a slow disk delays no other volume, and not the watch on that disk.
+    unseen = {volume.name for volume in mine}
+    looks = [daemon.job(partial(look, replicator, volume, unseen)) for volume in mine]
+    for job, watched in zip(looks, storage.values(), strict=True):
+        daemon.every(LOOK_S, job)
+        daemon.later(LOOK_S, partial(daemon.every, LOOK_S, daemon.job(watched.checks.look)))  # after `resume`
+    if mine:
+        daemon.every(TICK_S, partial(tick, storage.values(), reports, daemon.job(reports.deliver)))
+        Job(partial(starts.work, ended))()
+    daemon.every(ALIVE_S, daemon.supervisor.reset_watchdog)
+    daemon.run()
     ended.set()
-    for listener in (agent, local, server):
+    for listener in (agent, callers, server):
         listener.close()
-    for watcher in watchers:
-        watcher.join(LOOK_S)  # or it would mount its volume again
+    for job in looks:
+        job.join(LOOK_S)  # or it would mount its volume again
     replicator.end()
 
 
-def watch(replicator: Replicator, volume: Volume, ended: threading.Event) -> None:
-    """Each volume has a thread, so that a slow disk delays no other volume."""
+def hand_over(agent: ExecutorEnd, handovers: Handovers) -> None:
+    for request in agent.requests():
+        if isinstance(request, SendData):
+            handovers.handle(request)
+
+
+def look(replicator: Replicator, volume: Volume, unseen: set[str]) -> None:
+    """`unseen` are the volumes that this process has not looked at yet."""
     try:
-        if Path(volume.path).is_mount():
+        if volume.name in unseen and Path(volume.path).is_mount():
             replicator.resume(volume.name)
     except (VolumeError, OSError) as error:
-        tell(f"{volume.name}: {error}")
-    while not ended.is_set():
-        replicator.look(volume.name)
-        ended.wait(LOOK_S)
+        log(f"{volume.name}: {error}")
+    unseen.discard(volume.name)
+    replicator.look(volume.name)
+
+
+def tick(storage: Iterable[StorageWatch], reports: Reports, deliver: Job) -> None:
+    """In the main thread, which never touches a volume's storage."""
+    for watched in storage:
+        watched.tick()
+    if reports.are_waiting:
+        deliver()
 
 
 def storage_watch(node: LocalNode, replicator: Replicator, reports: Reports, volume: Volume, stall: Stall) -> StorageWatch:
@@ -120,10 +144,10 @@ def storage_watch(node: LocalNode, replicator: Replicator, reports: Reports, vol
         partial(replicator.is_open, name),
         lambda: read_note(name) == "" and not stall.fault,
         None if volume.mirrored else partial(replicator.drop_damaged, name),
-        partial(reports.event, "data-damaged"),
+        partial(reports.event, DataDamaged),
     )
     return StorageWatch(
-        node, volume, stall, DamageChecks(node, volume, parts), blocks, partial(reports.event, "storage-failed")
+        node, volume, stall, DamageChecks(node, volume, parts), blocks, partial(reports.event, StorageFailed)
     )
 
 
@@ -153,6 +177,13 @@ def moving_services(place: Place) -> dict[str, str]:
     return {service.name: service.moving_volumes[0] for service in here if service.moving_volumes}
 
 
+def newest_copies(place: Place, node: LocalNode, name: str) -> Iterator[Path]:
+    """Of each volume of that service that is copied to this node's card. Raises OSError."""
+    for volume in (volume for service in place.inventory.services if service.name == name for volume in service.volumes):
+        if (PLACE / f"{volume.name}.btrfs").exists() and (PLACE / volume.name).is_mount() and not node.users(volume.name):
+            yield from (PLACE / volume.name / snapshot for snapshot in node.files.snapshots(volume)[-1:])
+
+
 def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
     clock, places = BootClock(), Endpoints(place)
     volumes = {volume.name: volume for service in place.inventory.services for volume in service.volumes if volume.is_copied}
@@ -177,15 +208,17 @@ def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
         send,
         lambda volume: max(map(lease_end_ns, services.get(volume, ())), default=0),
         clock.now_ns,
-        tell,
+        log,
         write_note,
         partial(fit, frozenset(in_containers)),
         reset,
         lambda volume: [service for service in services.get(volume, ()) if processes.pids(service)],
         reports.kept,
-        partial(reports.event, "low-space"),
+        partial(reports.event, LowSpace),
         reports.use,
         partial(check_place, PLACE),
+        epoch=lambda: place.inventory.configuration.epoch,
+        report_last_seconds=partial(reports.kept, reason=LAST_SECONDS),
     )
 
 
@@ -194,30 +227,38 @@ class Reports:
 
     def __init__(self, place: Place) -> None:
         self._run_dir = place.run_dir
-        self._waiting: list[dict[str, str]] = []
-        self._uses: dict[str, dict[str, str]] = {}
+        self._waiting: list[Request] = []
+        self._uses: dict[str, VolumeUse] = {}
         """By volume, only the latest report."""
+        self._told: dict[str, tuple[VolumeUse, float]] = {}
 
-    def kept(self, volume: str, place: str) -> None:
-        tell(f"{volume}: what this node had beyond the others is in {place} for a week")
-        self._waiting.append({"do": "data-kept", "volume": volume, "place": place})
+    @property
+    def are_waiting(self) -> bool:
+        return bool(self._waiting or self._uses)
 
-    def event(self, kind: str, text: str) -> None:
-        tell(text)
-        self._waiting.append({"do": kind, "text": text})
+    def kept(self, volume: str, place: str, reason: str = "") -> None:
+        log(f"{volume}: what this node had beyond the others is in {place} for a week")
+        self._waiting.append(DataKept(volume, place, reason))
+
+    def event(self, kind: Callable[[str], Request], text: str) -> None:
+        log(text)
+        self._waiting.append(kind(text))
 
     def use(self, volume: str, fill_percent: int, copy_age_s: float | None) -> None:
-        age = "" if copy_age_s is None else str(max(0, round(copy_age_s)))
-        self._uses[volume] = {"do": "volume-use", "volume": volume, "fill_percent": str(fill_percent), "copy_age_s": age}
+        """That the copy has grown a little older is no news, and would wake the agent."""
+        use = VolumeUse(volume, fill_percent, None if copy_age_s is None else max(0, round(copy_age_s)))
+        told, told_s = self._told.get(volume, (VolumeUse(volume), 0.0))
+        has_aged = use.copy_age_s is not None and told.copy_age_s is not None and use.copy_age_s >= told.copy_age_s
+        if not has_aged or use.fill_percent != told.fill_percent or time.monotonic() > told_s + USE_S:
+            self._uses[volume], self._told[volume] = use, (use, time.monotonic())
 
-    def deliver_until(self, ended: threading.Event) -> None:
-        while not ended.wait(LOOK_S):
-            with suppress(ControlError):
-                while self._waiting:
-                    ask(self._run_dir, self._waiting[0])
-                    del self._waiting[0]
-                while self._uses:
-                    ask(self._run_dir, self._uses.popitem()[1])
+    def deliver(self) -> None:
+        with suppress(ControlError):
+            while self._waiting:
+                ask(self._run_dir, self._waiting[0])
+                del self._waiting[0]
+            while self._uses:
+                ask(self._run_dir, self._uses.popitem()[1])
 
 
 class Endpoints:
@@ -234,13 +275,11 @@ class Endpoints:
         port = known.port + PORT_STEP
         if known.address is not None:
             return str(known.address), port
-        from picluster.core.model.status import read_status  # noqa: PLC0415  saves memory where all nodes have addresses
-
         try:
-            cluster = read_status(ask(self._place.run_dir, {"do": "status"})["status"]).cluster
-        except (ControlError, LookupError) as error:
+            cluster = local_status(self._place.run_dir).cluster
+        except ControlError as error:
             raise VolumeError(f"the agent does not tell where {node} is: {error}") from error
-        found = next((one.endpoint for one in cluster.nodes if one.name == node and one.endpoint), "")
+        found = next((view.endpoint for view in cluster.nodes if view.name == node and view.endpoint), "")
         if not found:
             raise VolumeError(f"{node} is silent")
         return found.rpartition(":")[0].strip("[]"), port
@@ -254,44 +293,41 @@ class Endpoints:
         return (own_address(address), here), (address, there)
 
 
-def obey(replicator: Replicator, storage: Mapping[str, StorageWatch], request: Mapping[str, Any]) -> Mapping[str, Any]:
-    """For a program of this node (`picluster.volumes.daemon.client`). Raises VolumeError."""
-    do, volume, service = (str(request.get(field, "")) for field in ("do", "volume", "service"))
-    commands: dict[str, Callable[[str], None]] = {
-        "close": partial(replicator.close, service=service),
-        "accept": replicator.accept,
-        "start-empty": partial(replicator.start_empty, identity=str(request.get("identity") or "")),
-        "move": replicator.move,
-        "grow": replicator.grow,
-        "strike": replicator.strike,
-        "discard": replicator.discard,
-    }
-    if do == "state":
-        return {"volumes": replicator.state()}
-    if do == "check":
-        return {"damaged": watch_of(storage, volume).checks.check()}
-    if do == "open":
-        return {"data": replicator.open(volume, service)}
-    if do not in commands:
-        raise VolumeError(f"unknown request {do}")
-    commands[do](volume)
-    return {}
+def handle(replicator: Replicator, storage: Mapping[str, StorageWatch], request: Request) -> Answer | None:
+    """For a program of this node. Raises VolumeError or OSError."""
+    match request:
+        case requests.GetVolumes():
+            return {"volumes": replicator.state()}
+        case requests.CheckVolume(volume):
+            return {"damaged": watch_of(storage, volume).checks.check()}
+        case requests.OpenVolume(volume, service):
+            return {"data": replicator.open(volume, service)}
+        case requests.CloseVolume(volume, service):
+            replicator.close(volume, service)
+        case requests.AcceptCopy(volume):
+            replicator.accept(volume)
+        case requests.StartEmpty(volume, identity):
+            replicator.start_empty(volume, identity)
+        case requests.MoveToDisk(volume):
+            replicator.move(volume)
+        case requests.GrowVolume(volume):
+            replicator.grow(volume)
+        case requests.MarkPeerStale(volume):
+            replicator.strike(volume)
+        case requests.DiscardCopy(volume):
+            replicator.discard(volume)
+    return None
 
 
 def fit(in_containers: frozenset[str], volume: Volume) -> None:
     """The users of a container are not those of the node, and have the same numbers everywhere. Raises OSError."""
     if volume.name not in in_containers and (changed := fit_owners(Path(volume.path), own_accounts())):
-        tell(f"{volume.name}: {changed} files belong to users who have other numbers here")
+        log(f"{volume.name}: {changed} files belong to users who have other numbers here")
 
 
 def reset(reason: str) -> None:
-    tell(f"resets this board: {reason}")
+    log(f"resets this board: {reason}")
     try:
         board_reset.reset()
     except OSError as error:
-        tell(f"this board cannot be reset: {error}")
-
-
-def tell(text: str) -> None:
-    """Write a line to the journal."""
-    print(text, file=sys.stderr, flush=True)
+        log(f"this board cannot be reset: {error}")

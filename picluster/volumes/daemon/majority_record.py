@@ -8,9 +8,10 @@ from collections.abc import Callable, Mapping
 
 from picluster.core.model.containers import Volume
 from picluster.errors import VolumeError, VolumeWaitsError
+from picluster.failover.configuration_step import supersedes
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.messages import ReadRecord, Recorded, WriteRecord
-from picluster.volumes.rules.record import Record, Writer, is_majority, is_settled, newest
+from picluster.volumes.rules.record import Record, Writer, epoch_of, first_turn, is_majority, is_settled, newest
 
 __all__ = ["MajorityRecord", "new_identity"]
 
@@ -48,7 +49,10 @@ class MajorityRecord:
 
     def begin(self, volume: Volume, before: Record, least_turn: int = 0) -> Writer:
         """Begin a turn with the content of that record, which `read_to_open` has returned. Raises VolumeWaitsError."""
-        turn, identity = max(before.turn, least_turn) + 1, before.identity or new_identity()
+        epoch = self._node.epoch()
+        turn, identity = max(before.turn, least_turn, first_turn(epoch)) + 1, before.identity or new_identity()
+        if supersedes(epoch_of(turn), epoch):
+            raise VolumeWaitsError(f"waits for the inventory of epoch {epoch_of(turn)}, of a recovery. Run picluster up")
         writer = Writer(self._node.name, turn, before.current, identity, before.floor)
         self.write(volume, writer, before.current)
         return writer

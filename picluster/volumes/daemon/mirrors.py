@@ -19,9 +19,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from picluster.core.conditions.notes import note_text
+from picluster.core.conditions.reasons import Code, reason
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import Space
-from picluster.core.texts.copies import told_lost
 from picluster.core.units import NS_PER_S
 from picluster.errors import DataElsewhereError, DataLostError, VolumeError, VolumeWaitsError
 from picluster.volumes.daemon.majority_record import MajorityRecord
@@ -74,7 +75,7 @@ class Mirrors:
             before = self._record.read_to_open(volume)
             self._check_not_lost(volume, before)
             if node.name not in before.current:
-                raise DataElsewhereError(f"the newest data of {name} is on {' and '.join(before.current)}")
+                raise DataElsewhereError(reason(Code.DATA_ELSEWHERE, " and ".join(before.current)))
             if before.turn == 0 and mirror.disk == "Inconsistent":
                 if not mirror.is_new:
                     raise VolumeWaitsError(f"waits for {_peer(volume, node.name)}: a new volume needs both nodes once")
@@ -93,7 +94,7 @@ class Mirrors:
     def _check_not_lost(self, volume: Volume, record: Record) -> None:
         """The disks get their first data before the first record is written. Raises VolumeError."""
         if record.turn and self._node.disks.state(volume).is_new:
-            raise DataLostError(told_lost(volume.name))
+            raise DataLostError(reason(Code.DATA_LOST, volume.name))
 
     def close(self, volume: Volume) -> None:
         """The service has stopped, or was killed since its lease ends. Raises VolumeError."""
@@ -226,7 +227,7 @@ class Mirrors:
         if mirror.is_new:
             self._check_not_lost(volume, self._record.read(volume))
         if mirror.done_percent is not None and mirror.disk != "UpToDate":
-            return f"its copy is {mirror.done_percent:.0f} % complete"
+            return note_text(reason(Code.COPY_INCOMPLETE, f"{mirror.done_percent:.0f}"))
         return None
 
     def _take_up(self, volume: Volume) -> None:
@@ -248,7 +249,7 @@ class Mirrors:
                 node.disks.connect(volume, gives_way=False)
             return None
         gives_way = node.name not in (record := self._record.read(volume)).current and record.turn > 0
-        if gives_way:
+        if gives_way and not node.disks.state(volume).is_new:
             try:
                 accepted = node.call(peer, AskAccepted(volume.name)).accepted
             except VolumeError:

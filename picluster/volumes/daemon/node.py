@@ -134,5 +134,9 @@ class LocalNode:
     """Tells dashboards how full a volume in use is, and how old its copies are; None: no copy could take over."""
     check_place: Callable[[Volume], None] = lambda _volume: None
     """Raises DataMisplacedError if a service would use other data than that which is copied."""
+    epoch: Callable[[], int] = lambda: 1
+    """That of the inventory with these voters."""
     failed_since_ns: Callable[[str], int | None] = lambda _volume: None
     """When the storage of a volume last worked, if it has failed (`picluster.volumes.daemon.stalls`)."""
+    report_last_seconds: Callable[[str, str], None] = lambda _volume, _place: None
+    """As `report_kept`, of the changes since the last copy."""

@@ -26,7 +26,7 @@ from picluster.volumes.daemon.snapshot_sender import Sender
 from picluster.volumes.rules.lineage import Holding, Lineage, is_same
 from picluster.volumes.rules.messages import ListSnapshots, OfferSnapshot, Snapshots, TakeSnapshot
 from picluster.volumes.rules.record import Record
-from picluster.volumes.rules.snapshots import obsolete, sorted_names, turn_of
+from picluster.volumes.rules.snapshots import is_nearly_all, obsolete, sorted_names, turn_of
 
 __all__ = ["SnapshotCopies"]
 
@@ -58,6 +58,7 @@ class SnapshotCopies:
             if self.is_open(volume):
                 return "open already"
             node.files.prepare(volume)
+            node.check_place(volume)  # only now can the version of its data be read
             before, own = self._check(volume, self._record.read_to_open(volume), is_urgent=True)
             last = self._senders.get(name)
             if last is not None and (before.turn, before.writer) != (last.writer.turn, node.name):
@@ -153,6 +154,7 @@ class SnapshotCopies:
                 if not is_same(files.lineage(volume).identity, request.lineage.identity):
                     self._retire_other_data(volume, request.lineage)
                 self._yield_to(volume, request.turn)
+                own_turn = files.turn(volume)
                 if isinstance(request, TakeSnapshot):
                     self._keep_abandoned(volume, request)
                     # The sender has deleted them, and may have used their space.
@@ -161,7 +163,7 @@ class SnapshotCopies:
                 files.receive(volume, request.name, pieces)
                 with lock:
                     self._yield_to(volume, request.turn)  # this node may have taken over meanwhile
-                    self._retire_own_data(volume, request.parent)
+                    self._retire_own_data(volume, request.parent, own_turn)
             have = files.snapshots(volume)
             if request.name in have:
                 if request.lineage.identity:
@@ -205,11 +207,14 @@ class SnapshotCopies:
         if sender is not None:
             self._senders.pop(volume.name).end()
 
-    def _retire_own_data(self, volume: Volume, parent: str) -> None:
-        """Another node has continued from this snapshot. What a service wrote here beyond it is kept for a week."""
+    def _retire_own_data(self, volume: Volume, parent: str, turn: int) -> None:
+        """Another node has continued from this snapshot. What a service wrote here beyond it is kept for a week.
+        `turn` is the one in which it last wrote."""
         files = self._node.files
         if files.has_more_than(volume, parent):
-            self._node.report_kept(volume.name, files.set_aside(volume))
+            own = files.snapshots(volume)[:-1]  # the newest has just arrived
+            is_usual = turn == turn_of(parent) and is_nearly_all(parent, own)
+            (self._node.report_last_seconds if is_usual else self._node.report_kept)(volume.name, files.set_aside(volume))
         else:
             files.drop_live(volume)
 

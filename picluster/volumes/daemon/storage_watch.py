@@ -1,26 +1,22 @@
-"""Watches the storage of one volume for stalls and for damage, and tells the executor and the owner what it finds.
-
-It has threads of its own, since the replicator's other threads hang when the storage does.
-"""
+"""Watches the storage of one volume for stalls and for damage, and tells the executor and the owner what it finds."""
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable
 
+from picluster.core.conditions.notes import note_text
+from picluster.core.conditions.reasons import Code, reason
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_notes import fault_note, wear_note
-from picluster.core.texts.copies import told_damage
+from picluster.core.texts.copies import damage_reason
 from picluster.volumes.daemon.damage_checks import DamageChecks
 from picluster.volumes.daemon.mirror_comparison import Blocks
 from picluster.volumes.daemon.node import LocalNode
-from picluster.volumes.daemon.stalls import TICK_S, Stall
+from picluster.volumes.daemon.stalls import Stall
 from picluster.volumes.rules.damage import CopyHealth
 from picluster.volumes.rules.messages import AskHealth, Digest, DigestBlock
 
 __all__ = ["StorageWatch"]
-
-LOOK_S = 2.0
 
 
 class StorageWatch:
@@ -44,14 +40,6 @@ class StorageWatch:
             return self.checks.health(verify=request.verify)
         return Digest(self._blocks.digest(request.block))
 
-    def threads(self, ended: threading.Event) -> list[threading.Thread]:
-        def repeat(step: Callable[[], None], pause_s: float) -> None:
-            while not ended.wait(pause_s):
-                step()
-
-        steps = ((self.tick, TICK_S), (self.checks.look, LOOK_S))
-        return [threading.Thread(target=repeat, args=step, daemon=True) for step in steps]
-
     def tick(self) -> None:
         """Never blocks."""
         node, name = self._node, self._volume.name
@@ -61,6 +49,6 @@ class StorageWatch:
             storage = "disk" if self._volume.disk_on(node.name) else "card"
             advice = f"Check the power supply of {node.name}, reboot it, and replace that {storage} if it happens again"
             self._report_failure(f"The storage of {name} {self._fault} on {node.name}. {advice}")
-        damage = f"its copy of {name} is damaged" if self.checks.gives_way else ""
-        node.write_note(fault_note(name), f"its storage {self._fault}" if self._fault else damage)
-        node.write_note(wear_note(name), told_damage(self.checks.worn_nodes))
+        damage = reason(Code.COPY_DAMAGED, name) if self.checks.gives_way else None
+        node.write_note(fault_note(name), note_text(reason(Code.STORAGE_FAILED, self._fault) if self._fault else damage))
+        node.write_note(wear_note(name), note_text(damage_reason(self.checks.worn_nodes)))

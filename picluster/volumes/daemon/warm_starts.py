@@ -1,7 +1,8 @@
 """Keeps the files that a service reads at its start in the memory of its successors.
 
 From a slow card, a start takes several times as long as a restart. The node that starts a service notes which files it
-opens, and sends the list to the other nodes of its volume. They read these files now and then. Nothing else depends on this.
+opens, and sends the list to the other nodes of its volume. They read these files now and then, and the newest
+ones of their copy of the volume. Nothing else depends on this.
 """
 
 from __future__ import annotations

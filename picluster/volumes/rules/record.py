@@ -15,6 +15,9 @@ So a turn begins only after a majority has the turn before it, and a holder writ
 
 A voter without a record counts only if all voters answer. It may have got a new disk: then what it does not know proves
 nothing.
+
+After `picluster recover`, the nodes that were given up may return and begin turns of their own. So the turns of a recovered
+cluster begin far above theirs: no snapshot gets the name of another one, and the survivors' data is the newer.
 """
 
 from __future__ import annotations
@@ -24,9 +27,22 @@ from dataclasses import dataclass
 from typing import Any
 
 from picluster.errors import VolumeWaitsError
+from picluster.failover.configuration_step import supersedes
 from picluster.volumes.rules.snapshots import turn_of
 
-__all__ = ["Record", "Writer", "is_majority", "is_settled", "newest", "read_record"]
+__all__ = ["Record", "Writer", "epoch_of", "first_turn", "is_majority", "is_settled", "newest", "read_record"]
+
+TURNS_OF_AN_EPOCH = 1_000_000
+
+
+def first_turn(epoch: int) -> int:
+    """Turns of this epoch are higher."""
+    return epoch * TURNS_OF_AN_EPOCH if supersedes(epoch, 0) else 0
+
+
+def epoch_of(turn: int) -> int:
+    """0 for a turn before any recovery."""
+    return turn // TURNS_OF_AN_EPOCH
 
 
 @dataclass(frozen=True, slots=True, order=True)

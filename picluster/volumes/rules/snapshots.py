@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable
 
-__all__ = ["is_before", "next_name", "obsolete", "parent_of", "sorted_names", "turn_of"]
+__all__ = ["is_before", "is_nearly_all", "next_name", "obsolete", "parent_of", "sorted_names", "turn_of"]
 
 NAME = re.compile(r"([1-9]\d{0,17})-([1-9]\d{0,17})")
 
@@ -34,9 +34,14 @@ def next_name(names: Iterable[str], turn: int) -> str:
     return f"{turn}-{max(numbers, default=0) + 1}"
 
 
+def is_nearly_all(name: str, here: Iterable[str]) -> bool:
+    """Whether this snapshot is the last of these, or the one before, since one may have been under way."""
+    return bool(name) and not any(is_before(next_name([name], turn_of(name)), made) for made in here)
+
+
 def parent_of(name: str, here: Collection[str], there: Collection[str]) -> str | None:
     """The newest older snapshot that both nodes have: only the difference to it has to be sent."""
-    common = sorted_names(one for one in here if one in there and _order(one) < _order(name))
+    common = sorted_names(other for other in here if other in there and _order(other) < _order(name))
     return common[-1] if common else None
 
 

@@ -19,7 +19,6 @@ import errno
 import json
 import os
 import shutil
-import subprocess
 import threading
 from collections import defaultdict
 from collections.abc import Callable, Generator, Iterable, Iterator
@@ -30,12 +29,14 @@ from pathlib import Path
 from picluster.core.model.containers import Volume
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.core.model.volume_space import LEAST_GROWN_MB, Space
+from picluster.core.portable.processes import start
 from picluster.core.system.files import force_names
 from picluster.core.system.programs import COMMAND_S, device_of, find_disk, run, space_of, unmount
 from picluster.errors import DiskMissingError, VolumeError
 from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.rules.snapshots import next_name, sorted_names, turn_of
 from picluster.volumes.system.btrfs_kernel import changed_bytes, transactions
+from picluster.volumes.system.data_versions import STAMPS, keep_before_update
 from picluster.volumes.system.kept_data import BEFORE_UPDATE, KeptData, creation_time
 from picluster.volumes.system.reserved_files import megabytes_of, reserve
 from picluster.volumes.system.volume_places import check_no_mirror, shows_part_of
@@ -60,9 +61,9 @@ ON_CARD = "noatime,nodiscard,nossd,compress=zstd:1"
 class VolumeFiles:
     """All volumes of this node. Every method raises VolumeError."""
 
-    def __init__(self, place: Path = PLACE, node: str = "", kept: KeptData | None = None) -> None:
+    def __init__(self, place: Path = PLACE, node: str = "", kept: KeptData | None = None, stamps: Path = STAMPS) -> None:
         """`node` is the name of this node."""
-        self._place, self._node, self._kept = place, node, kept or KeptData()
+        self._place, self._node, self._kept, self._stamps = place, node, kept or KeptData(), stamps
         self._locks: dict[str, threading.RLock] = defaultdict(threading.RLock)
         """By volume. Held while snapshots are deleted."""
         self._unfinished: set[Path] = set()
@@ -296,7 +297,7 @@ class VolumeFiles:
         top = self._top(volume)
         since = ["-p", str(top / parent)] if parent else []
         command = ["btrfs", "send", "--quiet", *options, *since, str(top / name)]
-        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+        with start(command) as process:
             assert process.stdout is not None
             assert process.stderr is not None
             while piece := process.stdout.read(PIECE_BYTES):
@@ -314,6 +315,9 @@ class VolumeFiles:
         (top / "spare").unlink(missing_ok=True)  # a copy of a full volume needs it
         with self._making(volume, name):
             _receive(top, name, pieces)
+            for earlier in self.snapshots(volume)[-1:]:
+                with suppress(VolumeError):  # the copy matters more; a rollback says that it lacks the earlier data
+                    keep_before_update(top, volume, earlier, name, self._stamps)
             _sync(top, LONGEST_COPY_S)
         force_names(top)
 
@@ -432,7 +436,7 @@ def _note_turn(top: Path, turn: int) -> None:
 
 def _receive(top: Path, name: str, pieces: Iterable[bytes]) -> None:
     command = ["btrfs", "receive", "--quiet", "--chroot", str(top)]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+    with start(command, fed=True) as process:
         assert process.stdin is not None
         try:
             with suppress(BrokenPipeError):  # it has ended, and says why

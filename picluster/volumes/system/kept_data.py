@@ -34,7 +34,7 @@ class KeptData:
         """Move it into that directory; returns where it is. Raises OSError."""
         name = time.strftime("%Y-%m-%d-%H%M%S", time.localtime(self._wall_s()))
         names = chain([name], (f"{name}-{number}" for number in count(2)))
-        kept = next(place / one for one in names if not (place / one).exists())
+        kept = next(place / name for name in names if not (place / name).exists())
         subvolume.rename(kept)
         self._since_s[kept] = self._running_s()
         return kept

@@ -34,8 +34,8 @@ class Accounts:
 
 def own_accounts() -> Accounts:
     """Those of this node whose numbers were chosen here."""
-    users = {one.pw_name: one.pw_uid for one in pwd.getpwall()}
-    groups = {one.gr_name: one.gr_gid for one in grp.getgrall()}
+    users = {entry.pw_name: entry.pw_uid for entry in pwd.getpwall()}
+    groups = {entry.gr_name: entry.gr_gid for entry in grp.getgrall()}
     return Accounts(_free(users), _free(groups))
 
 

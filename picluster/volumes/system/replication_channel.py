@@ -1,4 +1,4 @@
-"""Requests between the replicators of two nodes: a line of JSON each way, over TLS.
+"""Requests between the replicators, or the certificate daemons, of two nodes: a line of JSON each way, over TLS.
 
 All nodes of a cluster have the same key and certificate, which `picluster up` brings: whoever has it belongs to the cluster.
 No name and no date is checked, since boards without a battery begin in 1970.
@@ -19,7 +19,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any, BinaryIO
 
-from picluster.errors import VolumeError
+from picluster.errors import PiclusterError, VolumeError
 
 __all__ = ["ANSWER_S", "TRANSFER_S", "Answer", "ReplicationServer", "call", "own_address"]
 
@@ -40,13 +40,18 @@ MOST_CALLERS = 32
 
 Answer = dict[str, Any]
 Handle = Callable[[Answer, Iterator[bytes]], Answer]
-"""Answers a request; the second argument is the data after it. Raises VolumeError."""
+"""Answers a request; the second argument is the data after it. Raises PiclusterError."""
 
 
 def call(
-    place: tuple[str, int], key: Path, request: Answer, pieces: Iterable[bytes] = (), answer_s: float = ANSWER_S
+    place: tuple[str, int],
+    key: Path,
+    request: Answer,
+    pieces: Iterable[bytes] = (),
+    answer_s: float = ANSWER_S,
+    error: type[PiclusterError] = VolumeError,
 ) -> Answer:
-    """Raises VolumeError where the node does not answer, or refuses."""
+    """Raises `error` where the node does not answer, or refuses."""
     try:
         context = _client_context(key, key.read_bytes())
         with socket.create_connection(place, CONNECT_S) as plain, context.wrap_socket(plain) as channel:
@@ -59,10 +64,10 @@ def call(
             channel.sendall(LENGTH.pack(0))
             with channel.makefile("rb") as answers:
                 answer: Answer = json.loads(answers.readline(LONGEST_LINE))
-    except (OSError, ValueError) as error:
-        raise VolumeError(f"{place[0]} does not answer: {error}") from error
+    except (OSError, ValueError) as cause:
+        raise error(f"{place[0]} does not answer: {cause}") from cause
     if "error" in answer:
-        raise VolumeError(str(answer["error"]))
+        raise error(str(answer["error"]))
     return answer
 
 
@@ -135,7 +140,7 @@ class ReplicationServer:
             _keep_alive(channel)
             try:
                 answer = self._handle(request, pieces)
-            except VolumeError as error:
+            except PiclusterError as error:
                 answer = {"error": str(error)}
             for _ in pieces:
                 pass  # closing before everything was read would reset the connection, and lose the answer

@@ -3,12 +3,12 @@ keeps none of that in its memory."""
 
 from __future__ import annotations
 
-import subprocess
 import sys
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 
 from picluster.core.model.services import slice_of
+from picluster.core.portable.processes import start
 
 __all__ = ["StartListFiles"]
 
@@ -16,8 +16,11 @@ __all__ = ["StartListFiles"]
 class StartListFiles:
     """One file for each service. They are not synced, since a lost one only makes a start slower."""
 
-    def __init__(self, directory: Path, volumes: Mapping[str, str]) -> None:
-        self._directory = directory
+    def __init__(
+        self, directory: Path, volumes: Mapping[str, str], copies_of: Callable[[str], Iterable[Path]] = lambda _service: ()
+    ) -> None:
+        """`copies_of` gives the snapshots with a service's data. It may raise OSError."""
+        self._directory, self._copies_of = directory, copies_of
         self.volumes = volumes
 
     def record(self, service: str) -> bytes:
@@ -34,14 +37,16 @@ class StartListFiles:
         beside.replace(self._directory / service)
 
     def read_ahead(self, services: Collection[str]) -> None:
-        if files := [str(file) for service in services if (file := self._directory / service).exists()]:
-            _run("read_ahead.py", *files)
+        paths = (path for service in services for path in (self._directory / service, *self._copies_of(service)))
+        if found := [str(path) for path in dict.fromkeys(paths) if path.exists()]:
+            _run("read_ahead.py", *found)
 
 
 def _run(program: str, *words: str) -> bytes:
     """Its output. Raises OSError."""
     command = [sys.executable, "-IS", str(Path(__file__).with_name(program)), *words]
-    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False)
-    if done.returncode > 0:
-        raise OSError(done.stderr.decode(errors="replace").strip().rpartition("\n")[2])
-    return done.stdout
+    with start(command) as process:
+        output, errors = process.communicate()
+    if process.returncode > 0:
+        raise OSError(errors.decode(errors="replace").strip().rpartition("\n")[2])
+    return output

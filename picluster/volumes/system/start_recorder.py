@@ -36,7 +36,8 @@ class Opens:
 
     def __init__(self, slice_name: str) -> None:
         """Raises OSError."""
-        self.files: dict[str, Identity] = {}
+        self.files: dict[tuple[str, Identity], None] = {}
+        """In the order of their first opening."""
         self.layers: list[str] = []
         self._slice = f"/{slice_name}/".encode()
         self._ours: set[int] = set()
@@ -69,17 +70,18 @@ class Opens:
             self._ours.update(filter(self._is_in_slice, {pid for _, pid in opened} - self._ours))
             for descriptor, pid in opened:
                 if pid in self._ours and (status := os.fstat(descriptor)).st_size:
-                    self.files[os.readlink(f"/proc/self/fd/{descriptor}")] = status.st_size, status.st_mtime_ns
+                    self.files[os.readlink(f"/proc/self/fd/{descriptor}"), (status.st_size, status.st_mtime_ns)] = None
                 os.close(descriptor)
 
     def paths(self) -> list[str]:
-        """Those that the node has outside the running container."""
-        found, roots = [], ["", *self.layers]
-        for path, identity in self.files.items():
-            root = next((root for root in roots if _identity(root + path) == identity), None)
-            if root is not None:
-                found.append(root + path)
-                roots.insert(0, roots.pop(roots.index(root)))
+        """Those that the node has outside the running container. A library of the same package is alike on the node and in
+        an image, and then both count."""
+        found, layers = [], list(self.layers)
+        for path, identity in self.files:
+            found += [path] if _identity(path) == identity else []
+            if (layer := next((layer for layer in layers if _identity(layer + path) == identity), None)) is not None:
+                found.append(layer + path)
+                layers.insert(0, layers.pop(layers.index(layer)))
         return found
 
     def _is_in_slice(self, pid: int) -> bool:

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
-import re
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 from picluster.core.model.containers import Volume, mirror_number
+from picluster.core.system.mounts import mount_at
 from picluster.errors import DataMisplacedError
+from picluster.volumes.system.data_versions import check_version
 
 __all__ = ["check_no_mirror", "check_place", "shows_part_of"]
 
@@ -18,33 +17,25 @@ EXT4_MAGIC, EXT4_MAGIC_AT = b"\x53\xef", 1080
 OTHER_KIND = "its data was stored with another kind of keep, in {}. Run picluster up"
 
 
-@dataclass(frozen=True, slots=True)
-class _Mount:
-    device: str
-    """`major:minor`"""
-    root: Path
-    """The directory of the file system that it shows."""
-
-
 def shows_part_of(path: Path, top: Path) -> bool:
     """Whether a directory from below the mount point `top` is mounted at the path."""
-    shown, whole = _mount_at(path), _mount_at(top)
+    shown, whole = mount_at(path), mount_at(top)
     return bool(shown and whole and shown.device == whole.device and shown.root.is_relative_to(whole.root))
 
 
 def check_place(place: Path, volume: Volume) -> None:
-    """Raises DataMisplacedError if a service would use other data than that which is copied. `place` has the files of all
-    volumes."""
+    """Raises DataElsewhereError if a service would use other data than that which is copied, or data of a later version.
+    `place` has the files of all volumes."""
     if volume.mirrored:
         _check_no_snapshots(volume, place)
     else:
         check_no_mirror(volume, place)
     path = Path(volume.path)
-    if (shown := _mount_at(path)) is None:
-        return
-    is_mirror = shown.device == f"{DRBD_MAJOR}:{mirror_number(volume.name)}"
-    if not (is_mirror if volume.mirrored else shows_part_of(path, place / volume.name)):
-        raise DataMisplacedError(f"something else is mounted at {path}. Give [volumes.{volume.name}] another path")
+    if (shown := mount_at(path)) is not None:
+        is_mirror = shown.device == f"{DRBD_MAJOR}:{mirror_number(volume.name)}"
+        if not (is_mirror if volume.mirrored else shows_part_of(path, place / volume.name)):
+            raise DataMisplacedError(f"something else is mounted at {path}. Give [volumes.{volume.name}] another path")
+    check_version(place / volume.name, volume, is_open=shown is not None)
 
 
 def check_no_mirror(volume: Volume, folder: Path) -> None:
@@ -66,17 +57,3 @@ def _has_file_system(file: Path) -> bool:
         opened.seek(EXT4_MAGIC_AT)
         return opened.read(len(EXT4_MAGIC)) == EXT4_MAGIC
     return False
-
-
-def _mount_at(path: Path) -> _Mount | None:
-    """The uppermost one (man 5 proc, mountinfo). `Path.is_mount` would miss a directory of the same file system."""
-    wanted = str(path.resolve())
-    for line in map(os.fsdecode, reversed(Path("/proc/self/mountinfo").read_bytes().splitlines())):
-        device, root, point = line.split(" ")[2:5]
-        if _unescaped(point) == wanted:
-            return _Mount(device, Path(_unescaped(root)))
-    return None
-
-
-def _unescaped(word: str) -> str:
-    return re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), word)

@@ -17,14 +17,14 @@ from pathlib import Path
 import pytest
 
 from picluster.agent.companion.agent_client import AgentClient
-from picluster.agent.companion.entry import QUIET_S
+from picluster.agent.companion.workers import QUIET_S
 from picluster.agent.system.control import ask, follow
 from picluster.cli.main import main
 from picluster.core.model.snapshot import NodeView
 from picluster.errors import ControlError
 from picluster.failover.wire import Keyring
 from picluster.lab.processes import environment
-from tests.patience import PATIENCE_S, until
+from tests.patience import PATIENCE_S, found, until
 
 INVENTORY = """
 [cluster]
@@ -40,6 +40,18 @@ STARTING_S = 60.0
 AGENT = 'node = "pi1"\nrun_dir = "run"\nhosts = ["127.0.0.1"]\nmode = "loopback"\n'
 
 
+def reserved_port(last: ExitStack) -> int:
+    """0 if it is taken. The companion serves pages on the TCP port with the number of the agent's UDP port. A socket that
+    does not listen keeps others from drawing that port, and lets the companion bind it (man 7 socket, SO_REUSEADDR)."""
+    pages = last.enter_context(socket.socket())
+    pages.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    pages.bind(("127.0.0.1", 0))
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as free, suppress(OSError):
+        free.bind(pages.getsockname())
+        return int(free.getsockname()[1])
+    return 0
+
+
 class Board:
     """One node's files, and the programs that live by them."""
 
@@ -47,9 +59,8 @@ class Board:
         self.home, self._last = home, last
         self._programs: list[tuple[subprocess.Popen[bytes], Path]] = []
         (home / "agent.toml").write_text(AGENT)
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as free:
-            free.bind(("127.0.0.1", 0))
-            (home / "cluster.toml").write_text(INVENTORY.format(port=free.getsockname()[1]))
+        port = found(lambda: reserved_port(last), "a port that is free for UDP and TCP")
+        (home / "cluster.toml").write_text(INVENTORY.format(port=port))
         (home / "cluster.key").touch(mode=0o600)
         (home / "cluster.key").write_text(Keyring.fresh())
 

@@ -19,9 +19,9 @@ from picluster.agent.companion.entry import wanted, work
 from picluster.agent.configuration import Place, read_place
 from picluster.core.model.serialization import plain
 from picluster.core.signal_orders import Order
+from picluster.core.system.daemon import Daemon
 from picluster.core.system.files import replace_file
 from picluster.core.system.network.http_server import listen
-from picluster.core.system.signals import Signals
 from tests.dashboard.example import HEALTHY
 from tests.patience import until
 
@@ -108,8 +108,8 @@ def test_the_companion_begins_anew_when_the_inventory_asks_for_something_else(tm
         finally:
             os.kill(os.getpid(), signal.SIGTERM)
 
-    with closing(Signals()) as signals, ThreadPoolExecutor() as others:
+    with closing(Daemon()) as daemon, ThreadPoolExecutor() as others:
         edits = others.submit(edit)
-        while Order.STOP not in work(tmp_path / "agent.toml", signals, look_s=0.05):
+        while work(tmp_path / "agent.toml", daemon) is Order.RELOAD:
             pass
         edits.result()

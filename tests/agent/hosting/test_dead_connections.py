@@ -33,6 +33,15 @@ def test_successors_get_new_connections_soon_and_all_of_them_now_and_then():
     assert sum(map(len, told(successor))) == 101
 
 
+def test_a_connection_that_began_just_before_a_move_reaches_the_successor():
+    bench = Bench().holding()
+    bench.clients.open = clients(1)
+    bench.agent.move("web", "pi2")
+    bench.run(25)
+    assert bench.keeper.held == set()
+    assert told(bench.puppets["pi2"]) == [tuple(clients(1))]
+
+
 def test_an_agent_of_0_2_0_gets_no_list():
     bench = Bench().holding()
     old = bench.puppets["pi2"]

@@ -3,7 +3,7 @@
 import pytest
 
 from picluster.core.model.events import EventKind
-from picluster.core.model.services import NEEDED_SIGKILL, ServiceReport, ServiceState
+from picluster.core.model.services import ServiceReport, ServiceState
 from tests.agent.support.workbench import Bench
 
 HOME = '[services.home]\nunit = "home.service"\naddress = "web"\nstart_s = 20\n'
@@ -60,7 +60,7 @@ def test_without_a_check_or_a_port_it_has_to_stay_up():
 
 def test_a_stop_that_needed_sigkill_is_one_event():
     bench = just_started()
-    bench.executor.say(ServiceReport("home", ServiceState.STOPPED, note=NEEDED_SIGKILL))
+    bench.executor.say(ServiceReport("home", ServiceState.STOPPED, note="its last stop needed SIGKILL"))
     bench.run(5_000)
     assert [one.service for one in bench.told(EventKind.SERVICE_KILLED)] == ["home"]
 

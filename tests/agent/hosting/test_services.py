@@ -147,12 +147,12 @@ def test_a_lost_lease_is_not_released():
 def test_a_cable_that_slips_for_a_moment_ends_no_service():
     bench = holding()
     member = bench.agent.member
-    bench.agent._obey(member.set_problem(bench.clock.ns, "link eth0", "eth0 has no link"))
+    bench.agent._carry_out(member.set_problem(bench.clock.ns, "link eth0", "eth0 has no link"))
     bench.run(1_000)
-    bench.agent._obey(member.set_problem(bench.clock.ns, "link eth0", ""))
+    bench.agent._carry_out(member.set_problem(bench.clock.ns, "link eth0", ""))
     bench.run(5_000)
     assert not requests(bench, Leave)
-    bench.agent._obey(member.set_problem(bench.clock.ns, "link eth0", "eth0 has no link"))
+    bench.agent._carry_out(member.set_problem(bench.clock.ns, "link eth0", "eth0 has no link"))
     bench.run(3_000)
     assert requests(bench, Leave)
 
@@ -272,7 +272,7 @@ def test_agents_of_0_1_0_are_not_told_what_they_cannot_read():
     bench = holding()
     bench.puppets["pi2"].state = replace(bench.puppets["pi2"].state, version="0.1.0")
     bench.run(500)
-    bench.agent.condition.feel(
+    bench.agent.condition.receive_vitals(
         bench.clock.ns, Vitals(load_percent=4, received_bytes_per_s=12_000, sent_bytes_per_s=800, job_pieces=3)
     )
     for puppet in bench.puppets.values():
@@ -339,6 +339,8 @@ def test_a_restart_by_hand_is_the_executors():
     bench = holding()
     bench.agent.services.restart("home")
     assert requests(bench, Restart) == [Restart("home")]
+    guard, _ = requests(bench, Guard | Restart)[-2:]
+    assert [task.name for task in guard.tasks] == ["home"], "a new executor would not know it"
     bench.agent.services.order("home", stopped=True)
     with pytest.raises(ValueError, match="picluster services start home"):
         bench.agent.services.restart("home")

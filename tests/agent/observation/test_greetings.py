@@ -8,7 +8,7 @@ from picluster.agent.messenger import Identity
 from picluster.agent.observation.observer import Observer, ObserverPorts
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
-from picluster.core.model.sighting import Sighting
+from picluster.core.model.sighting import DiscoveredAgent
 from tests.agent.support.three_agents import ThreeAgents
 from tests.agent.support.workbench import HOMES, KEYRING, Beacon, Datagrams, inventory
 
@@ -16,8 +16,8 @@ PLACE = Endpoint("10.77.0.1", 40_000)
 CLUSTER = inventory(more='[services.names]\nunit = "names.service"\nrun = "everywhere"\n')
 
 
-def sighting(number: int) -> Sighting:
-    return Sighting(f"observer-{number}", "bench", Role.OBSERVER, "0.3.0", (PLACE,), number)
+def sighting(number: int) -> DiscoveredAgent:
+    return DiscoveredAgent(f"observer-{number}", "bench", Role.OBSERVER, "0.3.0", (PLACE,), number)
 
 
 def test_an_observer_has_heartbeat_and_services_after_two_round_trips() -> None:

@@ -17,7 +17,7 @@ from picluster.agent.observation.observer import Feed, Observer, ObserverPorts
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
 from picluster.core.model.messages import Cause, Heartbeat, Held
-from picluster.core.model.sighting import Sighting
+from picluster.core.model.sighting import DiscoveredAgent
 from picluster.core.model.snapshot import NodeState
 from picluster.core.ports import EVERYTHING
 from picluster.failover.wire import Keyring
@@ -25,7 +25,7 @@ from tests import patience
 from tests.agent.support.workbench import HOMES, KEYRING, MS, SECOND, Beacon, Clock, Datagrams, inventory
 
 PLACE = Endpoint("10.77.0.1", 40_000)
-SIGHTING = Sighting("observer-1", "bench", Role.OBSERVER, "1", (PLACE,), 1)
+SIGHTING = DiscoveredAgent("observer-1", "bench", Role.OBSERVER, "1", (PLACE,), 1)
 STRANGE = Keyring.parse(Keyring.fresh())
 
 
@@ -49,9 +49,9 @@ class Table:
     def say(self, **holds: Held) -> None:
         """Everybody named says that it holds this, and everybody else that it holds nothing; the observer beats, too."""
         self.pass_by(200 * MS)
-        self.tell({name: (holds[name],) if name in holds else () for name in self.nodes})
+        self.emit({name: (holds[name],) if name in holds else () for name in self.nodes})
 
-    def tell(self, holds: dict[str, tuple[Held, ...]]) -> None:
+    def emit(self, holds: dict[str, tuple[Held, ...]]) -> None:
         for name, held in holds.items():
             node, wire = self.nodes[name], self.wires[name]
             wire.waiting = [(PLACE, data) for to, data in self.datagrams.sent if to == HOMES[name]]
@@ -77,9 +77,9 @@ def test_a_challenge_is_answered_at_once_and_only_once() -> None:
     table.pass_by(SECOND)
     table.observer.turn()
     table.nodes["pi2"].links["observer-1"].challenge += 1
-    table.tell({"pi1": (), "pi2": ()})
+    table.emit({"pi1": (), "pi2": ()})
     assert [to for to, _ in table.datagrams.sent] == [HOMES["pi2"]]
-    table.tell({"pi1": (), "pi2": ()})
+    table.emit({"pi1": (), "pi2": ()})
     assert table.datagrams.sent == []
 
 
@@ -92,7 +92,7 @@ def test_a_dead_holder_is_not_shown_again_when_its_heir_loses_its_majority() -> 
     # pi1 and pi3 lose their power; pi2 takes web with the last vote of pi3, and loses it for want of another.
     for held in ((web(10, "pi1"),), ()):
         table.pass_by(100 * MS)
-        table.tell({"pi2": held})
+        table.emit({"pi2": held})
         shown = table.observer.snapshot()
         assert shown.addresses[0].holder == ("pi2" if held else None)
         assert [node.name for node in shown.nodes if node.state is NodeState.HOLDER] == (["pi2"] if held else [])
@@ -109,9 +109,9 @@ def test_a_wrong_key_is_told_of_as_long_as_somebody_is_missing(keyring: Keyring,
 def test_who_does_not_belong_here_is_told_of_as_long_as_it_is_sighted() -> None:
     table = Table()
     strangers = [
-        Sighting("pi9", "bench", Role.MEMBER, "1", (Endpoint("10.77.0.9", 7654),), 9),
-        Sighting("pi1", "lab", Role.MEMBER, "1", (Endpoint("10.77.0.8", 7654),), 8),
-        Sighting("pi1", "bench", Role.MEMBER, "1", (HOMES["pi1"],), 7),
+        DiscoveredAgent("pi9", "bench", Role.MEMBER, "1", (Endpoint("10.77.0.9", 7654),), 9),
+        DiscoveredAgent("pi1", "lab", Role.MEMBER, "1", (Endpoint("10.77.0.8", 7654),), 8),
+        DiscoveredAgent("pi1", "bench", Role.MEMBER, "1", (HOMES["pi1"],), 7),
         replace(SIGHTING, node="observer-2", incarnation=6),
     ]
     table.beacon.waiting = strangers

@@ -14,7 +14,7 @@ from picluster.core.model.inventory import Role
 from picluster.core.model.messages import Cause, Hearing, Heartbeat, Held
 from picluster.core.model.snapshot import ClusterSnapshot, Health, MoveView, NodeState, NodeView
 from picluster.core.texts.moves import told_cause, told_move
-from picluster.core.texts.summary_sentence import sentence
+from picluster.dashboard.summary_sentence import sentence
 from picluster.inventory import load
 
 MS = 1_000_000

@@ -51,6 +51,9 @@ class ThreeAgents:
     def reload(self, name, inventory):
         self.agents[name].reconfigure(_settings(name, inventory))
 
+    def restart(self, name, inventory):
+        self.agents[name] = self._started(name, inventory, self.chance.getrandbits(31))
+
     def freeze(self, name, milliseconds):
         self._frozen_until_ns[name] = self.clock.ns + milliseconds * MS
 
@@ -71,9 +74,9 @@ class ThreeAgents:
                 continue
             self.agents[NAME_AT[to]].ports.datagrams.waiting.append((HOMES[name], data))
 
-    def _started(self, name, inventory):
+    def _started(self, name, inventory, incarnation=0):
         ports = Ports(self.clock, Datagrams([]), Beacon(), Keeper([]), Boot([], self.clock), Executor(), NoClients())
-        identity = Identity(name, Role.MEMBER, 1001 + NAMES.index(name))
+        identity = Identity(name, Role.MEMBER, incarnation or 1001 + NAMES.index(name))
         agent = Agent(_settings(name, inventory), ports, identity, self.chance, self._log)
         agent.start()
         return agent

@@ -21,7 +21,7 @@ from picluster.core.model.inventory import FloatingAddress, Inventory, IPAddress
 from picluster.core.model.local_network import NetworkInterface
 from picluster.core.model.messages import Claim, Grant, Heartbeat, Message, Release, TcpClient
 from picluster.core.model.services import MaintenanceOrder, ServiceOrder, ServiceReport, ServiceState
-from picluster.core.model.sighting import Sighting
+from picluster.core.model.sighting import DiscoveredAgent
 from picluster.core.ports import EVERYTHING, LinkChanged, Observation
 from picluster.errors import KernelError
 from picluster.failover.wire import Codec, Keyring
@@ -92,12 +92,12 @@ class Datagrams:
 
 @dataclass
 class Beacon:
-    waiting: list[Sighting] = field(default_factory=list)
+    waiting: list[DiscoveredAgent] = field(default_factory=list)
 
     def fileno(self) -> int:
         return 102
 
-    def sightings(self) -> list[Sighting]:
+    def sightings(self) -> list[DiscoveredAgent]:
         waiting, self.waiting = self.waiting, []
         return waiting
 
@@ -365,12 +365,12 @@ class Bench:
     def told(self, kind: EventKind) -> list[Event]:
         return [event for event in self.events if event.kind is kind]
 
-    def deeds(self, *names: str) -> list[object]:
+    def actions(self, *names: str) -> list[object]:
         """What was asked of the keeper, of these kinds; with `sent release` for each release that left."""
-        return [deed for deed in self.history() if deed[0] in names]
+        return [action for action in self.history() if action[0] in names]
 
     def history(self) -> list[tuple[str, ...]]:
-        """The record in words: deeds, `("sent release", to)`, `("told took", address)`."""
+        """The record in words: actions, `("sent release", to)`, `("told took", address)`."""
         words: list[tuple[str, ...]] = []
         for entry in self.record:
             if isinstance(entry, Event):

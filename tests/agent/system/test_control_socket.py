@@ -16,14 +16,8 @@ from pathlib import Path
 
 import pytest
 
-from picluster.agent.system.control import (
-    LARGEST_BACKLOG,
-    LONGEST_REQUEST,
-    MOST_CALLERS,
-    SOCKET_NAME,
-    ControlSocket,
-    ask,
-)
+from picluster.agent.system.control import SOCKET_NAME, ControlSocket, ask
+from picluster.core.system.request_socket import LARGEST_BACKLOG, LONGEST_REQUEST, MOST_CALLERS
 from picluster.errors import ControlError
 from tests.agent.support.file_modes import file_modes_bind
 from tests.agent.support.served import ServedAgent, happening, read_line
@@ -80,7 +74,7 @@ def test_who_does_not_read_is_dropped_and_slows_nobody_down(served: ServedAgent)
     told = 0
     while len(served.socket.filenos()) == 3:
         assert told < 20 * LARGEST_BACKLOG, "it was never dropped"
-        served.bench.agent.tell(happening("x" * 10_000))
+        served.bench.agent.emit(happening("x" * 10_000))
         told += 10_000
         served.turn()
         read_line_of_any_length(listener)
@@ -96,7 +90,7 @@ def test_what_did_not_fit_at_once_comes_when_there_is_room(served: ServedAgent) 
     caller = served.call()
     served.asked({"do": "events"}, caller)
     for _ in range(40):
-        served.bench.agent.tell(happening("x" * 10_000))
+        served.bench.agent.emit(happening("x" * 10_000))
     served.turn()
     assert served.socket.waiting(), "the loop has to wait for it to become writable"
     received = 0
@@ -117,7 +111,7 @@ def test_who_hangs_up_in_the_midst_of_everything_does_no_harm(served: ServedAgen
     commander.sendall(b'{"do": "standby"}\n')
     listener.close()
     served.turn()
-    served.bench.agent.tell(happening())
+    served.bench.agent.emit(happening())
     served.turn()
     assert read_line(commander) == {"ok": True}
     assert len(served.socket.filenos()) == 2
@@ -195,11 +189,11 @@ def answering(path: Path, answer: bytes) -> threading.Thread:
     ("answer", "says"),
     [
         (b"", "the agent closed the connection"),
-        (b"220 mail.example ESMTP\n", "is not an agent"),
-        (b"[]\n", "is not an agent"),
-        (b"\xff\n", "is not an agent"),
+        (b"220 mail.example ESMTP\n", "is no agent"),
+        (b"[]\n", "is no agent"),
+        (b"\xff\n", "is no agent"),
         (b'{"ok": false, "error": "cannot do that"}\n', "cannot do that"),
-        (b"{}\n", "is not an agent"),
+        (b"{}\n", "is no agent"),
     ],
 )
 def test_what_is_no_good_answer_is_a_control_error(run_dir: Path, answer: bytes, says: str) -> None:

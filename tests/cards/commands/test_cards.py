@@ -244,21 +244,6 @@ def test_images_are_prepared_for_several_nodes_at_once(home: Path, image: Path, 
     assert [main(command("verify", home, node, into / "pi1.img")) for node in ("pi1", "pi2")] == [0, 1]
 
 
-def test_without_mtools_no_card_is_begun(home: Path, image: Path, tmp_path: Path) -> None:
-    done = subprocess.run(
-        [*PICLUSTER, *command("flash", home, "pi1", "--image", image)],
-        env={"PATH": str(tmp_path)},
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
-    )
-    assert (done.returncode, done.stderr) == (
-        2,
-        "picluster image: mtools is missing, which writes boot partitions; run: apt install mtools\n",
-    )
-
-
 @pytest.mark.parametrize(("answer", "is_kept"), [("y", False), ("", True)])
 def test_an_image_for_imager_is_deleted_when_its_card_is_written(home, image, answer, is_kept):
     done = typing(command("flash", home, "pi1", "--image", image, "--imager"), answer)

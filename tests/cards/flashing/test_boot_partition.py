@@ -16,7 +16,7 @@ from picluster.cards.system.fat import BootFat
 from picluster.cards.system.image_file import ImageFile
 from picluster.errors import ImageError
 from tests.cards.flashing.stage import OFFSET, FileSource, card_of, files_of, sha256
-from tests.images_made import BOOKWORM, TRIXIE, file_system_errors, make_image
+from tests.images_made import BOOKWORM, TRIXIE, Mtools, file_system_errors, make_image
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("mcopy", "mkfs.fat", "mke2fs")]
 BOOT_SIZE = 34 << 20
@@ -41,7 +41,7 @@ def test_the_original_stays_and_the_copy_is_the_nodes(image: Path, tmp_path: Pat
     assert sha256(image) == before
     assert made.stat().st_mode & 0o777 == 0o600
     wanted = files_of(card_of("pi1"), image)
-    assert {name: BootFat(made, OFFSET).read(name) for name in wanted} == wanted
+    assert {name: Mtools(made, OFFSET).read(name) for name in wanted} == wanted
     assert file_system_errors(made, OFFSET, BOOT_SIZE) == ""
     assert made.read_bytes()[OFFSET + BOOT_SIZE :] == image.read_bytes()[OFFSET + BOOT_SIZE :]
 
@@ -56,7 +56,7 @@ def test_another_nodes_replaces_it_wholly(image: Path, tmp_path: Path) -> None:
     first = prepare(image, tmp_path / "pi1.img", card_of("pi1"))
     second = prepare(first, tmp_path / "pi2.img", card_of("pi2"))
     fresh = files_of(card_of("pi2"), image)
-    boot = BootFat(second, OFFSET)
+    boot = Mtools(second, OFFSET)
     assert {name: boot.read(name) for name in fresh} == fresh
     assert not any(b"pi1" in (boot.read(name) or b"") for name in boot.names())
 

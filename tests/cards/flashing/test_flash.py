@@ -17,7 +17,7 @@ from picluster.cards.system.block_devices import BlockDevice, look
 from picluster.cards.system.fat import BootFat
 from picluster.errors import ImageError
 from tests.cards.flashing.stage import OFFSET, CardboardCard, FileSource, card_of, files_of, make, sha256, watched
-from tests.images_made import BOOKWORM, TRIXIE, file_system_errors, make_image
+from tests.images_made import BOOKWORM, TRIXIE, Mtools, file_system_errors, make_image
 from tests.loops import MISSING as NO_LOOPS
 from tests.loops import loop_device, small_file_system
 
@@ -39,7 +39,7 @@ def test_a_card_is_the_image_and_what_makes_it_the_nodes(image: Path, tmp_path: 
     card = CardboardCard(tmp_path / "sdb")
     [outcome] = make(FileSource(image, image.stat().st_size, sha256(image)), [(card_of("pi1"), card)])
     assert (outcome.ok, outcome.node, card.finished, card.closed) == (True, "pi1", True, True)
-    boot = BootFat(card.path, OFFSET)
+    boot = Mtools(card.path, OFFSET)
     wanted = files_of(card_of("pi1"), image)
     assert {name: boot.read(name) for name in wanted} == wanted
     assert boot.read("kernel8.img") == TRIXIE["kernel8.img"]
@@ -286,7 +286,7 @@ def test_two_devices_of_which_one_holds_less_than_it_says(image: Path, tmp_path:
         assert first.touched
         assert second.failure is None
         wanted = files_of(card_of("pi2"), image)
-        assert {name: BootFat(card, OFFSET).read(name) for name in wanted} == wanted
+        assert {name: Mtools(card, OFFSET).read(name) for name in wanted} == wanted
         for path, bootable in ((fake, False), (card, True)):
             with path.open("rb") as device:
                 assert bool(device.read(HEAD).strip(b"\0")) is bootable

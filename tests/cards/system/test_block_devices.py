@@ -160,8 +160,11 @@ def test_each_part_of_its_identity_counts(card: Path, change: dict[str, object])
 def test_a_device_that_has_gone(tmp_path: Path) -> None:
     with loop_device(tmp_path / "card.img") as device:
         chosen = disk_of(device)
-    with pytest.raises(ImageError, match=f"{device} is no longer the chosen disk|the device is gone"):
-        BlockDevice(chosen, look_with_loops)
+        # As a reader whose card was pulled. A detached device may belong to another test at once.
+        os.truncate(tmp_path / "card.img", 0)
+        subprocess.run(["losetup", "--set-capacity", device], check=True)
+        with pytest.raises(ImageError, match=f"{device} is no longer the chosen disk"):
+            BlockDevice(chosen, look_with_loops)
     with pytest.raises(ImageError, match="the device is gone"):
         BlockDevice(replace(chosen, path="/dev/never-was-here"), look_with_loops)
 

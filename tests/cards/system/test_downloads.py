@@ -169,6 +169,12 @@ def test_more_than_the_list_says_is_refused(server: Server, cache: ImageCache) -
         fetched(server, cache, Page(DATA, length=False, extra=b"more"))
 
 
+def test_a_limit_of_downloads_names_the_login(server: Server) -> None:
+    server.pages["/manifest"] = Page(statuses=[429])
+    with pytest.raises(ImageError, match=r"429.*Try again later.*docker login"):
+        web().get(f"{server.base}/manifest", 100)
+
+
 @pytest.mark.parametrize("status", [429, 500, 503])
 def test_a_server_that_is_busy_is_asked_again(server: Server, cache: ImageCache, status: int) -> None:
     pauses: list[float] = []
@@ -229,8 +235,9 @@ def test_a_server_that_drips_is_given_up(cache: ImageCache) -> None:
         thread = threading.Thread(target=drip, args=(listener,), daemon=True)
         thread.start()
         url = f"http://127.0.0.1:{listener.getsockname()[1]}/{NAME}"
-        with cache.part(NAME, url, nobody) as part, pytest.raises(ImageError, match=r"only \d+ bytes arrived in 0\.1 s"):
-            impatient().fetch(url, part, len(DATA), lambda _: None)
+        with cache.part(NAME, url, nobody) as part, pytest.raises(ImageError, match=r"only \d+ bytes arrived in 1 s"):
+            # It is also the socket's timeout, which a pause of the dripping thread must not reach.
+            Web(plain=True, patience_s=1.0, pause=lambda _: None).fetch(url, part, len(DATA), lambda _: None)
         stop.set()
         listener.shutdown(socket.SHUT_RDWR)
         thread.join()
@@ -322,7 +329,7 @@ def test_https_is_believed_with_a_certificate_and_never_leads_to_http(server: Se
             done = subprocess.run(ask, env={**environment(), **more}, capture_output=True, text=True, check=True, timeout=60)
             return done.stdout.splitlines()
 
-        assert all("invalid certificate" in line for line in said())
+        assert all("invalid certificate" in line and "SSL_CERT_FILE" in line and "clock" not in line for line in said())
         assert said(SSL_CERT_FILE=str(certificate)) == [
             "b'{}'",
             f"cannot download from {server.base}/list.json: expected an address that begins with https://",

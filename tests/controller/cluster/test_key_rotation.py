@@ -29,7 +29,7 @@ class Prompts:
         self.agents.after = self.look
         self.told: list[str] = []
         self.cut: dict[str, str] = {}
-        """At which step, before which deed, the connection to pi2 is lost; once."""
+        """At which step, before which action, the connection to pi2 is lost; once."""
 
     def look(self) -> None:
         rings = [one.keyring for one in self.agents.machines.values() if one.inventory is not None]

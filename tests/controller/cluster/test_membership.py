@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import base64
+import subprocess
+
 import pytest
 
-from picluster.agent.clients.agent_client import stand_by
-from picluster.controller.cluster.config_push import Dispatch
+from picluster.agent.clients.cluster import Cluster
+from picluster.agent.install.agent import UNIT
+from picluster.controller.cluster.config_push import CHECK, Dispatch
 from picluster.controller.cluster.membership import Membership, is_final, without_board, without_tie_breaker
 from picluster.errors import InventoryError, ProvisionError
 from picluster.inventory import load
 from picluster.provision.nodes.pool import MOST_AT_ONCE, NodePool
-from tests.controller.agents import KEY, Agents, written
+from picluster.volumes.install.replicator import UNIT as REPLICATOR
+from tests.controller.agents import KEY, TEXT, Agents, Machine, written
 
 THREE = written("pi1", "pi2", "pi3")
 FIVE = written("pi1", "pi2", "pi3", "pi4", "pi5")
@@ -206,12 +211,11 @@ def test_who_is_switched_off_for_good_need_not_be_waited_for() -> None:
 
 def test_a_node_hands_over_before_it_goes() -> None:
     prompts = Prompts(THREE)
-    node = load(THREE, "").nodes[0]
-    shell = prompts.agents.open(node)
-    assert stand_by(shell, "pi1", prompts.agents.pause) == ("web",)
+    cluster = Cluster(prompts.agents.pool(), load(THREE, ""), prompts.agents.pause)
+    cluster.stand_by("pi1", print, until_restart=True)
     assert prompts.agents.holder() == "pi2"
     prompts.agents.machines["pi1"].stop()
-    assert stand_by(shell, "pi1", prompts.agents.pause) == (), "no agent holds nothing"
+    assert cluster.try_snapshot("pi1") is None
 
 
 def test_an_agent_is_silenced_for_good() -> None:
@@ -330,3 +334,30 @@ def test_what_cannot_be_edited_is_said_to_a_person() -> None:
 def test_the_gateway_gives_its_vote_away_in_the_next_epoch() -> None:
     changed = load(without_tie_breaker(TWO, "home.toml"), "home.toml").configuration
     assert (changed.epoch, changed.voters, changed.tie_breaker) == (2, ("pi1", "pi2"), False)
+
+
+def test_a_replicator_is_restarted_with_the_new_voters_before_its_agent_reports_them() -> None:
+    class WithReplicator(Machine):
+        def facts(self, holder):
+            facts = super().facts(holder)
+            return {**facts, "units": {**facts["units"], REPLICATOR: facts["units"][UNIT]}}
+
+        def apply_steps(self, step):
+            if step.get("name") == REPLICATOR:
+                restarts.append((self.epoch, load(self.files[TEXT].decode(), TEXT).configuration.voters))
+            else:
+                super().apply_steps(step)
+
+    prompts, restarts = Prompts(FIVE), []
+    prompts.agents.machines["pi1"] = WithReplicator(**vars(prompts.agents.machines["pi1"]))
+    members = prompts.run()
+    members.settle()
+    members.take_vote("pi5")
+    assert restarts == [(1, ("pi1", "pi2", "pi3", "pi4"))]
+
+
+def test_older_software_checks_an_inventory_that_it_can_read_twice() -> None:
+    reads_twice = "sh -c 'cat $1 $1; exit 2'"
+    line = CHECK.format(text=base64.b64encode(b"text ").decode()).replace("/opt/picluster/bin/picluster", reads_twice)
+    done = subprocess.run(["sh", "-c", line], capture_output=True, text=True, check=False)
+    assert (done.stdout, done.returncode) == ("text text ", 2)

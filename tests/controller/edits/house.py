@@ -22,7 +22,7 @@ from picluster.provision.plan import NodePlan, Plan
 from picluster.provision.remote.edits import carry, holdings
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
-from tests.controller.shells import Heard
+from tests.controller.shells import Heard, agents_of
 
 NAMES = ("pi1", "pi2", "pi3")
 PLACE = "/var/lib/picluster-volumes"
@@ -79,7 +79,7 @@ class Pi:
         self.is_on, self.free_bytes = True, 10**10
         self.running = None
         """The service as it was started, and the directory that it has opened."""
-        self._mounted = {}
+        self._mounted, self.awaited_copies = {}, 0
         for folder in ("/run", "/etc/picluster", "/disks/A", "/disks/B", PLACE):
             self.at(folder).mkdir(parents=True)
 
@@ -121,6 +121,8 @@ class Pi:
         match words:
             case ("systemctl", "stop", unit) if self.running and self.running[0].unit == unit:
                 self.running = None
+            case (line, _) if line.startswith("while grep"):
+                self.awaited_copies += 1
             case ("cp", _, source, target):
                 shutil.copytree(source, target, dirs_exist_ok=True)
             case ("losetup", *_, file):
@@ -176,7 +178,7 @@ class House:
         unable = tuple((one.name, "it has 900 MB of memory") for one in inventory.services if one.memory_mb > 900)
         plan = Plan(tuple(NodePlan(name, problem="" if name in reached else "no answer", unable=unable) for name in limit))
         with NodePool(self._open, Heard().prompts()) as pool:
-            guard = EditGuard(inventory, app.text, pool, "me", pause=lambda _s: None, cluster=lambda *_: self)
+            guard = EditGuard(inventory, app.text, pool, "me", pause=lambda _s: None, cluster=lambda *_: agents_of(self))
             plan = guard.review(plan, reached, only) if is_guarded else plan
             if not plan.refusals:
                 guard.begin()

@@ -1,6 +1,7 @@
 """A node moves the data out of real file systems: those that the replicator makes, and the ext4 of a mirror."""
 
 import os
+import secrets
 import shutil
 import subprocess
 from contextlib import ExitStack
@@ -9,6 +10,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.core.model.containers import Volume, disk_label
+from picluster.core.system.network.namespaces import run_isolated
 from picluster.provision.remote import delete_volume
 from picluster.provision.remote.edits import carry, holdings
 from picluster.volumes.system.btrfs import VolumeFiles
@@ -25,11 +27,16 @@ pytestmark = [
 @pytest.fixture
 def pi(tmp_path):
     pi = Pretended(tmp_path)
-    for name in ("cp", "findfs", "losetup", "mount", "umount"):
+    for name in ("btrfs", "cp", "findfs", "losetup", "mount", "umount"):
         (pi.programs / name).symlink_to(shutil.which(name))
     pi.at(holdings.PLACE).mkdir(parents=True)
     pi.at("/proc/self").symlink_to("/proc/self")
     return pi
+
+
+def new_serial():
+    """libblkid's cache names a device for two seconds after an earlier test has detached it."""
+    return secrets.token_hex(6).upper()
 
 
 def carried(pi, kind, serial=""):
@@ -47,7 +54,7 @@ def carried(pi, kind, serial=""):
 
 @pytest.mark.parametrize("where", ["mounted", "released", "disk"])
 def test_out_of_btrfs(pi, tmp_path, where):
-    serial = f"EDIT{os.getpid()}" * (where == "disk")
+    serial = new_serial() * (where == "disk")
     volume = Volume("diary", str(pi.at("/srv/diary")), ("pi1",), 4, 150)
     files = VolumeFiles(pi.at(holdings.PLACE), "pi1")
     pi.put("/srv/diary/note", "the first day")
@@ -82,10 +89,48 @@ def test_out_of_a_mirror_whose_file_is_attached(pi):
 
 def test_a_volume_that_was_left_mounted_at_its_path_is_deleted(pi):
     files, volume = VolumeFiles(pi.at(holdings.PLACE), "pi1"), Volume("diary", str(pi.at("/srv/diary")), ("pi1",), 4, 150)
-    with ExitStack() as last:
-        last.callback(files.release, volume)
-        last.callback(files.close, volume)
+
+    def delete():
         files.prepare(volume)
         files.open(volume, 1)
         delete_volume.delete(pi.node(), "diary")
         assert (files.is_mounted(volume), list(pi.at(holdings.PLACE).iterdir())) == (False, [])
+        return 0
+
+    # A namespace that another test makes meanwhile would copy the mounts, and keep the loop device attached.
+    assert run_isolated(delete, users=False) == 0
+
+
+def test_a_volume_on_a_disk_is_measured_and_deleted_beside_one_that_is_in_use(pi, tmp_path):
+    files, serial = VolumeFiles(pi.at(holdings.PLACE), "pi1"), new_serial()
+    names = ("diary", "diary-2")
+    volumes = [Volume(name, str(pi.at(f"/srv/{name}")), ("pi1",), 4, 150, disks=(("pi1", serial),)) for name in names]
+    with loop_device(tmp_path / "ssd", 300_000_000) as device, ExitStack() as last:
+        subprocess.run(["mkfs.btrfs", "-q", f"--label={disk_label(serial)}", device], check=True)
+        for volume in volumes:
+            last.callback(files.release, volume)
+            last.callback(files.close, volume)
+            pi.put(f"/srv/{volume.name}/note", "x" * 3_000_000)
+            files.prepare(volume)
+            files.open(volume, 1)
+            files.snapshot(volume, 1)
+        assert 3_000_000 <= delete_volume.measure(pi.node(), "diary", serial) < 40_000_000
+        for _ in range(2):
+            delete_volume.delete(pi.node(), "diary", serial)
+        assert delete_volume.measure(pi.node(), "diary", serial) == 0
+        assert not [*pi.at(holdings.PLACE).glob("diary"), *pi.at(holdings.PLACE).glob("diary.*")]
+        assert (files.is_mounted(volumes[1]), pi.at("/srv/diary-2/note").stat().st_size) == (True, 3_000_000)
+
+
+def test_a_mirror_on_a_disk_is_detached_and_deleted_with_its_marks(pi, tmp_path):
+    serial, disk = new_serial(), pi.put(f"{holdings.PLACE}/diary.first", "").with_suffix(".disk")
+    with loop_device(tmp_path / "ssd", 300_000_000) as device, ExitStack() as last:
+        subprocess.run(["mkfs.btrfs", "-q", f"--label={disk_label(serial)}", device], check=True)
+        disk.mkdir()
+        subprocess.run(["mount", device, disk], check=True)
+        last.callback(subprocess.run, ["umount", "--quiet", "--lazy", disk], check=False)
+        (disk / "diary.drbd").write_bytes(bytes(2_000_000))
+        subprocess.run(["losetup", "--find", disk / "diary.drbd"], check=True)
+        assert delete_volume.measure(pi.node(), "diary", serial) == 2_000_000
+        delete_volume.delete(pi.node(), "diary", serial)
+        assert (delete_volume.measure(pi.node(), "diary", serial), list(pi.at(holdings.PLACE).iterdir())) == (0, [])

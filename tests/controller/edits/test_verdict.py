@@ -37,11 +37,11 @@ def house_with(tmp_path):
 
 def refused(house, code, **keys):
     """The way out. Nothing may have changed for the app."""
-    app, where = house.app, house.runs_on
+    app, where, stopped = house.app, house.runs_on, {*house.stopped}
     plan = house.edit(**keys)
     assert code in [refusal.code for refusal in plan.refusals]
     assert all(node.problem and not node.changes for node in plan.nodes)
-    assert (house.app, house.runs_on, house.stopped) == (app, where, set())
+    assert (house.app, house.runs_on, house.stopped) == (app, where, stopped)
     return next(refusal.way for refusal in plan.refusals if refusal.code == code)
 
 
@@ -243,9 +243,9 @@ def test_a_refusal_changes_no_file_and_is_shown_with_its_way(house_with, tmp_pat
     before = everything(tmp_path)
     plan = house.edit(nodes=("pi2",))
     assert everything(tmp_path) == before
-    assert told(plan)[0] == "✗ the data of data is in /srv/data on pi1, and would stay behind"
+    assert told(plan)[-2] == "✗ the data of data is in /srv/data on pi1, and would stay behind"
     [refusal] = json.loads(json.dumps(plan.as_json()))["refusals"]
-    assert (refusal["code"], refusal["subject"], f"    {refusal['way']}") == ("data-elsewhere", "data", told(plan)[1])
+    assert (refusal["code"], refusal["subject"], f"    {refusal['way']}") == ("data-elsewhere", "data", told(plan)[-1])
 
 
 def test_a_service_leaves_its_port_before_the_front_door_starts(house_with):
@@ -267,7 +267,8 @@ def test_commands_that_only_send_the_inventory_leave_such_edits_to_up():
 
 def test_a_command_that_has_failed_on_all_its_nodes_is_not_proposed_as_it_is():
     failed, done = NodeReport("pi1", State.FAILED), NodeReport("pi2", State.CHANGED)
-    assert hints(Report((failed, done), 1.0), Path("home.toml")) == ["  next: picluster up home.toml --limit pi1"]
+    [hint] = hints(Report((failed, done), 1.0), Path("home.toml"))
+    assert hint == "  next: correct the cause above, then: picluster up home.toml --limit pi1"
     [hint] = hints(Report((failed,), 1.0), Path("home.toml"), ("pi1",))
     assert hint.startswith("  next: correct the cause above")
 

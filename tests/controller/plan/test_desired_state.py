@@ -35,8 +35,8 @@ from tests.provision.example_nodes import (
     UBUNTU_PC,
     WIFI,
     a_file,
+    apply_steps,
     node,
-    obey,
     plan,
 )
 
@@ -60,7 +60,7 @@ def words(found: NodePlan) -> list[str]:
 
 
 def done(name: str, fresh: Facts) -> Facts:
-    return obey(fresh, plan(name, fresh).steps)
+    return apply_steps(fresh, plan(name, fresh).steps)
 
 
 @KINDS
@@ -68,7 +68,7 @@ def test_a_fresh_node_arrives_in_one_go_and_stays(name: str, fresh: Facts) -> No
     found = plan(name, fresh)
     assert found.problem == ""
     assert found.changes
-    after = obey(fresh, found.steps)
+    after = apply_steps(fresh, found.steps)
     assert what(plan(name, after)) == (["/boot/firmware/cmdline.txt"] if found.reboot else [])
     assert after.agent is not None
     assert after.agent.node == name
@@ -94,13 +94,13 @@ def test_one_question_is_enough_for_whatever_it_turns_out_to_be(name: str, fresh
 @pytest.mark.scenario
 def test_cut_off_after_any_step_it_arrives_all_the_same(name: str, fresh: Facts) -> None:
     steps = plan(name, fresh).steps
-    whole = obey(fresh, steps)
+    whole = apply_steps(fresh, steps)
     for count in range(len(steps)):
-        half = obey(fresh, steps[:count])
+        half = apply_steps(fresh, steps[:count])
         found = plan(name, half)
         assert found.problem == ""
         assert found.changes
-        assert obey(half, found.steps) == whole, f"cut off after {count} steps"
+        assert apply_steps(half, found.steps) == whole, f"cut off after {count} steps"
 
 
 @KINDS
@@ -120,7 +120,7 @@ def test_the_key_is_in_its_file_and_nowhere_else(name: str, fresh: Facts) -> Non
     assert [(encoded(step)["path"], encoded(step)["mode"], step.secret) for step in holders] == [
         ("/etc/picluster/cluster.key", 0o600, True)
     ]
-    half = obey(fresh, found.steps)
+    half = apply_steps(fresh, found.steps)
     changed = plan(name, half, material=replace(MATERIAL, cluster_key=KEY * 2))
     assert [one for one in what(changed) if one.startswith("/etc/")] == ["/etc/picluster/cluster.key"]
     for one in (found, changed):
@@ -416,8 +416,8 @@ def test_an_upgrade_that_is_cut_off_arrives_and_leaves_one_environment() -> None
     steps = plan("pi1", before, material=new).steps
     for count in range(len(steps)):
         for material in (new, MATERIAL):
-            half = obey(before, steps[:count])
-            after = obey(half, plan("pi1", half, material=material).steps)
+            half = apply_steps(before, steps[:count])
+            after = apply_steps(half, plan("pi1", half, material=material).steps)
             there = [path for path in after.files if path.startswith("/opt/picluster-")]
             assert there == [f"{after.links['/opt/picluster']}/bin/picluster"], f"cut off after {count} steps"
             assert not [change for change in plan("pi1", after, material=material).changes if change.steps]
@@ -495,7 +495,7 @@ def test_what_opens_a_plug_goes_only_to_those_that_may_switch_it() -> None:
     (change,) = [change for change in plans["pi1"].changes if change.what == path]
     assert change.meaning == "may switch off pi2, and gets the passwords of their plugs"
     assert not change.diff
-    after = obey(BOOKWORM, plans["pi1"].steps)
+    after = apply_steps(BOOKWORM, plans["pi1"].steps)
     without = load(FENCED.replace("fence = true\n", ""), "home.toml")
     (gone,) = [one for one in plan("pi1", after, without, material).changes if one.what == path]
     assert (gone.reason, gone.diff) == ("is no longer needed", "")

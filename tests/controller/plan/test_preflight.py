@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from picluster.provision.facts import AgentFact, Facts, FileFact
-from tests.provision.example_nodes import BOOKWORM, CLUSTER, NOW_S, TRIXIE, a_file, obey, plan
+from tests.provision.example_nodes import BOOKWORM, CLUSTER, NOW_S, TRIXIE, a_file, apply_steps, plan
 
 KEY = "/etc/picluster/cluster.key"
 SERIAL = replace(CLUSTER, nodes=tuple(replace(one, serial="10000000abcdef01") for one in CLUSTER.nodes))
@@ -52,7 +52,7 @@ def test_a_file_that_cannot_be_edited_is_an_obstacle() -> None:
 
 def test_a_full_disk_is_none_where_nothing_is_to_be_done() -> None:
     rebooted = {"/sys/fs/cgroup/cgroup.controllers": a_file("memory\n")}
-    after = obey(TRIXIE, plan("pi1", TRIXIE).steps)
+    after = apply_steps(TRIXIE, plan("pi1", TRIXIE).steps)
     found = plan("pi1", replace(after, files={**after.files, **rebooted}, free_bytes=0))
     assert (found.problem, found.changes) == ("", ())
 
@@ -81,7 +81,7 @@ def test_notes(different: dict[str, Any], told: str) -> None:
 
 def test_a_key_that_is_not_ours_is_told_before_it_is_replaced() -> None:
     """Whoever has an old copy of the secrets would bring the old key back."""
-    after = replace(obey(TRIXIE, plan("pi1", TRIXIE).steps), agent=AgentFact("1", "pi1", "home", 3, ""))
+    after = replace(apply_steps(TRIXIE, plan("pi1", TRIXIE).steps), agent=AgentFact("1", "pi1", "home", 3, ""))
     assert not [note for note in plan("pi1", after).notes if "key" in note]
     newer = replace(after, files={**after.files, KEY: replace(after.files[KEY], digest="other")})
     [note] = [note for note in plan("pi1", newer).notes if "key" in note]

@@ -12,7 +12,7 @@ from picluster.controller.plan.report import Report, State, lines
 from picluster.controller.plan.up import Up, doubles, split
 from picluster.core.model.inventory import FloatingAddress, Node
 from picluster.errors import AccessError, ProvisionError
-from picluster.power.rolling import BOOT_ID
+from picluster.power.reboots import BOOT_ID
 from picluster.provision import steps
 from picluster.provision.compare import compare, question
 from picluster.provision.facts import AgentFact, Facts, Question

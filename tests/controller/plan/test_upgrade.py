@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from picluster.agent.clients.cluster import Cluster
 from picluster.controller.plan.report import Report, State
 from picluster.controller.plan.up import Up
 from picluster.controller.plan.upgrade import Upgrade
 from picluster.errors import ProvisionError
-from picluster.power.rolling import Rolling
 from picluster.provision import steps
 from picluster.provision.facts import AgentFact, Facts, Question
 from picluster.provision.nodes.pool import NodePool
@@ -62,7 +62,7 @@ class Upgraded(Stage):
         with NodePool(self.open, self.heard.prompts()) as pool:
             blueprint = Small([Software()], agents)
             up = Up(self.inventory, pool, blueprint, "me@here", self.reach, lambda _seconds: None, patience_s=0.0)
-            rolling = Rolling(pool, self.inventory, lambda _seconds: None, 0.0)
+            rolling = Cluster(pool, self.inventory, lambda _seconds: None, 0.0)
             return Upgrade(self.inventory, up, rolling).apply(up.survey(self.inventory.nodes, ("agent",)))
 
 
@@ -148,5 +148,5 @@ def test_a_plan_that_cannot_be_made_is_told(stage: Upgraded) -> None:
 
     with NodePool(stage.open, stage.heard.prompts()) as pool:
         up = Up(stage.inventory, pool, Small([Software()], prepare=refuse), "me@here", stage.reach)
-        report = Upgrade(stage.inventory, up, Rolling(pool, stage.inventory)).apply(up.survey(stage.inventory.nodes))
+        report = Upgrade(stage.inventory, up, Cluster(pool, stage.inventory)).apply(up.survey(stage.inventory.nodes))
     assert {one.text for one in report.nodes} == {"no wheel fits"}

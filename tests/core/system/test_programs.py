@@ -1,13 +1,16 @@
 """A file system that has to be released: who uses it ends, and nobody else."""
 
+import os
 import subprocess
 import tempfile
 from pathlib import Path
 
 import pytest
 
-from picluster.core.system.programs import end_users, run, unmount
-from picluster.errors import VolumeError
+from picluster.core.portable.processes import capture
+from picluster.core.system.mounts import mount_at
+from picluster.core.system.programs import device_of, end_users, run, unmount
+from picluster.errors import BackupError, VolumeError
 from tests.support.isolation import isolated
 
 
@@ -37,3 +40,26 @@ def test_only_the_users_of_this_file_system_end():
 def test_an_error_has_its_cause_and_not_the_hint_below():
     with pytest.raises(VolumeError, match=r"failed: unknown type$"):
         run("sh", "-c", "printf 'unknown type\\n    see dmesg\\n' >&2; exit 32")
+
+
+def test_a_program_gets_its_input_and_its_outputs_stay_apart():
+    done = capture(["sh", "-c", "cat; echo $WHO >&2; exit 3"], 60, text="ä", environment={"WHO": "me", "PATH": os.defpath})
+    assert done == (3, "ä", "me\n")
+
+
+def test_a_program_that_hangs_is_killed_and_fails_with_the_callers_kind_of_error():
+    with pytest.raises(BackupError, match=r"sleep did not end within 0\.1 s"):
+        run("sleep", "600", most_s=0.1, kind=BackupError)
+
+
+@isolated
+def test_every_change_of_mounts_is_seen():
+    place = Path(tempfile.mkdtemp(" with a space"))
+    assert mount_at(place) is None
+    for source in ("lower", "upper"):
+        run("mount", "-t", "tmpfs", source, str(place))
+        assert device_of(place) == Path(source)
+    run("umount", str(place))
+    assert device_of(place) == Path("lower")
+    unmount(place)
+    assert mount_at(place) is None

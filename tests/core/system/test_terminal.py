@@ -87,7 +87,7 @@ def test_the_screen_is_taken_and_given_back_at_the_end() -> None:
 
 
 def test_an_exception_gives_the_terminal_back_before_its_traceback() -> None:
-    with job(program()) as running:
+    with job(program(), {"PYTHON_COLORS": "0"}) as running:
         running.shows("[80x24]")
         running.type(b"x")
         assert running.hears("ended ") == "1"

@@ -2,7 +2,8 @@
 
 import pytest
 
-from picluster.core.texts.copies import told_copies, told_sending
+from picluster.core.conditions import reasons
+from picluster.core.texts.copies import copy_reasons, told_sending
 from picluster.volumes.rules.progress import STEADY_NS, Progress
 
 BOTH = ("pi1", "pi2")
@@ -27,7 +28,7 @@ SENDING = {"sent_bytes": 1_200_000_000, "percent": 42.6, "left_s": 130.0}
     ],
 )
 def test_one_copy_is_told(nodes, state, told):
-    assert told_copies(nodes, state) == told
+    assert reasons.told(copy_reasons(nodes, state)) == told
 
 
 def test_only_what_is_known_of_a_transfer_is_told():

@@ -4,13 +4,14 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.core.conditions.services import severity_of
 from picluster.core.model.events import Severity
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import NodeState, QuorumView, ServiceNodeView, ServiceView
-from picluster.core.texts.copies import told_damage
-from picluster.core.texts.services import severity, told_place, told_reason, told_successor
-from picluster.core.texts.summary import summary
-from picluster.core.texts.summary_sentence import sentence
+from picluster.core.texts.copies import damage_reason
+from picluster.core.texts.services import is_well, told_place, told_reason, told_successor
+from picluster.dashboard.summary import summary
+from picluster.dashboard.summary_sentence import sentence
 from tests.dashboard.example import SCENES
 
 SCENE = SCENES["services"]
@@ -50,7 +51,7 @@ def once(*nodes):
     ],
 )
 def test_each_state_in_words(service, verdict, words):
-    assert (severity(service), told_place(service)) == (verdict, words)
+    assert (severity_of(service, SCENE), told_place(service)) == (verdict, words)
 
 
 def test_why_it_runs_there():
@@ -86,7 +87,7 @@ def test_an_app_has_no_successor_where_its_database_cannot_run():
 
 
 def test_a_service_whose_card_has_returned_damaged_data_is_not_called_healthy():
-    assert severity(once(on("pi1", ServiceState.RUNNING, told_damage(["pi2"])))) is Severity.WARNING
+    assert not is_well(once(on("pi1", ServiceState.RUNNING, str(damage_reason(["pi2"])))))
 
 
 def test_a_node_in_maintenance_starts_no_service_that_comes_to_it():
@@ -112,7 +113,7 @@ def test_maintenance_is_in_the_headline_before_what_it_may_have_caused():
 
 
 def test_a_cluster_is_degraded_by_a_service_and_says_which():
-    assert sentence(SCENE) == "photos was stopped by hand"
+    assert sentence(SCENE).endswith("unwell on pi4: no answer for router.lan. See its log: picluster services logs names")
     copied = once(on("pi1", ServiceState.RUNNING, "one copy of its data"))
-    assert sentence(replace(SCENE, services=(copied,))) == "home: one copy of its data"
+    assert sentence(replace(SCENE, services=(copied,))) == "home has no successor: one copy of its data"
     assert "home: runs on pi3 for 2 min" in summary(SCENE)

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.core.conditions.cluster import problems
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import BackupState, NodeState, QuorumView, ServiceNodeView
-from picluster.core.texts.problems import problems
 from picluster.core.texts.survival import fates, outlook
 from tests.dashboard.example import HOUSE, SCENES, hearing, node
 
@@ -49,7 +49,7 @@ def test_a_service_that_is_tied_to_one_pi_is_named_with_the_reason():
     missing = (ServiceState.MISSING, "no /dev/ttyUSB0")
     tied = reported("photos", pi1=missing, pi2=missing)
     assert said(tied) == "AT RISK If pi3 dies, photos stops."
-    assert [problem.text for problem in problems(tied)] == [
+    assert [str(problem) for problem in problems(tied)] == [
         "photos has no successor: pi1 has no /dev/ttyUSB0; pi2 has no /dev/ttyUSB0"
     ]
 
@@ -100,7 +100,7 @@ def test_a_service_that_does_not_run_is_never_safe(state, expected):
 def test_a_service_that_was_stopped_by_hand_is_a_problem_but_no_risk():
     stopped = with_service("photos", stopped=True, nodes=())
     assert outlook(stopped).word == "SAFE"
-    assert "picluster services start photos" in problems(stopped)[0].text
+    assert "picluster services start photos" in str(problems(stopped)[0])
 
 
 def test_an_old_snapshot_promises_nothing():
@@ -110,7 +110,7 @@ def test_an_old_snapshot_promises_nothing():
 def test_problems_are_sorted_with_the_worst_first():
     failed = with_service("photos", data=replace(SAFE.services[3].data, backup=BackupState.FAILED))
     snapshot = replace(failed, nodes=(replace(failed.nodes[0], state=NodeState.STANDBY), *failed.nodes[1:]))
-    assert [problem.text.partition(".")[0] for problem in problems(snapshot)] == [
+    assert [str(problem).partition(".")[0] for problem in problems(snapshot)] == [
         "photos: its last backup failed",
         "pi1 is on standby",
     ]

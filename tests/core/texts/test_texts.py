@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from picluster.core.texts.amounts import duration, milliseconds, number
-from picluster.core.texts.summary import summary
-from picluster.core.texts.summary_sentence import tally
+from picluster.dashboard.summary import summary
+from picluster.dashboard.summary_sentence import tally
 from tests.dashboard.example import stack
 
 

@@ -7,7 +7,8 @@ from dataclasses import replace
 from picluster.core.model.inventory import Role
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, QuorumView
 from picluster.core.model.vitals import Vitals
-from picluster.dashboard.commands.status import readings_of, unheard, unwell
+from picluster.dashboard.commands.status import readings_of, unheard
+from picluster.dashboard.summary import summary
 
 NODES = {"pi1": Vitals(temperature_c=48.0, throttled=0), "pi2": Vitals(temperature_c=81.5, throttled=0x10001), "pi3": None}
 SNAPSHOT = ClusterSnapshot(
@@ -20,7 +21,8 @@ SNAPSHOT = ClusterSnapshot(
 
 
 def test_boards_that_do_not_feel_well_are_named_the_worst_first() -> None:
-    assert unwell(SNAPSHOT) == ["pi2: voltage too low now, temperature 81.5 °C"]
+    assert "pi2 voltage: too low now" in summary(SNAPSHOT)
+    assert "! pi2 temperature: 81.5 °C" in summary(SNAPSHOT)
 
 
 def test_programs_get_every_reading() -> None:

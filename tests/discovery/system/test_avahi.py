@@ -30,7 +30,7 @@ from tests.support.isolation import isolated
 
 pytestmark = pytest.mark.slow
 
-DISCOVER = [sys.executable, "-m", "picluster.cli.main", "discover", "--seconds", "2"]
+DISCOVER = [sys.executable, "-m", "picluster.cli.main", "discover", "--seconds", "4"]
 INVENTORY = '# mine\n[cluster]\nname = "home"\n[nodes.pi4]   # in the attic\n'
 CARD = FreshCard("home", "pi4", "Raspberry Pi 5 Model B Rev 1.0", "10000000abcdef04")
 MAC = "2c:cf:67:00:00:07"

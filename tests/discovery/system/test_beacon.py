@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from picluster.core.model.inventory import IPAddress, Role
-from picluster.core.model.sighting import Sighting
+from picluster.core.model.sighting import DiscoveredAgent
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.core.system.network.own_addresses import AddressWatch, OwnInterface, own_interfaces
@@ -52,7 +52,7 @@ class Ear:
         self.node, self.run = node, announcement.incarnation
         self.beacon = ZeroconfBeacon(announcement, interfaces=interfaces, leave_out=leave_out)
         self.roster = SightingTable(cluster, node, NODES)
-        self.told: list[Sighting] = []
+        self.told: list[DiscoveredAgent] = []
 
     def listen(self) -> None:
         for sighting in self.beacon.sightings():
@@ -438,7 +438,7 @@ def test_the_mailbox_keeps_the_latest_of_each_run_and_no_more_than_its_bound() -
     mailbox = Mailbox()
     for version in ("1", "2"):
         for run in range(MOST_WAITING + 10):
-            mailbox.put(Sighting("pi1", "home", Role.MEMBER, version, (), incarnation=run))
+            mailbox.put(DiscoveredAgent("pi1", "home", Role.MEMBER, version, (), incarnation=run))
     assert select.select([mailbox], [], [], 0)[0]
     taken = mailbox.take()
     assert [(each.version, each.incarnation) for each in taken] == [("2", run) for run in range(10, MOST_WAITING + 10)]

@@ -128,7 +128,8 @@ def test_what_comes_and_goes_is_told_until_ctrl_c() -> None:
 
 
 def discover(*words: str) -> subprocess.CompletedProcess[str]:
-    command = [*DISCOVER, "--seconds", "2", *words]
+    # An answer that was just given is repeated only after more than a second (RFC 6762 section 6).
+    command = [*DISCOVER, "--seconds", "4", *words]
     return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False, env=environment())
 
 

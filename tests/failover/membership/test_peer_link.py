@@ -414,10 +414,10 @@ def test_a_new_incarnation_starts_with_a_clean_record() -> None:
 @given(
     st.lists(st.sampled_from(["send1", "send2", "deliver", "repeat", "lose", "restart1", "restart2", "wait"]), max_size=120)
 )
-def test_nobody_retired_is_believed_and_the_newest_are_in_the_end(deeds: list[str]) -> None:
+def test_nobody_retired_is_believed_and_the_newest_are_in_the_end(actions: list[str]) -> None:
     """Whatever is lost, late, repeated or overtaken, and whoever restarts: a datagram of an older incarnation is never taken
     after the newer one was believed, and once datagrams flow both believe whom they should."""
-    pair, chance = Pair(), Random(len(deeds))
+    pair, chance = Pair(), Random(len(actions))
     under_way: list[Envelope] = []
     newest_believed = {"pi1": 0, "pi2": 0}
 
@@ -428,19 +428,19 @@ def test_nobody_retired_is_believed_and_the_newest_are_in_the_end(deeds: list[st
             newest_believed[envelope.receiver] = envelope.incarnation
             assert receiver.link.incarnation == envelope.incarnation
 
-    for deed in deeds:
-        if deed.startswith("send"):
-            under_way.append(pair.machine(f"pi{deed[-1]}").write(pair.now_ns))
-        elif deed.startswith("restart"):
-            pair.restart(f"pi{deed[-1]}")
-            newest_believed[f"pi{deed[-1]}"] = 0
-        elif deed == "wait":
+    for action in actions:
+        if action.startswith("send"):
+            under_way.append(pair.machine(f"pi{action[-1]}").write(pair.now_ns))
+        elif action.startswith("restart"):
+            pair.restart(f"pi{action[-1]}")
+            newest_believed[f"pi{action[-1]}"] = 0
+        elif action == "wait":
             pair.after(700)
         elif under_way:
             chosen = chance.choice(under_way)
-            if deed != "repeat":
+            if action != "repeat":
                 under_way.remove(chosen)
-            if deed != "lose":
+            if action != "lose":
                 arrive(chosen)
     for envelope in under_way:
         arrive(envelope)

@@ -91,8 +91,8 @@ def test_an_address_that_is_taken_away_is_dark_until_it_is_back() -> None:
             links.up(name)
         with TcpProber(FLOATING) as prober:
             until(lambda: len(answered(prober.probes(0))) > ENOUGH, "it refuses, so it is there")
-            cut_ns = prober.now_ns()
             there.remove_address("eth0", f"{FLOATING}/24")
+            cut_ns = prober.now_ns()  # afterwards: the removal may wait for the kernel's lock
             until(lambda: len(prober.probes(cut_ns)) > 2 * ENOUGH, "it is asked")
             back_ns = prober.now_ns()
             there.add_address("eth0", f"{FLOATING}/24")

@@ -83,7 +83,8 @@ def test_rules_that_somebody_takes_away_are_back_with_the_next_renewal_and_that_
 def test_what_was_open_when_the_rules_went_is_opened_again_for_the_rest_of_its_own_lease_only() -> None:
     with Scene() as scene:
         keeper = scene.keeper()
-        assert keeper.hold(FLOATING, scene.lease(60_000))
+        for floating in (FLOATING, FLOATING6):  # adding an address may wait for the kernel for longer than the short lease
+            assert keeper.hold(floating, scene.lease(60_000))
         until_ns = scene.lease(300)
         assert keeper.hold(FLOATING6, until_ns)
         flush_ruleset()

@@ -41,7 +41,8 @@ def opened(gate: Gate, floating: FloatingAddress, end_ns: int, left_ns: int) -> 
     gate.open(floating, Moment(end_ns - left_ns, 0), left_ns)
 
 
-def check_lock(open_until: Callable[[Gate, FloatingAddress, int], None]) -> None:
+def check_lock(open_until: Callable[[Gate, FloatingAddress, int], int]) -> None:
+    """`open_until` returns when the gate closes at the latest."""
     with Scene() as scene:
         gate = Gate()
         for floating in (FLOATING, FLOATING6):
@@ -50,8 +51,7 @@ def check_lock(open_until: Callable[[Gate, FloatingAddress, int], None]) -> None
             assert not scene.client.answered(floating.address)
             opened(gate, floating, time.time_ns() + YEAR_NS, YEAR_NS)
             assert scene.client.reaches(floating.address)
-            end_ns = scene.lease(SHORT_MS)
-            open_until(gate, floating, end_ns)
+            end_ns = open_until(gate, floating, scene.lease(SHORT_MS))
             assert scene.answered_late(floating, end_ns) == []
             opened(gate, floating, time.time_ns() + YEAR_NS, YEAR_NS)
             assert scene.client.reaches(floating.address)
@@ -61,17 +61,21 @@ def check_lock(open_until: Callable[[Gate, FloatingAddress, int], None]) -> None
 
 @isolated
 def test_the_wall_clock_ends_it_though_the_timeout_was_started_much_too_late() -> None:
-    def open_until(gate: Gate, floating: FloatingAddress, end_ns: int) -> None:
+    def open_until(gate: Gate, floating: FloatingAddress, end_ns: int) -> int:
         now_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
         opened(gate, floating, time.time_ns() + end_ns - now_ns - MS, YEAR_NS)
+        return end_ns
 
     check_lock(open_until)
 
 
 @isolated
 def test_the_timeout_ends_it_though_the_wall_clock_was_set_back_by_a_year() -> None:
-    def open_until(gate: Gate, floating: FloatingAddress, end_ns: int) -> None:
-        opened(gate, floating, time.time_ns() + YEAR_NS, end_ns - time.clock_gettime_ns(time.CLOCK_BOOTTIME))
+    def open_until(gate: Gate, floating: FloatingAddress, end_ns: int) -> int:
+        left_ns = end_ns - time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+        opened(gate, floating, time.time_ns() + YEAR_NS, left_ns)
+        # The timeout starts when the kernel gets it, and this process may wait for a processor before that.
+        return time.clock_gettime_ns(time.CLOCK_BOOTTIME) + left_ns
 
     check_lock(open_until)
 

@@ -10,7 +10,7 @@ from picluster.core.model.timing import PRESETS, Timing
 from picluster.core.system.network.netlink import Netlink
 from picluster.core.system.network.nftables import NETLINK_NETFILTER, NFPROTO_INET, batch, generation, new_table, trial
 from picluster.failover.system.gate import Gate
-from picluster.failover.system.kernel_support import Finding, examine, examine_timing
+from picluster.failover.system.kernel_support import Finding, examine, examine_timing, reset_finding
 from picluster.failover.tuning.gate_time import gate_holds_ms
 from tests.failover.system.scene import FLOATING, MS, Scene, tables
 from tests.support.isolation import isolated, unprivileged
@@ -76,3 +76,9 @@ def test_a_line_says_what_is_covered_or_what_to_do() -> None:
     assert Finding("part", "it works").line == "✓ part: it works"
     missing = Finding("part", "it works", "is missing", "Get one")
     assert missing.line == "✗ part: is missing. Get one. Without it, this fails: it works"
+
+
+def test_a_kernel_that_cannot_reset_connections_gets_a_note_and_passes():
+    finding = reset_finding("Operation not supported")
+    assert finding.why_not == ""
+    assert finding.line.startswith("· sock_diag: no CONFIG_INET_DIAG_DESTROY")

@@ -10,6 +10,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 import uuid
 from collections.abc import Iterator
@@ -21,8 +22,11 @@ import pytest
 
 from picluster.errors import LabError
 from picluster.lab.backend import Choice, Mode, memory_place
+from picluster.lab.client_log import RATE
 from picluster.lab.cluster_files import SERVICE_PORT, Stack
 from picluster.lab.commands.demo import play_script, save
+from picluster.lab.demo.script import SCENES, Director
+from picluster.lab.loopback import LoopbackWorld
 from picluster.lab.namespaces import NamespaceWorld
 from picluster.lab.processes import started
 from tests.lab.stand_ins import filters_refused
@@ -153,15 +157,19 @@ def test_the_script_ends_well_and_no_two_nodes_ever_answer(tmp_path: Path, mode:
     assert {"cut", *(scene["scene"] for scene in shown if scene["scene"] == "partition")} <= set(moved)
     if mode == "loopback":
         freeze = shown[-1]
-        assert freeze["outage_ms"] > 1_000
+        assert freeze["lost"] >= RATE
         assert "keeps its port" in freeze["remark"]
     assert {"client.log", "pi1.log", "pi2.log", "pi3.log"} <= {log.name for log in logs.iterdir()}
     assert "taken" in (logs / f"{cut['took_over']}.log").read_text(encoding="utf-8")
 
 
+def without_markup(svg):
+    return re.sub(r"<[^>]*>|&#160;|\s", "", svg)
+
+
 def assert_drawn(picture: Path, mode: str, cut: dict[str, Any]) -> None:
     """The dashboard as it stood after the power cut, with what the client said of it."""
-    words = re.sub(r"<[^>]*>|&#160;|\s", "", picture.read_text(encoding="utf-8"))
+    words = without_markup(picture.read_text(encoding="utf-8"))
     told = re.search(rf"{cut['held']}→{cut['took_over']}in(\d+)ms,[\d,]+of[\d,]+requestslost", words)
     assert told is not None
     # Two judges with the same books, of whom one began to look a little earlier: a request that was lost just before counts.
@@ -180,7 +188,8 @@ def test_the_animation_shows_the_service_before_and_after_the_takeover(tmp_path)
     drawn = picture.read_text(encoding="utf-8")
     [(unplugged, successor)] = re.findall(r"(pi\d) loses its power, and (pi\d) takes over", drawn)
     assert unplugged != successor
-    assert drawn.index("SAFE") < drawn.index("no power") < drawn.index(f"runs on {successor}")
+    words = without_markup(drawn)
+    assert words.index("SAFE") < words.index("nopower") < words.rindex(f"diaryrunning{successor}")
     assert "No failover left" in drawn
 
 
@@ -207,6 +216,31 @@ def test_the_script_fails_where_two_nodes_answer() -> None:
     with HauntedWorld(stack, memory_place()) as world:
         code = play_script(world, Choice(Mode.NAMESPACES, "of the test"), as_json=False)
     assert code == 1
+
+
+class PausedClientWorld(LoopbackWorld):
+    def freeze(self, name, *, whole=False):
+        self.client.process.send_signal(signal.SIGSTOP)
+        threading.Timer(0.5, self.client.process.send_signal, [signal.SIGCONT]).start()
+        super().freeze(name, whole=whole)
+
+
+class LongLeases(Stack):
+    """As long as they get on a busy machine."""
+
+    def inventory(self, ports=None):
+        return super().inventory(ports) + "[failover]\nlease_ms = 1280\nrenewal_ms = 64\n"
+
+
+@pytest.mark.scenario
+@pytest.mark.parametrize(("kind", "stack"), [(PausedClientWorld, Stack(3)), (LoopbackWorld, LongLeases(3))])
+def test_a_freeze_costs_a_thousand_requests_on_a_busy_machine_too(kind, stack):
+    with kind(stack) as world:
+        director = Director(world)
+        director.start()
+        result = director.play(SCENES[-1])
+    assert (result.scene, result.failure) == ("freeze", "")
+    assert result.lost >= RATE
 
 
 def test_too_many_pis_are_refused_with_what_to_do() -> None:

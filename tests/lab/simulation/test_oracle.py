@@ -94,7 +94,7 @@ def test_a_gate_that_was_shut_in_time_is_no_second_one() -> None:
 
 def test_on_standby_nothing_may_be_open() -> None:
     oracle = Oracle()
-    oracle.obeyed_standby(20, "pi1", ())
+    oracle.entered_standby(20, "pi1", ())
     assert not sins(oracle)
-    oracle.obeyed_standby(20, "pi1", ("web",))
+    oracle.entered_standby(20, "pi1", ("web",))
     assert sins(oracle) == [Breach.STILL_THERE]

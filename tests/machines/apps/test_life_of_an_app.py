@@ -1,5 +1,5 @@
 """The life of an app, with the real Miniflux and PostgreSQL: it is added, gets its old data, loses its Pi, is edited, gets a
-site, and is removed."""
+site and more room, and is removed."""
 
 import base64
 import json
@@ -9,41 +9,14 @@ import urllib.request
 import pytest
 
 from tests.household import images
-from tests.machines.support.fresh import WEB, fresh, new, put_cards_in
+from tests.machines.apps.miniflux import COMPOSE, PASSWORD, PROGRAMS
+from tests.machines.support.fresh import WEB, YES, fresh, new, put_cards_in
 from tests.machines.support.image_server import serving
 from tests.machines.support.stage import refused
 from tests.own_network import outside
 
-ADDRESS, KEEP_S = "10.77.0.61", 4
-MINIFLUX = images.Program("miniflux", "2", ("miniflux",), lambda _root: None, "exec miniflux", {})
-PROGRAMS = (images.POSTGRESQL, MINIFLUX)
-TOOLS = f"/usr/lib/postgresql/{images.POSTGRESQL_VERSION}/bin"
-COMPOSE = f"""\
-services:
-  miniflux:
-    image: {MINIFLUX.image}
-    entrypoint: [/bin/sh, -c, 'test "$$0" = ''${{DB_PASSWORD}}\\"'' && exec miniflux']
-    command: ['${{DB_PASSWORD}}\\"']
-    ports: ["80:8080"]
-    depends_on: {{db: {{condition: service_healthy}}}}
-    environment:
-      - DATABASE_URL=postgres://postgres:${{DB_PASSWORD}}@db/postgres?sslmode=disable
-      - LISTEN_ADDR=0.0.0.0:8080
-      - RUN_MIGRATIONS=1
-      - CREATE_ADMIN=1
-      - ADMIN_USERNAME=admin
-      - ADMIN_PASSWORD=open-sesame
-      - MAINTENANCE_MESSAGE=${{MESSAGE}}
-    healthcheck: {{test: [CMD, /usr/bin/miniflux, -healthcheck, auto], interval: 5s}}
-  db:
-    image: {images.POSTGRESQL.image}
-    environment: {{POSTGRES_PASSWORD: "${{DB_PASSWORD}}"}}
-    volumes: ["db:/var/lib/postgresql/data"]
-    healthcheck: {{test: "{TOOLS}/pg_isready -h 127.0.0.1 -U postgres", interval: 5s}}
-volumes:
-  db:
-"""
-PASSWORD = "s3cret-of-the-database"
+ADDRESS, KEEP_S = "10.77.0.61", 12
+"""A round of copying that takes half of `keep` leaves no successor, and that of a database may take seconds here."""
 
 
 @pytest.fixture(autouse=True)
@@ -99,6 +72,16 @@ def has_copy_with(pi, word):
     return bool(pi.run("sh", "-c", script, check=False))
 
 
+def grow(stage, pi):
+    used, free = map(int, pi.run("df", "--output=used,avail", "--block-size=1", "/srv/news").split()[-2:])
+    pi.run("fallocate", f"--length={(used + free) * 85 // 100 - used}", "/srv/news/filler")
+    pi.run("sync", "--file-system", "/srv/news")
+    stage.until(lambda: "% full" in stage.picluster("services", code=None).text, "the volume is nearly full", 90.0)
+    answers = [(f'Write size = "1.2 GB" in .* {YES}', "y"), (f"Apply .* {YES}", "y")]
+    said = stage.picluster("up", answers=answers, most_s=300.0)
+    assert pi.inside("/var/lib/picluster-volumes/news.btrfs").stat().st_size > 1_100_000_000, said.screen
+
+
 @fresh(3, powered=False, most_s=1200.0)
 def test_an_app_is_added_with_its_data_loses_its_pi_is_edited_and_removed(stage):
     new(stage)
@@ -140,7 +123,10 @@ def test_an_app_is_added_with_its_data_loses_its_pi_is_edited_and_removed(stage)
         assert start_of(stage.pi(other), "news-db") == database
         shown = stage.picluster("services", "exec", "news/miniflux", "--", "sh", "-c", "echo is $MAINTENANCE_MESSAGE")
         assert "is second" in shown.text
+        asked = ("busybox", "nslookup", "-type=a", "db.", "127.0.0.11")
+        assert "Address: 10.88." in stage.picluster("services", "exec", "news/miniflux", "--", *asked).text
         until_it_has(stage, "from before", "beforethecut", "after the cut", address=WEB, host="news.home")
+        grow(stage, stage.pi(holder(stage)))
 
         assert "The data of news stays on pi1 and pi2" in stage.picluster("services", "remove", "news", "--yes").text
         stage.picluster("up", "--yes", most_s=300.0)

@@ -14,7 +14,7 @@ MEBIBYTE = 1 << 20
 
 @machines()
 def test_the_holders_power_is_cut_and_returns(stage: MachineStage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
     pi = stage.pi(held)
     boot = pi.run("cat", BOOT_ID)
     pi.run("touch", "/var/lib/mine")
@@ -41,7 +41,7 @@ def test_the_power_of_the_whole_stack_fails_and_returns(stage: MachineStage) -> 
 
 @machines()
 def test_the_holder_reboots(stage: MachineStage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
     expect_apart(stage.pi(held))
     stage.play("reboot of the holder", lambda: stage.machines.reboot(held), moves=True)
     stage.wait_for(held)
@@ -52,7 +52,7 @@ def test_the_holder_reboots(stage: MachineStage) -> None:
 def test_the_holder_hangs_as_a_whole_for_longer_than_its_watchdog(stage: MachineStage) -> None:
     """Its systemd hangs too, and its kernel goes on answering ARP. Whether the watchdog bites after that is a race between
     systemd and the agent, which either may win."""
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.play("the whole holder hangs for 6 s", lambda: stage.world.freeze(held, whole=True), moves=True, for_s=6.0)
     stage.play("it goes on", lambda: stage.world.thaw(held), moves=False)
     stage.wait_for(held)
@@ -67,13 +67,13 @@ def test_another_pi_hangs_as_a_whole(stage: MachineStage) -> None:
 
 @machines()
 def test_the_root_of_the_holder_cannot_be_written_to(stage: MachineStage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
     pi = stage.pi(held)
     stage.play("the holder's root turns read-only", lambda: pi.run("mount", "-o", "remount,bind,ro", "/"), moves=False)
     assert "Read-only" in pi.run("sh", "-c", "touch /mine 2>&1", check=False)
     stage.play("its agent is restarted then", lambda: pi.run("systemctl", "restart", UNIT), moves=True)
     stage.wait_for(held)
-    stage.play("the new holder's power is cut", lambda: stage.world.cut(stage.holder), moves=True)
+    stage.play("the new holder's power is cut", lambda: stage.world.cut(stage.awaited_holder()), moves=True)
     gone = next(name for name in stage.world.stack.names if name not in stage.world.powered)
     stage.world.plug(gone)
 
@@ -81,7 +81,7 @@ def test_the_root_of_the_holder_cannot_be_written_to(stage: MachineStage) -> Non
 @machines(memory=True)
 def test_memory_runs_out_on_the_holder(stage: MachineStage) -> None:
     """A program eats what there is. The kernel ends it, and not the agent."""
-    held = stage.holder
+    held = stage.awaited_holder()
     pid = stage.shown(held, "MainPID")
     pi = stage.pi(held)
     pi.limit_memory(192 * MEBIBYTE)

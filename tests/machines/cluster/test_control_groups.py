@@ -50,9 +50,11 @@ def test_a_program_enters_its_group_although_another_lab_sweeps_it_up_again_and_
 
 def test_the_groups_of_a_lab_that_was_killed_are_swept_up() -> None:
     name = f"killed-{os.getpid()}"
-    make = f"import os; from {ControlGroup.__module__} import *; print(ControlGroup({name!r}).path); os.kill(os.getpid(), 9)"
-    path = Path(subprocess.run([sys.executable, "-uc", make], capture_output=True, text=True, check=False).stdout.strip())
-    assert path.name.endswith(name)
-    assert path.is_dir()
+    make = f"from {ControlGroup.__module__} import *; print(ControlGroup({name!r}).path); input()"
+    with subprocess.Popen([sys.executable, "-uc", make], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as lab:
+        path = Path(lab.stdout.readline().strip())
+        assert path.name.endswith(name)
+        assert path.is_dir()  # once the lab is dead, any other one may sweep it up
+        lab.kill()
     sweep()
     assert not path.exists()

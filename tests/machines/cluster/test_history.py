@@ -20,6 +20,9 @@ def test_takeovers_outlive_a_power_cut_of_all_nodes(stage: FreshStage) -> None:
         stage.until(
             lambda name=name: first in stage.pi(name).run("cat", HISTORY, check=False), f"{name} has written it down"
         )
+    # Its name is in the events of the boot too, which an earlier write may have stored.
+    move = f"took address=web node={held} reason=moved"
+    stage.until(lambda: move in stage.pi(first).run("cat", HISTORY, check=False), f"{first} has written the move down")
     for name in stage.names:
         stage.world.cut(name)
     stage.world.boot_all()

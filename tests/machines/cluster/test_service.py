@@ -58,7 +58,7 @@ def capabilities(stage: MachineStage, name: str, pid: str) -> dict[str, int]:
 
 @machines()
 def test_the_agent_is_urgent(stage: MachineStage) -> None:
-    name = stage.holder
+    name = stage.awaited_holder()
     pid = stage.shown(name, "MainPID")
     policies = stage.pi(name).run("chrt", "--all-tasks", "--pid", pid)
     assert policies.count("SCHED_RR") >= 2, policies
@@ -70,7 +70,7 @@ def test_the_agent_is_urgent(stage: MachineStage) -> None:
 
 @machines()
 def test_a_frozen_agent_is_killed_by_the_watchdog_and_nothing_of_it_stays(stage: MachineStage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.drop_in(held, *FAST, *ONCE)
     stage.pi(held).run("systemctl", "restart", "picluster")
     stage.wait_for(held)
@@ -91,14 +91,15 @@ def test_a_frozen_agent_is_killed_by_the_watchdog_and_nothing_of_it_stays(stage:
 def bring_back(stage: MachineStage, name: str) -> str:
     """Move the address to the Pi, as its owner would."""
     if stage.holder != name:
-        stage.tell(stage.holder, do="move", address="web", to=name)
+        stage.request(stage.awaited_holder(), do="move", address="web", to=name)
         stage.until(lambda: stage.holder == name, f"{name} holds the address")
+        stage.awaited_holder()  # or the stage would take this move for the result of a pause, and undo it
     return name
 
 
 @machines()
 def test_a_frozen_agent_is_killed_and_starts_again_by_itself(stage: MachineStage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
 
     def freeze() -> None:
         stage.machines.signal_agent(held, signal.SIGSTOP)
@@ -110,7 +111,7 @@ def test_a_frozen_agent_is_killed_and_starts_again_by_itself(stage: MachineStage
 
 @machines()
 def test_a_killed_agent_leaves_nothing_and_starts_again_by_itself(stage: MachineStage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.drop_in(held, *ONCE)
 
     def kill() -> None:
@@ -129,18 +130,18 @@ def test_a_killed_agent_leaves_nothing_and_starts_again_by_itself(stage: Machine
 
 @machines()
 def test_a_stopped_agent_hands_over_and_leaves_nothing_but_its_voters_record(stage: MachineStage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
     pi = stage.pi(held)
     stage.play("systemctl stop on the holder", lambda: stage.machines.end_agent(held), moves=True)
     assert stage.remains(held) == ""
     assert stage.shown(held, "Result") == "success"
-    assert pi.run("ls", "/run/picluster") == "longest-term"
+    assert set(pi.run("ls", "/run/picluster").split()) - {"terms"} == {"longest-term"}, "terms: if renewals came late"
     stage.play("systemctl start", lambda: stage.machines.start_agent(held), moves=False)
 
 
 @machines()
 def test_while_the_agent_runs_a_clean_up_touches_nothing(stage: MachineStage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
 
     def clean_up() -> None:
         with pytest.raises(LabError, match="another agent uses"):
@@ -152,8 +153,8 @@ def test_while_the_agent_runs_a_clean_up_touches_nothing(stage: MachineStage) ->
 
 @machines()
 def test_each_agent_is_upgraded_under_load(stage: MachineStage) -> None:
-    for name in (stage.holder, *stage.others()):
-        held = stage.holder
+    for name in (stage.awaited_holder(), *stage.others()):
+        held = stage.awaited_holder()
         version = stage.pi(name).root / "opt/picluster/lib/picluster/__init__.py"
         version.write_text(re.sub('__version__ = ".*"', '__version__ = "99.1"', version.read_text()))
         title = "the holder's agent is upgraded" if name == held else "another agent is upgraded"
@@ -180,6 +181,11 @@ def test_a_new_key_is_read_without_a_restart(stage: MachineStage) -> None:
     for name in names:
         reload = partial(stage.pi(name).run, "systemctl", "reload", "picluster")
         stage.play("a second key is believed", reload, moves=False, row=False)
+    for name in names:
+        key = stage.pi(name).inside("/etc/picluster/cluster.key")
+        key.write_text(f"{fresh}\n" + key.read_text().removesuffix(f"{fresh}\n"))
+        reload = partial(stage.pi(name).run, "systemctl", "reload", "picluster")
+        stage.play("the keys are swapped", reload, moves=False, row=False)
     for name in names:
         stage.pi(name).inside("/etc/picluster/cluster.key").write_text(f"{fresh}\n")
     for name in names:

@@ -30,7 +30,7 @@ def test_the_first_boot_of_trixie(stage: FlashedStage) -> None:
     lets_in_the_controller_alone(stage, "ada")
     is_found_as_a_fresh_card(stage)
     assert pi.run("cat", "/etc/netplan/50-cloud-init.yaml").count("10.77.0.11/24") == 1
-    assert (pi.run("hostname"), pi.run("date", "+%Z")) == ("pi1", "CET")
+    assert (pi.run("hostname"), pi.run("date", "--date=2026-01-15", "+%Z")) == ("pi1", "CET")
     assert pi.run("cloud-init", "schema", "--system").count("Valid schema") >= 2, "of user-data and network-config"
 
     # The same instance boots again: what was changed meanwhile stays as it is.
@@ -62,7 +62,7 @@ def test_the_first_boot_of_bookworm(stage: FlashedStage) -> None:
     is_found_as_a_fresh_card(stage)
     assert pi.run("id", "--user", "ada") == "1000", "the first user was renamed, and keeps its groups"
     assert "gpio" in pi.run("id", "--groups", "--name", "ada").split()
-    assert (pi.run("hostname"), pi.run("date", "+%Z")) == ("pi1", "CET")
+    assert (pi.run("hostname"), pi.run("date", "--date=2026-01-15", "+%Z")) == ("pi1", "CET")
     boot_files = pi.run("ls", "/boot/firmware").split()
     assert not {"firstrun.sh", "ssh"} & set(boot_files)
     assert "systemd." not in pi.run("cat", "/boot/firmware/cmdline.txt")

@@ -19,10 +19,10 @@ def release_of(pi):
 @machines(hardware=Hardware(debian=12))
 def test_on_debian_12_the_address_survives_a_killed_agent_and_a_power_cut(stage):
     assert {release_of(stage.pi(name)) for name in stage.world.stack.names} == {"12"}
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.play("Debian 12: the agent is killed", partial(stage.machines.signal_agent, held, signal.SIGKILL), moves=True)
     stage.wait_for(held)
-    held = stage.holder
+    held = stage.awaited_holder()
     stage.play("Debian 12: power cut of the holder", partial(stage.world.cut, held), moves=True)
     stage.world.plug(held)
     stage.wait_for(held)

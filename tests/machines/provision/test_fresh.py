@@ -126,6 +126,7 @@ def boot_of(stage: FreshStage) -> str:
 @fresh(1)
 def test_a_connection_that_is_cut(stage: FreshStage) -> None:
     stage.ssh("pi1", "true")
+    stage.until(lambda: not stage.sessions("pi1"), "the first session has ended")
     with stage.world.controller.entered():
         command = [
             "ssh",

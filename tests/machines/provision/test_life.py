@@ -25,7 +25,7 @@ EPOCH = (
 
 
 LONGEST_MS = 400.0
-"""Of a hand-over on a busy machine; a lease is 160 ms."""
+"""Of a hand-over on a busy machine. Waiting for the end of a lease takes longer."""
 
 
 def meanwhile(stage: FreshStage, *words: str, code: int = 0, cut_s: float | None = None) -> str:

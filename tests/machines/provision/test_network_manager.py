@@ -44,11 +44,11 @@ def holds(stage: MachineStage, name: str) -> bool:
     return WEB in stage.pi(name).run("ip", "-brief", "address", "show", "to", WEB)
 
 
-def stays(stage: MachineStage, title: str, deed: Callable[[], object], *, takes_it: bool) -> None:
+def stays(stage: MachineStage, title: str, action: Callable[[], object], *, takes_it: bool) -> None:
     """The holder goes on, whether or not NetworkManager takes the address from it."""
-    held = stage.holder
+    held = stage.awaited_holder()
     before, network = restored(stage, held), own_network(stage.pi(held))
-    outage = stage.play(title, deed, moves=False)
+    outage = stage.play(title, action, moves=False)
     assert outage.lost <= STAYS_LOST
     assert restored(stage, held) == before + takes_it
     assert own_network(stage.pi(held)) == network
@@ -57,7 +57,7 @@ def stays(stage: MachineStage, title: str, deed: Callable[[], object], *, takes_
 
 @machines(network_manager=True)
 def test_the_holder_has_no_carrier_for_ten_seconds(stage: MachineStage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
     pi = stage.pi(held)
     network = own_network(pi)
     without = partial(stage.machines.carrier, held, up=False)
@@ -73,7 +73,7 @@ def test_the_holder_has_no_carrier_for_ten_seconds(stage: MachineStage) -> None:
 
 @machines(network_manager=True)
 def test_the_holders_interface_is_configured_anew(stage: MachineStage) -> None:
-    pi = stage.pi(stage.holder)
+    pi = stage.pi(stage.awaited_holder())
     reapply = partial(pi.run, "nmcli", "device", "reapply", "eth0")
     modify = partial(pi.run, "nmcli", "device", "modify", "eth0", "connection.mdns", "no")
     stays(stage, "nmcli device reapply on the holder", reapply, takes_it=True)
@@ -83,7 +83,7 @@ def test_the_holders_interface_is_configured_anew(stage: MachineStage) -> None:
 @machines(network_manager=True)
 def test_the_holders_connection_is_brought_up_again(stage: MachineStage) -> None:
     """For some milliseconds it has no address at all. Its lease outlives them, unless the machine is very busy."""
-    held = stage.holder
+    held = stage.awaited_holder()
     pi = stage.pi(held)
     network, before = own_network(pi), restored(stage, held)
     up = partial(pi.run, "nmcli", "connection", "up", PROFILE)
@@ -97,7 +97,7 @@ def test_the_holders_connection_is_brought_up_again(stage: MachineStage) -> None
 @machines(network_manager=True)
 def test_the_holders_interface_is_disconnected_and_connected(stage: MachineStage) -> None:
     """Its link stays up, and it has no address to speak from."""
-    held = stage.holder
+    held = stage.awaited_holder()
     pi = stage.pi(held)
     network = own_network(pi)
     known = profiles(pi)
@@ -116,7 +116,7 @@ def test_the_holders_interface_is_disconnected_and_connected(stage: MachineStage
 
 @machines(network_manager=True)
 def test_network_manager_is_restarted_and_switched_off_on_the_holder(stage: MachineStage) -> None:
-    held = stage.holder
+    held = stage.awaited_holder()
     pi = stage.pi(held)
     stays(stage, "NetworkManager restarts", lambda: pi.run("systemctl", "restart", "NetworkManager"), takes_it=False)
     stays(stage, "NetworkManager reloads", lambda: pi.run("systemctl", "reload", "NetworkManager"), takes_it=False)
@@ -131,7 +131,7 @@ def test_network_manager_is_restarted_and_switched_off_on_the_holder(stage: Mach
 @machines(network_manager=True)
 def test_a_holder_that_loses_its_own_address_and_is_still_heard_gives_up(stage: MachineStage) -> None:
     """As after the end of a DHCP lease: the other family remains, and over that its peers hear it."""
-    held = stage.holder
+    held = stage.awaited_holder()
     pi = stage.pi(held)
     network = own_network(pi)
     modify = partial(pi.run, "nmcli", "device", "modify", "eth0")

@@ -36,14 +36,14 @@ def upgrade(stage, name):
 
 def versions(stage):
     """Of all agents, as one of them hears them."""
-    nodes = ask(stage.world.run_dir(stage.holder), {"do": "status"}, timeout_s=5.0)["status"]["cluster"]["nodes"]
+    nodes = ask(stage.world.run_dir(stage.awaited_holder()), {"do": "status"}, timeout_s=5.0)["status"]["cluster"]["nodes"]
     return {node["name"]: node["version"] for node in nodes}
 
 
 @machines(kind=ReleasedWorld)
 def test_a_released_cluster_is_upgraded_while_it_answers(stage):
     assert set(versions(stage).values()) == {"0.1.0"}
-    held, (first, second) = stage.holder, stage.others()
+    held, (first, second) = stage.awaited_holder(), stage.others()
     stage.play("0.1.0: another Pi is upgraded", lambda: upgrade(stage, first), moves=False)
     mixed = versions(stage)
     assert mixed[held] == "0.1.0" != mixed[first]
@@ -55,8 +55,8 @@ def test_a_released_cluster_is_upgraded_while_it_answers(stage):
     for name in sorted((held, second), key=lambda name: name == stage.holder):
         stage.play("one more is upgraded", partial(upgrade, stage, name), moves=None)
     assert "0.1.0" not in versions(stage).values()
-    stage.play("all are new: power cut of the holder", lambda: stage.world.cut(stage.holder), moves=True)
+    stage.play("all are new: power cut of the holder", lambda: stage.world.cut(stage.awaited_holder()), moves=True)
 
 
 def move(stage, to):
-    stage.tell(stage.holder, do="move", address="web", to=to)
+    stage.request(stage.awaited_holder(), do="move", address="web", to=to)

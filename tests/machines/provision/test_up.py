@@ -64,7 +64,7 @@ def test_from_fresh_cards_to_an_address_that_answers_and_back(stage: FreshStage)
     assert "+PasswordAuthentication no" in said
     assert changed(stage, before, SUDOS_OWN) == {}
 
-    said = stage.picluster("up", answers=[(PROMPT, PASSWORD), (YES, "y")]).text
+    said = stage.picluster("up", answers=[(PROMPT, PASSWORD), (rf"without a password.*{YES}", "n"), (YES, "y")]).text
     assert "done in" in said
     assert stage.pi("pi2").run("hostname") == "pi2"
     held = holder_by_its_key(stage)

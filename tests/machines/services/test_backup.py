@@ -1,6 +1,7 @@
 """Spoilt data comes back from another Pi: backed up, restored, rehearsed, and backed up by whoever runs the service."""
 
 import json
+import time
 
 from tests.machines.support.fresh import fresh, new, put_cards_in
 
@@ -36,7 +37,8 @@ def test_lost_data_comes_back_from_another_node(stage):
     new(stage)
     put_cards_in(stage, *stage.names)
     inventory = stage.desk / "home.toml"
-    inventory.write_text(inventory.read_text() + STACK)
+    at = time.strftime("%H:%M", time.gmtime(time.time() + 12 * 3_600))  # a nightly backup would add a version
+    inventory.write_text(f'{inventory.read_text()}{STACK}at = "{at}"\n')
     (stage.desk / "pages.unit").write_text(UNIT)
     first = stage.pi("pi1").inside("/srv/pages/first")
     first.mkdir(parents=True)
@@ -62,12 +64,27 @@ def test_lost_data_comes_back_from_another_node(stage):
     assert "picluster-rehearsal" not in shell("cat /proc/mounts; ls /run /run/systemd/system; systemctl list-units --all")
 
     # Whoever takes the service over goes on with its versions.
+    stage.until(lambda: "takes over" in stage.picluster("services", code=None).text, "there is a copy", 60.0)
     stage.world.cut(node)
     stage.until(lambda: runs_on(stage) not in ("", node), "it runs on the other node", 60.0)
     assert "✓ pages" in stage.picluster("backup", "pages", code=None, most_s=120.0).text
     [pages] = as_json(stage.picluster("backup", "--list", "--json", code=None, most_s=120.0), "{")["services"]
     assert pages["node"] != node
     assert [version["before_restore"] for version in pages["versions"]] == [False, True, False]
+
+    # A start that an unfinished restore blocks is no crash, and names its cure.
+    node, status = pages["node"], as_json(stage.picluster("status", "--json", code=None), "{")
+    assert max(address["last_move"]["start_ms"] for address in status["cluster"]["addresses"]) > 0
+    shell("touch /srv/pages/.picluster-restoring && systemctl stop pages")
+    stage.until(lambda: ("restore-unfinished", "picluster restore pages") in cures(stage), "the cause is shown", 60.0)
+    stage.picluster("restore", "pages", "--yes", most_s=120.0, code=None)
+    stage.until(lambda: runs_on(stage) == node, "it runs again", 30.0)
+
+
+def cures(stage):
+    conditions = as_json(stage.picluster("status", "--json", code=None), "{")["conditions"]
+    print(*(found["text"] for found in conditions), sep="\n")
+    return [(reason["code"], found["command"]) for found in conditions for reason in found["reasons"]]
 
 
 def as_json(said, beginning):

@@ -54,16 +54,21 @@ class Asker:
         self._socket.setblocking(False)
         self._over = threading.Event()
         self._thread = threading.Thread(target=self._ask)
-        self.answered = []
+        self.asked, self.answered = [], []
+        self._open = {}
+        """When the questions without an answer were asked, by their numbers."""
 
     def _ask(self):
         number = 0
         while not self._over.wait(EVERY_S):
             number = (number + 1) & 0xFFFF
+            self.asked.append(time.monotonic())
+            self._open[number] = self.asked[-1]
             try:
                 self._socket.send(question("dns.lan", number))
                 while True:
-                    if is_answer(self._socket.recv(512)):
+                    if is_answer(packet := self._socket.recv(512)):
+                        self._open.pop(HEADER.unpack_from(packet)[0], None)
                         self.answered.append(time.monotonic())
             except OSError:
                 pass  # none has come yet, or nobody is there
@@ -77,6 +82,10 @@ class Asker:
             self._over.set()
             self._thread.join()
 
+    def count(self, since, until):
+        """How many questions were asked in that time, and how many of them have no answer."""
+        return tuple(sum(since <= at <= until for at in list(times)) for times in (self.asked, self._open.copy().values()))
+
     def longest_ms(self, since):
         """Between two answers."""
         times = [at for at in self.answered if at >= since - 1]
@@ -87,6 +96,12 @@ def holding(stage):
     """The Pi that has the address now; empty: none."""
     shows = ("ip", "-o", "-4", "address")
     return next((name for name in stage.world.running if f" {DNS}/" in stage.pi(name).run(*shows)), "")
+
+
+def longest_lease_ms(stage):
+    """That the voters have granted: the default, unless renewals came late on a busy machine."""
+    records = (stage.pi(name).run("cat", "/run/picluster/longest-term") for name in stage.world.running)
+    return max(int(record.split()[1]) for record in records) / 1e3
 
 
 @fresh(5, powered=False, most_s=300.0)
@@ -102,7 +117,9 @@ def test_three_plugs_are_pulled_in_a_row_and_nobody_notices(stage):
             held, since = holding(stage), time.monotonic()
             stage.world.cut(held)
             stage.until(lambda since=since: asker.answered[-1] > since + 1, "answers from another Pi")
-            assert asker.longest_ms(since) < 165 + BUSY_MS
+            _, lost = asker.count(since, since + 1)
+            assert lost * EVERY_S * 1e3 < longest_lease_ms(stage) + BUSY_MS
+            assert asker.longest_ms(since) < RESOLVER_MS
             stage.world.plug(held)
             stage.until(lambda: stage.picluster("status", code=None).code == 0, "all are well again", 60.0)
         taken = holding(stage)

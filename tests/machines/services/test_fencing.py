@@ -73,7 +73,7 @@ def strip(stage, controller=None, password=""):
 
 def taken_after_ms(stage):
     """How long after the last sign of its holder the address was taken, by the word of its new one."""
-    return last_outage_ms(stage, stage.holder)
+    return last_outage_ms(stage, stage.awaited_holder())
 
 
 def last_outage_ms(stage, holder):
@@ -84,7 +84,7 @@ def last_outage_ms(stage, holder):
 @services(SETTING, FencedWorld)
 def test_after_a_power_cut_nobody_waits_for_the_lease(stage):
     with strip(stage) as plugs:
-        held = stage.runs_on
+        held = stage.until_it_runs()
         stage.moves_service("power cut, with a plug", lambda: stage.world.cut(held))
         assert plugs.switched_off == [held]
         assert taken_after_ms(stage) < LEASE_MS
@@ -93,7 +93,7 @@ def test_after_a_power_cut_nobody_waits_for_the_lease(stage):
 @services(SETTING, FencedWorld)
 def test_who_is_only_cut_off_loses_its_power_before_anybody_takes_over(stage):
     with strip(stage) as plugs:
-        held, others = stage.runs_on, stage.others()
+        held, others = stage.until_it_runs(), stage.others()
         stage.moves_service("cut off, with a plug", lambda: stage.world.block(both_ways([held], others)))
         assert plugs.switched_off == [held]
         assert taken_after_ms(stage) < LEASE_MS

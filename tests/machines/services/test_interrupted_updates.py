@@ -121,11 +121,10 @@ def test_ctrl_c_a_power_cut_and_a_rollback_leave_no_mixture(stage):
         assert page(stage) == "3 on 2"
         stage.picluster("move", "web", "--to", second, most_s=120.0)
         assert page(stage) == "3 on 3"
-        assert f"move web --to {first}" in stage.picluster("services", "rollback", "notes", "--yes", code=2).text
-        stage.picluster("move", "web", "--to", first, most_s=120.0)
         assert "/srv/notes/format" in stage.picluster("services", "rollback", "notes", "--yes", most_s=200.0).text
         assert page(stage) == "2 on 2"
-        stage.picluster("move", "web", "--to", second, most_s=120.0)
+        assert settled(stage) == (second, first)
+        stage.picluster("move", "web", "--to", first, most_s=120.0)
         assert page(stage) == "2 on 2"
         stage.picluster(*UP)
         assert page(stage) == "2 on 2"

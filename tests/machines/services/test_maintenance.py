@@ -12,15 +12,17 @@ def maintained(stage, name):
 
 @services()
 def test_in_maintenance_people_alone_start_and_stop_what_runs(stage):
-    held, (first, second) = stage.runs_on, stage.others()
+    held, (first, second) = stage.until_it_runs(), stage.others()
     stage.world.cut(second)
-    stage.tell(first, do="maintenance", switch="on")
+    stage.request(first, do="maintenance", switch="on")
     stage.until(lambda: held in maintained(stage, held), "the holder has learned of it")
     stage.pi(held).run("systemctl", "stop", "writer")
     stage.world.plug(second)
     stage.until(lambda: second in maintained(stage, first), "who was off learns of it when it is back", 40.0)
     stage.go_on(2.0)
-    assert (stage.holder, stage.shown_unit(held, "writer")) == (held, "inactive"), "nothing moves, and nobody starts it"
+    assert (stage.awaited_holder(), stage.shown_unit(held, "writer")) == (held, "inactive"), (
+        "nothing moves, and nobody starts it"
+    )
     stage.pi(held).run("systemctl", "restart", "picluster-executor")
     stage.pi(held).run("systemctl", "start", "writer")
     stage.go_on(4.0)
@@ -28,7 +30,7 @@ def test_in_maintenance_people_alone_start_and_stop_what_runs(stage):
     stage.world.cut(held)
     stage.until(lambda: stage.holder not in ("", held), "its address outlives a power cut", 25.0)
     stage.go_on(2.0)
-    after = stage.holder
+    after = stage.awaited_holder()
     assert stage.shown_unit(after, "writer") == "inactive"
-    stage.tell(after, do="maintenance", switch="off")
+    stage.request(after, do="maintenance", switch="off")
     stage.until_it_runs(on=after)

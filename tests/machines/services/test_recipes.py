@@ -131,6 +131,13 @@ def shared(stage, address, command):
     return done.stdout + done.stderr
 
 
+def lacks_photo(pi):
+    """A power cut may lose what no snapshot has yet."""
+    top = "/var/lib/picluster-volumes/file-server"
+    script = f'for done in {top}/*.done; do find "${{done%.done}}" -name photo -size +0; done'
+    return pi.inside(f"{top}.btrfs").exists() and not pi.run("sh", "-c", script, check=False)
+
+
 @fresh(3, powered=False, most_s=480.0)
 def test_real_programs_are_added_survive_a_drill_and_go(stage):
     """Mosquitto, Prometheus, dnsmasq, Samba and NFS-Ganesha of Debian, from `add` to `reset`."""
@@ -147,6 +154,8 @@ def test_real_programs_are_added_survive_a_drill_and_go(stage):
     stage.picluster("up", "--yes", most_s=300.0)
     (stage.desk / "photo").write_text("from a laptop")
     stage.until(lambda: "putting file" in shared(stage, "10.77.0.74", "put photo"), "the shared folder takes a file", 60.0)
+    until_movable(stage, *names)
+    stage.until(lambda: not any(lacks_photo(stage.pi(name)) for name in stage.names), "all copies have the file", 60.0)
     for name in names:
         until_movable(stage, *names)  # the Pi that is cut has others too
         stage.until(lambda: stage.picluster("status", code=None).code == 0, "all are well", 90.0)

@@ -31,9 +31,11 @@ UNIT = "[Service]\nExecStart=/usr/local/bin/photos\n[Install]\nWantedBy=multi-us
 RUN = """#!/usr/bin/python3
 import http.server, socket, time
 class Page(http.server.BaseHTTPRequestHandler):
+    wbufsize = -1  # one write: a proxy cannot repeat a request that was answered in part
     def do_GET(self):
         time.sleep(0.2)
         self.send_response(200)
+        self.send_header("Content-Length", len(socket.gethostname()))
         self.end_headers()
         self.wfile.write(socket.gethostname().encode())
 http.server.ThreadingHTTPServer(("", 2342), Page).serve_forever()

@@ -5,7 +5,6 @@ import time
 
 from tests.household.clients import Broker
 from tests.machines.services.test_dns import DNS, RESOLVER_MS, Asker, system_update
-from tests.machines.services.test_recipes import until_movable
 from tests.machines.support.fresh import fresh, new, put_cards_in
 from tests.machines.support.package_updates import ADD_SOURCE, publish
 
@@ -32,7 +31,7 @@ def test_data_moves_and_a_bad_update_stops_at_the_first_pi(stage):
     inventory = stage.desk / "home.toml"
     inventory.write_text(inventory.read_text().replace("[volumes.mosquitto]\n", "[volumes.mosquitto]\nsize_mb = 150\n"))
     stage.picluster("up", "--yes", most_s=200.0)
-    until_movable(stage, "mosquitto")
+    stage.settled("mosquitto")
     broker = Broker(BROKER, (stage.desk / "home.secrets/mosquitto-password").read_text().strip())
     for name in stage.names:
         stage.pi(name).run("sh", "-c", ADD_SOURCE)
@@ -58,6 +57,9 @@ def test_data_moves_and_a_bad_update_stops_at_the_first_pi(stage):
         publish(stage.world, 2, "dnsmasq-base", "dnsmasq")
         with stage.begun("system-update", "--yes") as process:
             assert stage.says(process, "installing")
+        # The Pi finishes its installation alone, which may take longer than the next run waits for the lock.
+        free = ("flock", "--nonblock", "/run/picluster-provision.lock", "echo", "free")
+        stage.until(lambda: all(stage.pi(name).run(*free, check=False) for name in stage.names), "apt has ended", 120.0)
         code, said = system_update(stage)
         print(said)
         assert (code, "rebooted" in said) == (0, False), said

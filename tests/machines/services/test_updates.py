@@ -38,14 +38,14 @@ def describe(home):
 
 
 @contextmanager
-def writing(home, numbers):
+def writing(home, store, numbers):
     """A client writes records; gives those that were confirmed, and its errors."""
     confirmed, errors, ended = [], [], threading.Event()
 
     def write():
         while not ended.wait(0.5):
             try:
-                home.assistant.write(number := next(numbers))
+                store.write(number := next(numbers))
                 confirmed.append(number)
             except clients.ERRORS as error:
                 errors.append(error)
@@ -71,7 +71,7 @@ def test_home_assistant_outlives_versions_that_crash_hang_and_rewrite_its_data(s
         for version in broken_versions.BY_KIND.values():
             home.registry.publish(PROGRAM, version(PROGRAM))
             home.must("services", "update")
-            with writing(home, numbers) as (confirmed, errors):
+            with writing(home, home.assistant, numbers) as (confirmed, errors):
                 [result] = home.run(home.picluster("up", "--yes"))
             assert result.code == 1
             assert f"| {broken_versions.ERROR}" in result.output

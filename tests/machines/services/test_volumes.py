@@ -4,6 +4,7 @@ disk, the other one on its card."""
 import json
 import subprocess
 import time
+from contextlib import suppress
 from itertools import pairwise
 
 from tests.loops import loop_device, write_lsblk
@@ -12,6 +13,7 @@ from tests.machines.support.fresh import fresh, new, put_cards_in
 KEEP_S, LEASE_S = 4, 4
 BUSY_S = 3
 """What this machine may add while it boots another Pi."""
+REPLICATOR = "picluster-volumes.service"
 SERVICES = """
 [volumes.diary]
 nodes = ["pi1", "pi2"]
@@ -58,12 +60,32 @@ def longest_pause(times):
     return max(later - earlier for earlier, later in pairwise(times))
 
 
-@fresh(3, powered=False, most_s=400.0)
+@fresh(3, powered=False, most_s=480.0)
 def test_data_follows_its_service(stage):
     with loop_device(stage.desk / "ssd", 307_200_000) as ssd:
         subprocess.run(["mkfs.ext4", "-q", "-L", "photos", ssd], check=True)
         follow(stage, ssd)
         subprocess.run(["findfs", "LABEL=picluster-SSD1"], check=True)
+
+
+def replace_hung_replicator(stage):
+    """That of pi1, which writes. Nothing else would end the time in which pi2's copy ages and counts as current."""
+
+    def replicator(name):
+        return stage.pi(name).run("systemctl", "show", "--value", "--property=MainPID", REPLICATOR).strip()
+
+    def copied_until():
+        with suppress(FileNotFoundError):  # snapshots come and go
+            done = stage.pi("pi2").inside("/var/lib/picluster-volumes/diary").glob("*.done")
+            return max((float((one.with_suffix("") / "lines").read_text().split()[-1]) for one in done), default=0.0)
+        return 0.0
+
+    before, hung = {name: replicator(name) for name in stage.names}, time.time()
+    stage.pi("pi1").run("kill", "-STOP", before["pi1"])
+    stage.until(lambda: copied_until() > hung + KEEP_S, "copies go on", 90.0)
+    assert [name for name in stage.names if replicator(name) != before[name]] == ["pi1"]
+    assert writes(stage, "pi1")
+    stage.settled("diary")
 
 
 def follow(stage, ssd):
@@ -86,7 +108,8 @@ def follow(stage, ssd):
     stage.picluster("services", "stop", "reader")
     assert writes(stage, "pi1"), "its data stays open"
     stage.picluster("services", "start", "reader")
-    stage.until(lambda: "pi2 takes over" in stage.picluster("services", code=None).text, "there is a copy")
+    stage.settled("diary")
+    assert "pi2 takes over" in stage.picluster("services", code=None).text
     stage.until(lambda: len(lines(stage, "pi1")) > KEEP_S * 10, "more than may be lost was written")
 
     # A power cut loses what had not been copied yet, and no more.
@@ -101,8 +124,9 @@ def follow(stage, ssd):
 
     # It returns, and gets the newest data before it may run the service again.
     stage.world.plug("pi1")
-    stage.until(lambda: "pi1 takes over" in stage.picluster("services", code=None).text, "its copy is current", 60.0)
-    assert [*stage.pi("pi1").inside("/var/lib/picluster-volumes/diary/kept").iterdir()], "what it had beyond is kept"
+    beyond = stage.pi("pi1").inside("/var/lib/picluster-volumes/diary")
+    stage.until(lambda: [*beyond.glob("kept/*")], "what it had beyond is kept", 60.0)
+    stage.settled("diary")
     stage.until(lambda: "diary continued elsewhere" in stage.picluster("events", code=None).text, "the events name it")
 
     # A planned move loses nothing.
@@ -112,6 +136,8 @@ def follow(stage, ssd):
     assert now[: len(kept)] == kept
     assert longest_pause(now[len(kept) :]) < BUSY_S
 
+    replace_hung_replicator(stage)
+
     # A reboot of all first stops the service, so that the other Pi has everything. It starts again by itself.
     before = lines(stage, "pi1")[-1]
     with stage.begun("reboot", "--yes") as reboot:
@@ -120,7 +146,7 @@ def follow(stage, ssd):
         assert (reboot.returncode, "copying the last changes" in said) == (0, True), said
     stage.until(lambda: writes(stage, "pi1") or writes(stage, "pi2"), "it writes again", 60.0)
     assert before in lines(stage, "pi1" if writes(stage, "pi1") else "pi2")
-    stage.until(lambda: "takes over" in stage.picluster("services", code=None).text, "both copies are current", 60.0)
+    stage.settled("diary")
     if not writes(stage, "pi1"):
         stage.picluster("move", "web", "--to", "pi1")
         stage.until(lambda: writes(stage, "pi1"), "it is back on the first node", 40.0)
@@ -141,6 +167,19 @@ def follow(stage, ssd):
     stage.world.plug("pi1")
     stage.until(lambda: writes(stage, "pi1"), "the service is back with the newest data", 60.0)
     assert last in lines(stage, "pi1")
+
+    # A service that leaves the inventory stops first, so that its volume is closed and copied. It returns with all of it.
+    stage.settled("diary")
+    with_services = inventory.read_text()
+    inventory.write_text(with_services.replace(SERVICES, ""))
+    stage.picluster("up", "--yes", most_s=200.0)
+    assert not any("/srv/diary" in stage.pi(name).run("cat", "/proc/mounts") for name in stage.names)
+    read = "mount -o loop,ro /var/lib/picluster-volumes/diary.btrfs /mnt && cat /mnt/*/lines; umount /mnt"
+    copied, returned = max(map(float, stage.pi("pi2").run("sh", "-c", read).split())), time.time()
+    inventory.write_text(with_services)
+    stage.picluster("up", "--yes", most_s=200.0)
+    stage.until(lambda: writes(stage, "pi1") or writes(stage, "pi2"), "it writes again", 60.0)
+    assert max(line for line in lines(stage, "pi1" if writes(stage, "pi1") else "pi2") if line < returned) == copied
 
     # Without picluster the data is still there, and nothing else.
     stage.picluster("reset", "pi1", "--yes", "--force")

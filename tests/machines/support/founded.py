@@ -21,19 +21,20 @@ from typing import IO
 
 import pytest
 
-from picluster.errors import ControlError
+from picluster.inventory.editing import with_timers
 from picluster.lab.booted.fresh_pis import FreshWorld
 from picluster.lab.booted.hardware import USUAL, Hardware
 from picluster.lab.booted.machine import Machine
 from picluster.lab.booted.machines import run_world
 from picluster.lab.booted.stock_system import Card
 from picluster.lab.cluster_files import Stack
-from picluster.lab.demo.script import WELL
 from tests.machines.support.fresh import WHOLE_S, Body, FreshStage, as_test, card_of, holding, new, play, put_cards_in
 from tests.scenarios.stage import Setting
 
 __all__ = ["founded"]
 
+LEASE_MS = 1_000
+"""Virtual machines pause for longer than the default lease, which would move the address in the midst of a test."""
 ATTRIBUTES = ("--xattrs", "--xattrs-include=*", "--numeric-owner")
 """All of them: by some an overlay knows what was deleted."""
 CONTROLLER = ("desk", "program")
@@ -145,23 +146,19 @@ def _begin(stage: FreshStage, world: FoundedWorld, cluster: Cluster) -> None:
             world.insert(name, card_of(stage, name), found)
     else:
         new(stage, *cluster.words, names=cluster.names)
+        inventory = stage.desk / "home.toml"
+        inventory.write_text(with_timers(inventory.read_text(), inventory.name, {"lease_ms": LEASE_MS}))
         put_cards_in(stage, *cluster.names)
         stage.picluster("up", "--yes")
         for name in cluster.names:
             world.cut(name)
+            # Whether the events of the founding have been written depends on how long it took.
+            (world.pi(name).root / "var/lib/picluster-history/history.jsonl").unlink(missing_ok=True)
         found.keep(world)
     world.boot_all()
-    stage.until(lambda: all(_sees_all_well(world, name, cluster) for name in cluster.names), "all agents are well")
+    stage.settled(nodes=cluster.names)
     holding(stage)
     world.count(going=False)
-
-
-def _sees_all_well(world: FoundedWorld, name: str, cluster: Cluster) -> bool:
-    try:
-        seen = world.status(name)
-    except ControlError:
-        return False
-    return all(seen.get(other) in WELL for other in cluster.names)
 
 
 def _nameless_file() -> IO[bytes]:

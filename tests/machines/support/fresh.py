@@ -29,6 +29,13 @@ from typing import TypeVar
 
 import pytest
 
+from picluster.agent.system.control import local_status
+from picluster.core.conditions.cluster import unsettled
+from picluster.core.conditions.condition import Condition, Kind
+from picluster.core.conditions.reasons import LASTING
+from picluster.core.conditions.successors import succession
+from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.errors import ControlError
 from picluster.lab.booted.control_groups import processes
 from picluster.lab.booted.disk import copy_picluster
 from picluster.lab.booted.fresh_pis import FreshWorld, run_fresh
@@ -37,13 +44,13 @@ from picluster.lab.booted.machine import Machine
 from picluster.lab.booted.software import wheel_directories
 from picluster.lab.booted.stock_system import Card
 from picluster.lab.booted.stock_system import card_of as lab_card_of
-from picluster.lab.demo import report as demo_report
 from picluster.lab.processes import environment
+from tests.machines.support.journals import excerpts
 from tests.machines.support.snapshots import Snapshot, snapshot
 from tests.machines.support.stage import refused
 from tests.machines.support.terminal import Answer, Said, typed
 from tests.own_network import outside
-from tests.scenarios.stage import Setting
+from tests.scenarios.stage import Setting, reported
 
 __all__ = [
     "HOLD_LOCK",
@@ -69,9 +76,9 @@ WEB = "10.77.0.100"
 PROMPT = r"Password of pi\b.*: $"
 YES = r"\[y/N\] $"
 WHOLE_S = 120.0
-LOG_LINES = 40
 PATIENCE_S = 20.0
 COMMAND_S = 60.0
+SETTLING_S = 90.0
 STEP_S = 0.05
 WAKING_S = 2.0
 """A client that has rested may have to ask by ARP first."""
@@ -126,7 +133,7 @@ class FreshStage:
         command = [sys.executable, "-m", "picluster.cli.main", *words]
         with self.world.controller.entered():
             said = typed(command, answers, directory=self.desk, environment=self.environment, most_s=most_s)
-        assert code in (None, said.code), f"picluster {' '.join(words)} ended with {said.code}. It said:\n{said.text}"
+        assert code in (None, said.code), f"picluster {' '.join(words)} ended with {said.code}. It showed:\n{said.screen}"
         return said
 
     @contextmanager
@@ -236,6 +243,22 @@ class FreshStage:
             self.world.tend()
             time.sleep(STEP_S)
 
+    def settled(self, *movable: str, nodes: Sequence[str] = (), most_s: float = SETTLING_S) -> ClusterSnapshot:
+        """Wait until all Pis, or these `nodes`, report nothing that waiting could change, and until the `movable`
+        services have a successor. It asks the agents' sockets, so no command line is started."""
+        deadline = time.monotonic() + most_s
+        while True:
+            try:
+                seen = [local_status(self.world.run_dir(name)).cluster for name in nodes or self.names]
+                left = [text for cluster in seen for text in _unsettled(cluster, movable)]
+            except ControlError as error:
+                left = [str(error)]
+            if not left:
+                return seen[0]
+            assert time.monotonic() < deadline, f"not settled within {most_s:.0f} s: {'; '.join(dict.fromkeys(left))}"
+            self.world.tend()
+            time.sleep(4 * STEP_S)
+
     # ── what is on the Pis ──────────────────────────────────────────────────────────────────────────────────────────────
 
     def snapshots(self) -> dict[str, Snapshot]:
@@ -311,6 +334,22 @@ class FreshStage:
         self.world.until_reached(copy)
 
 
+def _unsettled(cluster: ClusterSnapshot, movable: Sequence[str]) -> Iterator[str]:
+    for found in unsettled(cluster):
+        is_by_design = found.kind is Kind.NODE_NOT_READY and (found.because(*LASTING) or _is_no_candidate(found, cluster))
+        if not is_by_design:
+            yield found.text
+    views = {view.name: view for view in cluster.services}
+    for name in movable:
+        if name not in views or not succession(cluster, views[name]).successor:
+            yield f"{name} has no successor"
+
+
+def _is_no_candidate(found: Condition, cluster: ClusterSnapshot) -> bool:
+    addresses = [cluster.floating(view.address) for view in cluster.services if view.name in found.services]
+    return all(floating and found.nodes[0] not in floating.candidates for floating in addresses)
+
+
 def _command_line(pid: int) -> str:
     try:
         return Path(f"/proc/{pid}/cmdline").read_bytes().decode(errors="replace")
@@ -375,10 +414,7 @@ def as_test(
 
 def play(run: Callable[[Callable[[AnyWorld], int]], int], act: Callable[[AnyWorld], None], most_s: float) -> None:
     """What `run` makes a world for, and what is done in it; fails with the reason where that fails."""
-    with os.fdopen(os.memfd_create("fresh"), "r+", encoding="utf-8") as told:
-        code = run(lambda world: _guarded(world, act, told.fileno(), most_s))
-        told.seek(0)
-        words = told.read()
+    code, words = reported(lambda told: run(lambda world: _guarded(world, act, told, most_s)))
     failure = json.loads(words) if words else f"the test ended with code {code}, and said nothing"
     if failure:
         pytest.fail(failure, pytrace=False)
@@ -394,7 +430,7 @@ def _guarded(world: AnyWorld, act: Callable[[AnyWorld], None], told: int, most_s
     try:
         act(world)
     except BaseException:  # an assertion as well as an error belongs into the report of the process outside
-        failure = f"{traceback.format_exc()}\n{demo_report.last_words(world.logs, LOG_LINES)}"
+        failure = f"{traceback.format_exc()}\n{excerpts(world.logs)}"
     signal.setitimer(signal.ITIMER_REAL, 0)
     os.write(told, json.dumps(failure).encode())
     return 0

@@ -9,9 +9,6 @@ wherever they run. It also appends to a file on its Pi.
 """
 
 import functools
-import json
-import os
-import signal
 import socket
 import struct
 import time
@@ -22,13 +19,12 @@ from picluster.core.model.services import slice_of, start_condition
 from picluster.lab.booted import disk
 from picluster.lab.booted.hardware import USUAL
 from picluster.lab.booted.machines import CONTROLLER, MachineWorld, run_world
-from picluster.lab.demo import report as demo_report
 from picluster.lab.sample_service import Runs
 from picluster.provision.software.unit_files import unit_files
-from tests.conftest import ROWS
-from tests.machines.support.stage import LOG_LINES, WEB, MachineStage, refused
+from tests.machines.support.journals import excerpts
+from tests.machines.support.stage import WEB, MachineStage, refused
 from tests.own_network import outside
-from tests.scenarios.stage import Setting, pause_ms, until_it_counts
+from tests.scenarios.stage import Setting, act, conclude
 
 __all__ = ["WEB", "ServicesStage", "services"]
 
@@ -121,20 +117,24 @@ class ServicesStage(MachineStage):
 
     def until_it_runs(self, on=None):
         """On that Pi, or on any; returns which."""
-        self.until(
-            lambda: self.runs_on if on is None else self.runs_on == on, f"the service runs on {on or 'some Pi'}", 25.0
-        )
-        return self.runs_on
+        seen = [""]
 
-    def moves_service(self, title, deed, on=None):
+        def runs():
+            seen[0] = self.runs_on  # on a busy machine the next look may find no fresh sign
+            return seen[0] and on in (None, seen[0])
+
+        self.until(runs, f"the service runs on {on or 'some Pi'}", 25.0)
+        return seen[0]
+
+    def moves_service(self, title, action, on=None):
         """Do something, and wait until the service runs elsewhere; how long it was away is told in a row."""
         before, since_ns = self.until_it_runs(), time.clock_gettime_ns(time.CLOCK_BOOTTIME)
         runs = set(self.copies.spans)
-        deed()
+        action()
         self.until(lambda: self.runs_on and set(self.copies.spans) - runs, f"{title}: another run of the service", 40.0)
         self.go_on(0.3)
         after, away_ms, twice_ms = (
-            self.runs_on,
+            self.until_it_runs(),
             self.copies.listen().away_ms(since_ns - 20_000_000),
             self.copies.listen().twice_ms(),
         )
@@ -148,51 +148,30 @@ def services(setting=None, world=ServicesWorld):
     """Decorates a test. All Pis have booted and are well, and the service runs, when it begins."""
 
     def decorate(body):
+        def steps(stage):
+            stage.director.start()
+            stage.until_it_runs()
+            body(stage)
+            stage.go_on(0.5)
+            assert stage.copies.listen().twice_ms() == 0, f"two copies: {stage.copies.spans}"
+            assert stage.ledger.double_ms == 0, f"two nodes answered for {stage.ledger.double_ms:.0f} ms"
+
         @functools.wraps(body)
         def test(record_property):
             if refused(memory=False):
                 pytest.skip(refused(memory=False))
             with outside():
                 USUAL.prepare(print)
-            rows, failure = until_it_counts(lambda: _played(setting or Setting(3, more=INVENTORY), world, body))
-            record_property(ROWS, json.dumps(rows))
-            if failure:
-                pytest.fail(failure, pytrace=False)
+            conclude(
+                lambda told: run_world(
+                    lambda place, hardware: world(setting or Setting(3, more=INVENTORY), place, hardware),
+                    lambda booted: act(ServicesStage(booted), steps, told, WHOLE_S, excerpts),
+                    print,
+                ),
+                record_property,
+            )
 
         test.__dict__.pop("__wrapped__", None)  # pytest would look there for the arguments
         return pytest.mark.machine(test)
 
     return decorate
-
-
-def _played(setting, world_kind, body):
-    with os.fdopen(os.memfd_create("services"), "r+", encoding="utf-8") as told:
-        code = run_world(
-            lambda place, hardware: world_kind(setting, place, hardware),
-            lambda world: _act(world, body, told.fileno()),
-            print,
-        )
-        told.seek(0)
-        words = told.read()
-    return json.loads(words) if words else ([], f"the test ended with code {code}, and said nothing", 0.0)
-
-
-def _act(world, body, told):
-    def too_long(_number, _frame):
-        raise TimeoutError(f"the test took more than {WHOLE_S:.0f} s")
-
-    signal.signal(signal.SIGALRM, too_long)
-    signal.setitimer(signal.ITIMER_REAL, WHOLE_S)
-    stage, failure = ServicesStage(world), ""
-    try:
-        stage.director.start()
-        stage.until_it_runs()
-        body(stage)
-        stage.go_on(0.5)
-        assert stage.copies.listen().twice_ms() == 0, f"two copies: {stage.copies.spans}"
-        assert stage.ledger.double_ms == 0, f"two nodes answered for {stage.ledger.double_ms:.0f} ms"
-    except BaseException as error:
-        failure = f"{type(error).__name__}: {error}\n{demo_report.last_words(world.logs, LOG_LINES)}"
-    signal.setitimer(signal.ITIMER_REAL, 0)
-    os.write(told, json.dumps([stage.rows, failure, 0.0 if stage.copies.twice_ms() else pause_ms(stage.ledger)]).encode())
-    return 0

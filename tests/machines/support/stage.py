@@ -10,12 +10,7 @@ Each has a stack of its own, that has booted and is well when it begins. At its 
 from __future__ import annotations
 
 import functools
-import json
-import os
-import signal
-import traceback
 from collections.abc import Callable
-from types import FrameType
 from typing import cast
 
 import pytest
@@ -24,15 +19,13 @@ from picluster.lab.booted import control_groups
 from picluster.lab.booted.hardware import USUAL, Hardware
 from picluster.lab.booted.machine import Machine
 from picluster.lab.booted.machines import UNIT, MachineWorld, machines_refused, run_world
-from picluster.lab.demo import report as demo_report
-from tests.conftest import ROWS
+from tests.machines.support.journals import excerpts
 from tests.own_network import outside
-from tests.scenarios.stage import AFTERMATH_S, WEB, SceneWorld, Setting, Stage, Told, pause_ms, until_it_counts
+from tests.scenarios.stage import AFTERMATH_S, WEB, SceneWorld, Setting, Stage, act, conclude
 
 __all__ = ["WEB", "MachineStage", "machines"]
 
 WHOLE_S = 90.0
-LOG_LINES = 60
 DROP_IN = f"/run/systemd/system/{UNIT}.d/test.conf"
 
 
@@ -99,58 +92,27 @@ def machines(
                 pytest.skip(refused(memory=memory))
             with outside():
                 hardware.prepare(print)  # once and for all; it is not to count as a test's time
-            rows, failure = until_it_counts(
-                lambda: _played(
-                    Setting(3), body, begins=begins, network_manager=network_manager, kind=kind, hardware=hardware
-                )
+
+            def steps(stage: MachineStage) -> None:
+                if begins:
+                    stage.director.start()
+                body(stage)
+                stage.all_well()
+                stage.go_on(AFTERMATH_S)
+                assert stage.ledger.double_ms == 0, f"two nodes answered for {stage.ledger.double_ms:.0f} ms"
+
+            conclude(
+                lambda told: run_world(
+                    lambda place, prepared: kind(Setting(3), place, prepared, network_manager=network_manager),
+                    lambda world: act(MachineStage(world), steps, told, WHOLE_S, excerpts),
+                    print,
+                    hardware,
+                ),
+                record_property,
             )
-            record_property(ROWS, json.dumps(rows))
-            if failure:
-                pytest.fail(failure, pytrace=False)
 
         test.__name__, test.__qualname__, test.__doc__ = body.__name__, body.__qualname__, body.__doc__
         test.__module__ = body.__module__
         return pytest.mark.machine(test)
 
     return decorate
-
-
-def _played(
-    setting: Setting, body: Body, *, begins: bool, network_manager: bool, kind: type[MachineWorld], hardware: Hardware
-) -> Told:
-    with os.fdopen(os.memfd_create("machines"), "r+", encoding="utf-8") as told:
-        code = run_world(
-            lambda place, prepared: kind(setting, place, prepared, network_manager=network_manager),
-            lambda world: _act(world, body, told.fileno(), begins=begins),
-            print,
-            hardware,
-        )
-        told.seek(0)
-        words = told.read()
-    if not words:
-        return [], f"the test ended with code {code}, and said nothing", 0.0
-    rows, failure, paused_ms = json.loads(words)
-    return rows, failure, paused_ms
-
-
-def _act(world: MachineWorld, body: Body, told: int, *, begins: bool) -> int:
-    signal.signal(signal.SIGALRM, _too_long)
-    signal.setitimer(signal.ITIMER_REAL, WHOLE_S)
-    stage = MachineStage(world)
-    failure = ""
-    try:
-        if begins:
-            stage.director.start()
-        body(stage)
-        stage.all_well()
-        stage.go_on(AFTERMATH_S)
-        assert stage.ledger.double_ms == 0, f"two nodes answered for {stage.ledger.double_ms:.0f} ms"
-    except BaseException:  # an assertion as well as an error belongs into the report of the process outside
-        failure = f"{traceback.format_exc()}\n{demo_report.last_words(world.logs, LOG_LINES)}"
-    signal.setitimer(signal.ITIMER_REAL, 0)
-    os.write(told, json.dumps([stage.rows, failure, pause_ms(stage.ledger)]).encode())
-    return 0
-
-
-def _too_long(_number: int, _frame: FrameType | None) -> None:
-    raise TimeoutError(f"the test took more than {WHOLE_S:.0f} s")

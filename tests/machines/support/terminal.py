@@ -10,7 +10,7 @@ import signal
 import termios
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -29,6 +29,8 @@ class Said:
     text: str
     """All of it, as plain lines."""
     took_s: float
+    screen: str
+    """Without the lines that it has erased again, such as its progress."""
 
 
 def typed(
@@ -39,17 +41,21 @@ def typed(
     environment: Mapping[str, str],
     most_s: float = 60.0,
     raw: bool = False,
+    within: AbstractContextManager[object] | None = None,
+    meanwhile: Callable[[], object] | None = None,
 ) -> Said:
     """Run it; `answers` are patterns, in the order in which they are to come up, each with the line that is typed then, or
     what makes that of the words that were found. With `raw`, nothing is typed before the program reads single keys. Raises
-    TimeoutError, with what was said, where it does not end in time."""
+    TimeoutError, with what was said, where it does not end in time. It starts `within` a machine, and `meanwhile` is called
+    outside of it while the command runs."""
     began = time.monotonic()
-    pid, terminal = pty.fork()
-    if pid == 0:
-        _become(command, directory, environment)
+    with within or nullcontext():
+        pid, terminal = pty.fork()
+        if pid == 0:
+            _become(command, directory, environment)
     text, seen, left = "", 0, list(answers)
     try:
-        while (data := _read(terminal, began + most_s - time.monotonic())) is not None:
+        while (data := _read(terminal, began + most_s, meanwhile)) is not None:
             text += data
             while left and (found := re.search(left[0][0], plain(text[seen:]))):
                 seen = len(text)
@@ -61,16 +67,29 @@ def typed(
     except TimeoutError:
         os.kill(pid, signal.SIGKILL)
         os.waitpid(pid, 0)
-        raise TimeoutError(f"{' '.join(command)} took more than {most_s:.0f} s. It said:\n{plain(text)}") from None
+        raise TimeoutError(f"{' '.join(command)} took more than {most_s:.0f} s. It showed:\n{screen(text)}") from None
     finally:
         os.close(terminal)
     code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-    return Said(code, plain(text), time.monotonic() - began)
+    return Said(code, plain(text), time.monotonic() - began, screen(text))
 
 
 def plain(text: str) -> str:
     """Without colours, and without what moves the cursor (ECMA-48, 5.4)."""
     return re.sub(r"\x1b\[[0-?]*[ -/]*[@-~]", "", text.replace("\r\n", "\n"))
+
+
+def screen(text: str) -> str:
+    """The lines that are left after the cursor has gone up and erased others."""
+    lines = [""]
+    for piece in re.split(r"(\n|\x1b\[1A|\x1b\[2K)", text):
+        if piece == "\n":
+            lines.append("")
+        elif piece == "\x1b[1A":
+            lines = lines[:-1] or [""]
+        else:
+            lines[-1] = "" if piece == "\x1b[2K" else lines[-1] + piece
+    return "\n".join(plain(line).strip("\r").rstrip() for line in lines)
 
 
 def _become(command: Sequence[str], directory: Path, environment: Mapping[str, str]) -> None:
@@ -89,9 +108,13 @@ def _until_raw(terminal: int, deadline: float) -> None:
         time.sleep(0.01)
 
 
-def _read(terminal: int, most_s: float) -> str | None:
+def _read(terminal: int, deadline: float, meanwhile: Callable[[], object] | None) -> str | None:
     """What comes next; None where nobody is there any more. Raises TimeoutError."""
-    if not select.select([terminal], [], [], max(0.0, most_s))[0]:
+    while meanwhile and time.monotonic() < deadline:
+        meanwhile()
+        if select.select([terminal], [], [], 0.05)[0]:
+            break
+    if not select.select([terminal], [], [], max(0.0, deadline - time.monotonic()))[0]:
         raise TimeoutError
     with suppress(OSError):
         return os.read(terminal, 1 << 16).decode(errors="replace") or None

@@ -9,7 +9,7 @@ import pytest
 
 from picluster.agent.journal import line_of
 from picluster.core.model.events import Event, EventKind, Severity
-from picluster.monitoring.commands.events import Teller, choice
+from picluster.monitoring.commands.events import EventPrinter, choice
 from picluster.provision.nodes.progress import Kind, Progress
 from tests.controller.shells import nodes_of
 from tests.patience import until
@@ -21,43 +21,43 @@ def said(node: str, at_s: int, text: str) -> Progress:
 
 
 def test_the_last_ones_of_all_nodes_are_told_in_order(capsys: pytest.CaptureFixture[str]) -> None:
-    teller = Teller(nodes_of("pi1", "pi10"), 2, follow=False, as_json=False)
+    reporter = EventPrinter(nodes_of("pi1", "pi10"), 2, follow=False, as_json=False)
     for progress in (said("pi10", 3, "third"), said("pi1", 1, "first"), said("pi1", 2, "second")):
-        teller.hear(progress)
-    teller.hear(Progress("pi10", Kind.OUTPUT, "Traceback"))
-    teller.hear(Progress("pi10", Kind.FAILED, "no answer"))
-    teller.tick()
+        reporter.hear(progress)
+    reporter.hear(Progress("pi10", Kind.OUTPUT, "Traceback"))
+    reporter.hear(Progress("pi10", Kind.FAILED, "no answer"))
+    reporter.tick()
     assert capsys.readouterr() == ("", "pi10: no answer\n")
-    teller.end()
+    reporter.end()
     lines = capsys.readouterr().out.splitlines()
     assert [line.split(None, 2)[2] for line in lines] == ["pi1   · second", "pi10  · third"]
 
 
 def test_what_happens_is_told_as_it_comes_and_what_is_left_at_the_end(capsys: pytest.CaptureFixture[str]) -> None:
-    teller = Teller(nodes_of("pi1"), 50, follow=True, as_json=True)
-    teller.hear(said("pi1", 1, "first"))
+    reporter = EventPrinter(nodes_of("pi1"), 50, follow=True, as_json=True)
+    reporter.hear(said("pi1", 1, "first"))
     told: list[str] = []
 
     def heard() -> bool:
-        teller.tick()
+        reporter.tick()
         told.extend(capsys.readouterr().out.splitlines())
         return bool(told)
 
     until(heard, "it is told")
     assert json.loads(told[0])["text"] == "first"
-    teller.hear(said("pi1", 2, "second"))
-    teller.interrupted(())
+    reporter.hear(said("pi1", 2, "second"))
+    reporter.interrupted(())
     assert json.loads(capsys.readouterr().out)["text"] == "second"
 
 
 def test_what_is_missing_of_the_time_that_was_asked_for_is_told(capsys: pytest.CaptureFixture[str]) -> None:
     since = datetime.fromtimestamp(1_700_000_000, UTC)
-    teller = Teller(nodes_of("pi1", "pi2"), None, follow=False, as_json=False, since=since)
+    reporter = EventPrinter(nodes_of("pi1", "pi2"), None, follow=False, as_json=False, since=since)
     for node, at_s in (("pi1", 1_699_999_000), ("pi1", 1_700_000_100), ("pi2", 1_700_000_200)):
         message = line_of(Event(EventKind.TOOK, Severity.INFO, "taken"))
         kept = {"v": 1, "__REALTIME_TIMESTAMP": f"{at_s}000000", "__MONOTONIC_TIMESTAMP": str(at_s), "MESSAGE": message}
-        teller.hear(Progress(node, Kind.OUTPUT, json.dumps(kept | {"missed": 3} if node == "pi2" else kept)))
-    teller.end()
+        reporter.hear(Progress(node, Kind.OUTPUT, json.dumps(kept | {"missed": 3} if node == "pi2" else kept)))
+    reporter.end()
     told = capsys.readouterr()
     assert len(told.out.splitlines()) == 2, "the oldest is from before"
     older, missed = told.err.splitlines()

@@ -430,6 +430,7 @@ def test_why_nobody_holds_an_address(alive, why):
     spoil = snapshot(addresses=(FREE,), quorum=quorum)
     [finding] = findings(replace(HEALTHY, patients=[spoil(HEALTHY.patients[0])]), "held")
     assert why in finding.seen
+    assert finding.command.startswith("picluster recover") is (why == "no majority")
 
 
 def test_a_node_that_could_hold_nothing_says_why():

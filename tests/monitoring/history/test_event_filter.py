@@ -17,7 +17,7 @@ class Cluster:
         self.now_s = 1_700_000_000.0
         self.story: list[Told] = []
 
-    def tell(self, by: str, kind: EventKind, node: str = "", **about: object) -> None:
+    def emit(self, by: str, kind: EventKind, node: str = "", **about: object) -> None:
         self.now_s += 0.001
         event = Event(kind, Severity.INFO, f"{kind.value} {node}".strip(), node=node, **about)  # type: ignore[arg-type]
         self.story.append(Told(round(self.now_s * 1e6), by, event))
@@ -25,27 +25,27 @@ class Cluster:
     def all_but(self, node: str, kind: EventKind, **about: object) -> None:
         for other in NODES:
             if other != node:
-                self.tell(other, kind, node, **about)
+                self.emit(other, kind, node, **about)
 
     def stop(self, node: str) -> None:
-        self.tell(node, EventKind.STOPPED, node)
+        self.emit(node, EventKind.STOPPED, node)
         self.all_but(node, EventKind.PEER_DOWN, reason="left")
 
     def start(self, node: str) -> None:
-        self.tell(node, EventKind.STARTED, node)
-        self.tell(node, EventKind.NOT_COVERED)
-        self.tell(node, EventKind.QUORUM_LOST)
+        self.emit(node, EventKind.STARTED, node)
+        self.emit(node, EventKind.NOT_COVERED)
+        self.emit(node, EventKind.QUORUM_LOST)
         for other in NODES:
             if other != node:
-                self.tell(node, EventKind.PEER_UP, other)
-        self.tell(node, EventKind.QUORUM_REGAINED)
+                self.emit(node, EventKind.PEER_UP, other)
+        self.emit(node, EventKind.QUORUM_REGAINED)
         self.all_but(node, EventKind.PEER_UP)
 
     def take(self, node: str, previous: str, cause: str) -> None:
-        self.tell(node, EventKind.TOOK, previous, address="web", reason=cause, took_ms=1.0)
+        self.emit(node, EventKind.TOOK, previous, address="web", reason=cause, took_ms=1.0)
         for other in NODES:
             if other != node:
-                self.tell(other, EventKind.HELD, node, address="web", reason=cause, took_ms=1.0, previous=previous)
+                self.emit(other, EventKind.HELD, node, address="web", reason=cause, took_ms=1.0, previous=previous)
 
     def facts(self) -> list[tuple[str, str]]:
         news = EventFilter()
@@ -60,7 +60,7 @@ def test_a_rolling_reboot_is_told_in_a_line_for_each_thing_that_happened() -> No
     before = len(cluster.facts())
     for node in NODES:
         if node == "pi5":
-            cluster.tell(node, EventKind.RELEASED, "pi1", address="web", reason="stopped")
+            cluster.emit(node, EventKind.RELEASED, "pi1", address="web", reason="stopped")
             cluster.take("pi1", "pi5", "stopped")
         cluster.stop(node)
         cluster.now_s += 30
@@ -93,20 +93,20 @@ def test_what_all_see_is_told_once_and_again_when_it_happens_again() -> None:
     for _ in range(2):
         for kind in (EventKind.QUORUM_LOST, EventKind.VACANT, EventKind.QUORUM_REGAINED):
             for node in NODES:
-                cluster.tell(node, kind)
+                cluster.emit(node, kind)
         cluster.now_s += 60
     assert cluster.facts() == [("pi1", "quorum-lost"), ("pi1", "vacant"), ("pi1", "quorum-regained")] * 2
 
 
 def test_who_lets_go_with_nobody_to_take_over_says_so() -> None:
     cluster = Cluster()
-    cluster.tell("pi1", EventKind.RELEASED, address="web", reason="unfit")
+    cluster.emit("pi1", EventKind.RELEASED, address="web", reason="unfit")
     assert cluster.facts() == [("pi1", "released")]
 
 
 def test_observers_that_older_agents_recorded_are_left_out() -> None:
     cluster = Cluster()
     for name in ("observer-0a1b2c", "pi2"):
-        cluster.tell("pi1", EventKind.PEER_DOWN, name, reason="left")
+        cluster.emit("pi1", EventKind.PEER_DOWN, name, reason="left")
     news = EventFilter()
     assert [told.event.node for told in cluster.story if news.is_news(told)] == ["pi2"]

@@ -133,49 +133,50 @@ def test_a_holder_that_nobody_remembers_is_named_by_its_heir_and_its_time_is_unk
 
 # ── any history ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
-DEEDS = ("take", "fail", "move", "lose", "cut", "boot")
+ACTIONS = ("take", "fail", "move", "lose", "cut", "boot")
 
 
-def play(stack: Stack, deed: str, node: str) -> None:
+def play(stack: Stack, action: str, node: str) -> None:
     """Do that, where it can be done."""
-    if deed == "boot" and node not in stack.running:
+    if action == "boot" and node not in stack.running:
         stack.boot(node)
-    elif deed == "cut" and node in stack.running:
+    elif action == "cut" and node in stack.running:
         stack.cut(node)
-    elif deed == "lose" and stack.holder:
+    elif action == "lose" and stack.holder:
         stack.let_go(kind=EventKind.LOST)
-    elif deed == "move" and stack.holder and node in stack.running - {stack.holder}:
+    elif action == "move" and stack.holder and node in stack.running - {stack.holder}:
         stack.let_go(node)
         stack.wait(0.02)
         stack.take(node, "moved")
-    elif deed in {"take", "fail"} and not stack.holder and node in stack.running and len(stack.running) > 1:
-        (stack.take if deed == "take" else stack.fail)(node)
+    elif action in {"take", "fail"} and not stack.holder and node in stack.running and len(stack.running) > 1:
+        (stack.take if action == "take" else stack.fail)(node)
 
 
-def deeds(*words: str) -> list[tuple[str, str, int]]:
+def actions(*words: str) -> list[tuple[str, str, int]]:
     """With eleven seconds after each."""
-    return [(deed, node, 11) for deed, node in map(str.split, words)]
+    return [(action, node, 11) for action, node in map(str.split, words)]
 
 
 @settings(deadline=None)
-@example(deeds("take pi2", "cut pi2", "boot pi2", "fail pi2", "take pi1"), (0, 0, 0), (0, 1))
-@example(deeds("take pi2", "lose pi2", "fail pi2", "take pi1", "cut pi2"), (0, 0, 0), (0, 1))
-@example(deeds("take pi2", "cut pi1", "cut pi2", "boot pi2", "fail pi2", "take pi2", "cut pi2"), (0, 0, 0), (0, 1))
+@example(actions("take pi2", "cut pi2", "boot pi2", "fail pi2", "take pi1"), (0, 0, 0), (0, 1))
+@example(actions("take pi2", "lose pi2", "fail pi2", "take pi1", "cut pi2"), (0, 0, 0), (0, 1))
+@example(actions("take pi2", "cut pi1", "cut pi2", "boot pi2", "fail pi2", "take pi2", "cut pi2"), (0, 0, 0), (0, 1))
+@example(actions("take pi2", "cut pi2", "fail pi1", "take pi1", "boot pi2"), (0, -1, 0), (0, 1))
 @given(
-    deeds=some.lists(
-        some.tuples(some.sampled_from(DEEDS), some.sampled_from(NODES), some.integers(11, 100_000)), max_size=25
+    actions=some.lists(
+        some.tuples(some.sampled_from(ACTIONS), some.sampled_from(NODES), some.integers(11, 100_000)), max_size=25
     ),
     clocks_ms=some.tuples(*[some.integers(-20, 20)] * 3),
     window=some.tuples(some.floats(0, 1), some.floats(0, 1)),
 )
 def test_whatever_happens_nothing_untrue_is_told(
-    deeds: list[tuple[str, str, int]], clocks_ms: tuple[int, int, int], window: tuple[float, float]
+    actions: list[tuple[str, str, int]], clocks_ms: tuple[int, int, int], window: tuple[float, float]
 ) -> None:
     """Journals go with the power of their nodes, and clocks differ by some milliseconds."""
     stack = Stack({node: 1_000 * ms for node, ms in zip(NODES, clocks_ms, strict=True)})
     began_us = stack.now_us
-    for deed, node, seconds in deeds:
-        play(stack, deed, node)
+    for action, node, seconds in actions:
+        play(stack, action, node)
         stack.wait(seconds)
     stack.look()
     since_us, until_us = sorted(began_us + round(part * (stack.now_us - began_us)) for part in window)

@@ -125,4 +125,4 @@ def browser(
                 yield Browser(hears, speaks)
             finally:
                 process.terminate()
-                process.wait(20)
+                process.wait(300)  # at its low priority, on a busy machine

@@ -23,5 +23,5 @@ HOT = replace(
 """pi1 is silent, and was not measured."""
 
 
-def site_of(snapshot: ClusterSnapshot, teller: str = "pi3") -> Routes:
-    return Routes(teller, lambda: snapshot, lambda: 0.0)
+def site_of(snapshot: ClusterSnapshot, reporter: str = "pi3") -> Routes:
+    return Routes(reporter, lambda: snapshot, lambda: 0.0)

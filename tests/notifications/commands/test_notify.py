@@ -127,3 +127,9 @@ def test_the_overview_names_waiting_messages_and_nodes_that_do_not_hear_each_oth
         "✗ pi3    no answer on port 22",
         "! told, and not over yet: node:pi3",
     ]
+
+
+def test_the_weekly_message_is_switched_off_and_on(home):
+    assert notify("add", SERVER) == 0
+    for word, code, is_on in (("off", 0, False), ("never", 2, False), ("on", 0, True)):
+        assert (notify("versions", word), node_settings(str(home), read_inventory(home)).new_versions) == (code, is_on)

@@ -13,8 +13,8 @@ from picluster.core.model.services import MaintenanceOrder, ServiceOrder, Servic
 from picluster.core.model.vitals import Vitals
 from picluster.inventory import load
 from picluster.notifications.rules.notifier import Memory, Notifier, Start
-from picluster.notifications.rules.outbox import Action, Attempt
 from picluster.notifications.rules.peers import TICK_S
+from picluster.notifications.rules.sender_choice import Action, Attempt
 from picluster.notifications.settings import Kind, Receiver, Settings
 
 NAMES = ("pi1", "pi2", "pi3")

@@ -72,11 +72,11 @@ def test_a_node_that_returns_does_not_repeat_a_message_under_way():
 def test_one_node_pings_every_minute_as_long_as_there_is_a_majority():
     house = House(receivers=(PHONE, WATCHDOG))
     house.run(300)
-    assert {later - earlier for earlier, later in pairwise(house.pings)} <= {60, 62}
-    assert len(house.pings) == 6
+    assert {later - earlier for earlier, later in pairwise(house.pings)} <= {50, 52}
+    assert len(house.pings) == 7
     house.cut("pi1")
     house.run(300)
-    assert max(later - earlier for earlier, later in pairwise([*house.pings, house.now_s])) <= 70
+    assert max(later - earlier for earlier, later in pairwise([*house.pings, house.now_s])) <= 60
     house.cut("pi2")
     before = list(house.pings)
     house.run(300)

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from picluster.core.model.services import ServiceState
-from picluster.notifications.rules.notifier import Memory
-from tests.notifications.rules.house import NAMES, House
+from picluster.notifications.rules.notifier import Memory, Notifier, Start
+from tests.notifications.rules.house import INVENTORY, NAMES, House
 
 pytestmark = pytest.mark.slow
 
@@ -66,6 +66,7 @@ def test_the_last_node_tells_without_a_majority():
     house.cut("pi1", "pi2")
     house.run(28)
     assert house.titles == ["No majority, pi3 cannot reach pi1 and pi2"]
+    assert "picluster recover" in house.texts[0]
     house.plug("pi1")
     house.run(30)
     house.plug("pi2")
@@ -273,3 +274,61 @@ def test_short_dropouts_add_up_and_a_final_death_is_still_told():
     house.cut("pi3")
     house.run(700)
     assert house.titles[1:] == ["pi3 is down, now for 5 min"]
+
+
+def test_a_service_that_runs_again_has_its_end_although_a_node_remembers_its_failure():
+    house = House()
+    house.pis["pi2"].state = ServiceState.FAILED
+    house.run(100)
+    house.change = lambda snapshot: replace(
+        snapshot,
+        services=tuple(
+            replace(service, nodes=tuple(replace(report, for_s=int(house.now_s) - 30) for report in service.nodes))
+            for service in snapshot.services
+        ),
+    )
+    house.move("pi1")
+    house.run(400)
+    assert house.titles == ["assistant is down", "assistant runs again on pi1"]
+
+
+def test_a_fault_of_a_service_that_is_removed_has_an_end():
+    house = House()
+    house.pis["pi2"].state = ServiceState.FAILED
+    house.run(100)
+    house.change = lambda snapshot: replace(snapshot, services=())
+    for pi in house.pis.values():  # as after `up`
+        start = Start(pi.name, "anew", house.now_s)
+        pi.notifier = Notifier(replace(INVENTORY, services=()), house.settings, pi.notifier.memory, start)
+    house.run(60)
+    assert house.titles == ["assistant is down", "The fault of assistant is no longer watched"]
+    assert house.received[-1][2].resolved
+
+
+def test_an_app_has_one_message_under_its_name():
+    house = House()
+    [service] = INVENTORY.services
+    parts = tuple(replace(service, name=name, app="album") for name in ("assistant", "database"))
+    house.change = lambda snapshot: replace(
+        snapshot, services=tuple(replace(snapshot.services[0], name=part.name, app="album") for part in parts)
+    )
+    for pi in house.pis.values():
+        start = Start(pi.name, "anew", house.now_s)
+        pi.notifier = Notifier(replace(INVENTORY, services=parts), house.settings, Memory(), start)
+    for state in (None, ServiceState.FAILED, None):
+        house.pis["pi2"].state = state
+        house.run(60)
+    house.cut("pi2")
+    house.run(60)
+    assert house.titles == ["album is down", "album runs again on pi2", "pi2 is down"]
+    assert house.received[0][2].about == ("service:album",)
+    assert house.texts[-1].startswith("album moved to pi1 and was away for 9 s. No failover")
+
+
+def test_a_successor_that_lacks_an_update_is_told_only_when_a_trial_would_be_over():
+    house = House()
+    house.pis["pi1"].note = house.pis["pi3"].note = "has missed an update"
+    house.run(600)
+    assert house.titles == []
+    house.run(320)
+    assert house.titles == ["No failover for assistant"]

@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 
 from picluster.core.model.events import EventKind, Severity
-from picluster.core.model.messages import LOSSY_LINK
 from picluster.core.model.snapshot import BackupState, DataView
 from picluster.core.model.vitals import Vitals
 from picluster.notifications.rules.upkeep import certificates, renewals
@@ -65,7 +64,7 @@ def test_a_weak_supply_of_all_pis_is_one_message():
 
 def test_a_lossy_link_is_told():
     house = House()
-    note = f"{LOSSY_LINK} about 20 % of its packets"
+    note = "its link loses about 20 % of its packets"
     house.change = lambda snapshot: replace(snapshot, nodes=(replace(snapshot.nodes[0], note=note), *snapshot.nodes[1:]))
     house.run(70)
     assert house.titles == ["The link of pi1 loses packets"]

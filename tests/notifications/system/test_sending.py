@@ -7,7 +7,7 @@ import pytest
 
 from picluster.core.model.events import Severity
 from picluster.notifications.rules.ledger import Message
-from picluster.notifications.rules.outbox import Action, Attempt
+from picluster.notifications.rules.sender_choice import Action, Attempt
 from picluster.notifications.settings import Kind, Receiver
 from picluster.notifications.system import sending
 from picluster.notifications.system.sending import Sender

@@ -11,7 +11,7 @@ from picluster.core.model.serialization import plain
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, MoveView, NodeState, NodeView, QuorumView
 from picluster.errors import AccessError, PowerError, TrustError
 from picluster.power.drill.drill import CUT, SYNC, Drill, DrillPlan, Measured
-from picluster.power.rolling import BOOT_ID
+from picluster.power.reboots import BOOT_ID
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 from tests.controller.shells import Answering, Heard, inventory_of

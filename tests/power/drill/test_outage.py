@@ -124,3 +124,8 @@ def test_without_an_answer_it_is_broken() -> None:
     verdict = judge_outage(Outage(0, MS, None, 500, 2 * MS), TIMING, 0.4, EVERY_MS, None)
     assert verdict.met is False
     assert "no answer since" in verdict.reason
+
+
+def test_a_pause_that_cannot_hide_a_missed_limit_leaves_the_verdict_clear() -> None:
+    assert judge_outage(dark_for(100, pause_ms=30), TIMING, 0.4, EVERY_MS, None).met is True
+    assert judge_outage(dark_for(150, pause_ms=30), TIMING, 0.4, EVERY_MS, None).met is None

@@ -18,7 +18,7 @@ def test_the_timeline_and_the_verdict_are_told() -> None:
         "   298.5 ms  the last answer",
         "   300.0 ms  the first request without an answer",
         "   446.5 ms  the next answer: 146.5 ms without an answer, 73 requests unanswered of 500 a second",
-        "             pi2 holds web: taken from pi1 (silence), 148.2 ms after its last sign",
+        "             pi2 holds web: taken from pi1 (silence)",
     ]
     assert text.verdict_line(seen).startswith("✓ met: 146.5 ms, at most 163.6 ms")
     returned = drill.wait_for_return(prospect, seen, stack.now_ns)
@@ -44,7 +44,7 @@ def test_the_timeline_of_a_power_cut() -> None:
         "    40.0 ms  the first request without an answer",
         "    40.0 ms  the outlet reports that it is off",
         "   186.5 ms  the next answer: 146.5 ms without an answer, 73 requests unanswered of 500 a second",
-        "             pi2 holds web: taken from pi1 (silence), 148.2 ms after its last sign",
+        "             pi2 holds web: taken from pi1 (silence)",
     ]
     assert lines[6].endswith(" ms  pi1 has power again")
     told = text.entry(prospect, seen, 0.0)

@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 
 from picluster.core.model.power import Commands, FenceAgent, Plug, PlugKind
-from picluster.core.system.network.http_client import Device, digest
 from picluster.errors import PowerError
 from picluster.power.outlets import Outlet, Pace, switch
 from picluster.power.system.devices import outlet_of
+from picluster.power.system.http_client import Device, digest
 from picluster.power.system.plugs import Shelly, Tasmota
 from picluster.power.system.programs import CommandOutlet, FenceOutlet
 from tests.patience import until
@@ -324,8 +324,8 @@ def test_a_program_that_hangs_is_ended_with_all_that_it_started(tmp_path: Path) 
     line = f"sleep 600 & echo $! >{tmp_path}/pid; wait"
     words = ("sh", "-c", line)
     began = time.monotonic()
-    with pytest.raises(PowerError, match=r"timed out at off after 0\.3 s"):
-        CommandOutlet(Commands(words, words, words), longest_s=SOON_S).turn(False)
+    with pytest.raises(PowerError, match="timed out at off after 3 s"):  # the shell has to start its child before that
+        CommandOutlet(Commands(words, words, words), longest_s=3.0).turn(False)
     assert time.monotonic() - began < 60.0
     pid = int((tmp_path / "pid").read_text())
     until(lambda: not is_running(pid), "what it started has ended, too")

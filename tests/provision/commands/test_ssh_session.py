@@ -11,6 +11,7 @@ import socket
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 from typing import cast
 
 import pytest
@@ -51,6 +52,15 @@ def test_all_is_an_answer_to_several_new_host_keys(tmp_path: Path, capsys: pytes
     assert len(person.asked) == 2
     shown = [f"pi{number} is new here. Its host key is SHA256:{number}" for number in (3, 4)]
     assert capsys.readouterr().err.splitlines() == shown
+
+
+def test_a_command_that_logs_in_twice_asks_for_the_password_once(tmp_path: Path) -> None:
+    asked: list[str] = []
+    person = cast("Prompts", SimpleNamespace(ask=lambda question: asked.append(question) or "raspberry"))
+    for place in ("home", "home", "another cluster"):
+        way = WayIn(inventory_of("pi1"), Secrets(tmp_path / place), person)
+        assert way.credentials.password(place, ()).reveal() == "raspberry"
+    assert asked == ["Password of home: ", "Password of another cluster: "]
 
 
 def test_what_is_wrong_is_in_colour_on_a_terminal() -> None:

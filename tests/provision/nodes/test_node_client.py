@@ -13,7 +13,7 @@ from picluster.errors import AccessError, ProvisionError
 from picluster.monitoring.doctor.evidence import Fixed, read_examined
 from picluster.provision import steps
 from picluster.provision.facts import Question
-from picluster.provision.nodes.node_client import Applied, Labelled, ask_facts, ask_signs, labelled, obey, undo
+from picluster.provision.nodes.node_client import Applied, Labelled, apply_steps, ask_facts, ask_signs, labelled, undo
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.plan import Change
 from tests.controller.shells import Answering, ChildShell
@@ -60,19 +60,19 @@ def test_signs_come_with_the_facts_in_one_round_trip(shell: ChildShell, node: Pr
 def test_steps_are_obeyed_in_order_and_told_as_they_go(shell: ChildShell, node: Pretended) -> None:
     told: list[Progress] = []
     wanted = [file("/etc/one"), file("/etc/two"), Labelled(steps.Run("sh", "-c", "echo three"), "three")]
-    assert obey(shell, "pi1", wanted, (), "me@here", told.append) == Applied(done=3, changed=3)
+    assert apply_steps(shell, "pi1", wanted, (), "me@here", told.append) == Applied(done=3, changed=3)
     assert node.at("/etc/two").read_text() == "hello\n"
     steps_told = [(one.text, one.done, one.of) for one in told if one.kind is Kind.STEP]
     assert steps_told == [("/etc/one", 0, 3), ("/etc/two", 1, 3), ("three", 2, 3)]
     assert [one.text for one in told if one.kind is Kind.OUTPUT] == ["three"]
-    again = obey(shell, "pi1", wanted[:2], (), "me@here", told.append)
+    again = apply_steps(shell, "pi1", wanted[:2], (), "me@here", told.append)
     assert again == Applied(done=2, changed=0)
 
 
 def test_the_step_that_fails_is_named_and_nothing_comes_after_it(shell: ChildShell, node: Pretended) -> None:
     wanted = [file("/etc/one"), Labelled(steps.Run("sh", "-c", "exit 3"), "the second"), file("/etc/three")]
     with pytest.raises(ProvisionError, match=r"^the second \(step 2 of 3\): "):
-        obey(shell, "pi1", wanted, (), "me@here", lambda _progress: None)
+        apply_steps(shell, "pi1", wanted, (), "me@here", lambda _progress: None)
     assert node.at("/etc/one").exists()
     assert not node.at("/etc/three").exists()
 
@@ -82,13 +82,13 @@ def test_a_node_at_which_somebody_else_is_at_work_says_who(shell: ChildShell, no
     with lock.open("r+") as held:
         fcntl.flock(held, fcntl.LOCK_EX)
         with pytest.raises(ProvisionError, match=r"bob@desk has been at work here since 2023-11-\d\d"):
-            obey(shell, "pi1", [file("/etc/one")], (), "me@here", lambda _progress: None)
+            apply_steps(shell, "pi1", [file("/etc/one")], (), "me@here", lambda _progress: None)
     assert not node.at("/etc/one").exists()
 
 
 def test_what_was_done_is_undone(shell: ChildShell, node: Pretended) -> None:
     before = everything(node.root)
-    obey(shell, "pi1", [file("/etc/hosts", "changed"), file("/etc/new")], (), "me@here", lambda _progress: None)
+    apply_steps(shell, "pi1", [file("/etc/hosts", "changed"), file("/etc/new")], (), "me@here", lambda _progress: None)
     told: list[Progress] = []
     undo(shell, "pi1", "me@here", told.append)
     after = everything(node.root)
@@ -101,9 +101,9 @@ def test_a_blob_is_sent_once_and_only_where_it_is_missing() -> None:
     wanted = [Labelled(steps.MakeEnvironment(f"/opt/{number}", (wheel, other), "program"), "software") for number in (1, 2)]
     done = [{"kind": "done", "step": 0, "changed": True}, {"kind": "done", "step": 1, "changed": True}]
     shell = Answering(done, done)
-    obey(shell, "pi1", wanted, (), "me@here", lambda _progress: None)
+    apply_steps(shell, "pi1", wanted, (), "me@here", lambda _progress: None)
     assert shell.blobs == [wheel.name, other.name]
-    obey(shell, "pi1", wanted, {wheel.digest}, "me@here", lambda _progress: None)
+    apply_steps(shell, "pi1", wanted, {wheel.digest}, "me@here", lambda _progress: None)
     assert shell.blobs[2:] == [other.name]
     assert shell.requests[1]["blobs"] == {other.digest: len(other.data)}
 
@@ -115,7 +115,7 @@ def test_a_wait_is_told_with_its_reason() -> None:
         {"kind": "wait", "step": 0, "text": "unattended-upgrades has the lock"},
         {"kind": "done", "step": 0, "changed": True},
     ]
-    obey(Answering(answers), "pi1", [file("/etc/one")], (), "me@here", told.append)
+    apply_steps(Answering(answers), "pi1", [file("/etc/one")], (), "me@here", told.append)
     assert [one.text for one in told if one.kind is Kind.WAIT] == ["unattended-upgrades has the lock"]
 
 
@@ -123,7 +123,7 @@ def test_a_program_that_ends_too_early_is_noticed() -> None:
     with pytest.raises(ProvisionError, match="without a result"):
         ask_facts(Answering([]), Question())
     with pytest.raises(ProvisionError, match="after step 0 of 1"):
-        obey(Answering([]), "pi1", [file("/etc/one")], (), "me@here", lambda _progress: None)
+        apply_steps(Answering([]), "pi1", [file("/etc/one")], (), "me@here", lambda _progress: None)
     with pytest.raises(ProvisionError, match=r"^out of memory$"):
         ask_facts(Answering([{"kind": "failed", "error": "out of memory"}]), Question())
 
@@ -134,7 +134,9 @@ def test_a_cut_connection_is_an_access_error(shell: ChildShell) -> None:
             shell.close()
 
     with pytest.raises((AccessError, ValueError)):
-        obey(shell, "pi1", [Labelled(steps.Run("sh", "-c", "echo hello"), "hello"), file("/etc/two")], (), "me@here", cut)
+        apply_steps(
+            shell, "pi1", [Labelled(steps.Run("sh", "-c", "echo hello"), "hello"), file("/etc/two")], (), "me@here", cut
+        )
 
 
 def test_each_step_has_the_name_of_its_change() -> None:

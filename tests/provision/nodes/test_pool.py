@@ -72,7 +72,7 @@ def test_no_more_than_so_many_at_once(heard: Heard) -> None:
 
     def task(node: Node, _shell: Shell) -> bool:
         had_one = places.acquire(blocking=False)
-        pool.prompts.tell(heard_from(node))
+        pool.prompts.emit(heard_from(node))
         places.release()
         return had_one
 
@@ -136,7 +136,7 @@ def test_who_says_something_now_and_then_is_not_given_up(heard: Heard) -> None:
     def task(node: Node, _shell: Shell) -> None:
         for said in range(6):
             clock.now_s += LONG_S * 0.8
-            pool.prompts.tell(heard_from(node))
+            pool.prompts.emit(heard_from(node))
             until(partial(heard_more_than, said), "it is heard")
 
     with NodePool(lambda _node: Answering(), heard.prompts(), now_s=clock) as pool:
@@ -187,6 +187,19 @@ def test_questions_are_asked_one_by_one_where_the_terminal_is() -> None:
     assert {outcome.value for outcome in outcomes.values()} == {"one", "two"}
     assert {thread for _, _, thread in heard.asked} == {threading.get_ident()}
     assert all(secret for _, secret, _ in heard.asked)
+
+
+def test_the_time_at_a_question_is_not_the_nodes() -> None:
+    now_s = [1_000.0]
+
+    class Slow(Heard):
+        def answer(self, question: str, *, secret: bool) -> str:
+            now_s[0] += 120
+            return super().answer(question, secret=secret)
+
+    with NodePool(lambda _node: Answering(), Slow("raspberry").prompts(), now_s=lambda: now_s[0]) as pool:
+        outcome = pool.each(nodes_of("pi1"), lambda _node, _shell: pool.prompts.ask("password? "), LONG_S)["pi1"]
+    assert (outcome.value, outcome.took_s) == ("raspberry", 0)
 
 
 def test_where_nobody_can_answer_the_node_has_failed() -> None:

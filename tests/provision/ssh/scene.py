@@ -27,7 +27,7 @@ __all__ = ["ALONE", "HASTE", "IMPATIENCE", "Controller", "admitted", "log_of", "
 ALONE = "IdentityFile none\nIdentityAgent none\n"
 """A ~/.ssh/config by which the keys of whoever runs the tests stay out of them."""
 
-HASTE = Patience(connect_s=1.0, handshake_s=10.0, login_s=10.0, silence_s=1.0, start_s=10.0)
+HASTE = Patience(connect_s=1.0, handshake_s=10.0, login_s=10.0, silence_s=3.0, start_s=10.0)
 """Nobody there is noticed at once. Whoever is there has as much time as a busy machine may take."""
 IMPATIENCE = replace(HASTE, handshake_s=1.0)
 """For those who are there and never come to keys."""

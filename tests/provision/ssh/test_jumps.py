@@ -87,7 +87,7 @@ def test_a_jump_host_that_gets_no_answer(tmp_path: Path, sshd: Sshd, jump_host: 
             caller.setblocking(False)
             caller.connect_ex(full.getsockname())
         said = controller.why_not(full.getsockname()[1])
-    assert re.search(r"the jump host door gets no answer from 127\.0\.0\.1 port \d+ within 1 s", said)
+    assert re.search(r"the jump host door gets no answer from 127\.0\.0\.1 port \d+ within 3 s", said)
 
 
 def test_a_jump_host_that_may_not_lead_on(tmp_path: Path, sshd: Sshd) -> None:

@@ -62,7 +62,7 @@ def test_a_connection_that_ends_while_blobs_are_sent(sshd: Sshd, shell: SshShell
 def test_a_node_that_says_nothing_for_long_is_not_dead(shell: SshShell) -> None:
     """It is asked for signs of life, and gives them."""
     said: list[str] = []
-    assert within(20, lambda: shell.run("sleep 2; echo awake", said.append)) == 0
+    assert within(20, lambda: shell.run("sleep 4; echo awake", said.append)) == 0
     assert said == ["awake"]
 
 

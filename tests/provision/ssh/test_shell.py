@@ -89,11 +89,11 @@ def test_output_comes_while_the_command_runs(shell: SshShell, place: Path) -> No
     flag = place / "flag"
     said: list[str] = []
 
-    def tell(line: str) -> None:
+    def emit(line: str) -> None:
         said.append(line)
         flag.touch()
 
-    within(20, lambda: shell.run(f"echo first; while [ ! -e {flag} ]; do sleep 0.01; done; echo second", tell))
+    within(20, lambda: shell.run(f"echo first; while [ ! -e {flag} ]; do sleep 0.01; done; echo second", emit))
     assert said == ["first", "second"]
 
 
@@ -116,11 +116,11 @@ def test_a_command_that_takes_too_long_is_left(shell: SshShell) -> None:
 
 
 def test_an_error_of_who_listens_is_its_own(shell: SshShell) -> None:
-    def tell(_: str) -> None:
+    def emit(_: str) -> None:
         raise BrokenPipeError("the pager is gone")
 
     with pytest.raises(BrokenPipeError, match="pager"):
-        within(20, lambda: shell.run("echo one; sleep 60", tell))
+        within(20, lambda: shell.run("echo one; sleep 60", emit))
 
 
 def test_the_program_answers_one_request_after_another_in_one_session(shell: SshShell) -> None:
@@ -282,3 +282,26 @@ def test_many_log_in_at_once(sshd: Sshd, controller: Controller) -> None:
     for caller in callers:
         caller.join(30)
     assert codes == [0] * AT_ONCE
+
+
+@pytest.mark.parametrize("root", [False, True])
+def test_a_command_stays_for_the_next_exchange_until_it_ends(shell: SshShell, root: bool) -> None:
+    command = """echo welcome; while read word; do test $word = end && exit 3; echo '{"'$word'": '$$'}'; done"""
+
+    def exchange(word: str) -> tuple[int, list[str]]:
+        said: list[str] = []
+        return within(20, lambda: shell.exchange(command, word, said.append, root=root)), said
+
+    code, (greeting, first) = exchange("pid")
+    assert (code, greeting) == (0, "welcome")
+    assert lines(shell, "echo between") == (["between"], 0)
+    assert exchange("pid") == (0, [first]), "the same process"
+    assert exchange("end") == (3, [])
+    assert exchange("pid")[1][0] == "welcome"
+
+
+def test_a_late_answer_is_not_taken_for_that_of_the_next_exchange(shell: SshShell) -> None:
+    command, said = """while read seconds; do sleep $seconds; echo '{"slept": '$seconds'}'; done""", list[str]()
+    with pytest.raises(AccessError, match="no answer within"):
+        shell.exchange(command, "5", said.append, timeout_s=0.2)
+    assert (within(20, lambda: shell.exchange(command, "0", said.append)), said) == (0, ['{"slept": 0}'])

@@ -25,7 +25,7 @@ def home(tmp_path, monkeypatch):
 
 def test_without_a_name_the_recipes_are_listed(capsys):
     assert main(["services", "add"]) == 0
-    assert capsys.readouterr().out.startswith("dns            DNS for the whole house")
+    assert "\ndns            DNS for the whole house" in capsys.readouterr().out
 
 
 def test_dns_is_one_line(home, capsys):

@@ -1,14 +1,14 @@
 """`picluster services add FOLDER`, `remove`, and the last line of `check`."""
 
-from types import SimpleNamespace
-
 import pytest
 
+from picluster.backup.commands.chosen_services import known_services
 from picluster.cli.main import main
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ServiceNodeView, ServiceView
+from picluster.core.texts.app_rows import entries_of
+from picluster.inventory.apps import services_named
 from picluster.inventory.files import read_inventory
-from picluster.services.commands.services import entries_of
 from tests.services.compose.folder import HOME
 from tests.services.compose.test_apps import NEWS, Desk
 
@@ -105,12 +105,52 @@ def test_the_list_has_one_entry_for_an_app_until_a_container_fails(desk):
     assert main(ADD) == 0
 
     def names(state):
-        views = tuple(
-            ServiceView(
-                one.name, one.unit, one.run, one.address, nodes=(ServiceNodeView("pi1", state if one.ports else RUNNING),)
-            )
-            for one in desk.services().values()
-        )
-        return [name for name, _ in entries_of(SimpleNamespace(services=views), desk.services())]
+        reports = {part: (ServiceNodeView("pi1", state if part.ports else RUNNING),) for part in desk.services().values()}
+        views = [ServiceView(part.name, part.unit, part.run, part.address, reports[part], app=part.app) for part in reports]
+        return [name for name, _ in entries_of(views)]
 
     assert (names(RUNNING), names(ServiceState.UNWELL)) == (["news"], ["news/web", "news/db"])
+
+
+def test_a_tool_for_docker_is_not_said_to_survive(desk, capsys):
+    file = "services: {news: {image: 'portainer/portainer-ce', volumes: ['/var/run/docker.sock:/var/run/docker.sock']}}"
+    desk.write({"news/compose.yml": file})
+    assert last_line(capsys, *ADD).startswith("! news does not work on these Pis: portainer-ce needs Docker's socket")
+    own = '[apps.news.services.news]\nvolumes = ["/run/podman/podman.sock:/var/run/docker.sock"]'
+    desk.write({"home.toml": desk.path.read_text() + own})
+    assert last_line(capsys, "check") == "✓ news survives a dead Pi."
+
+
+def test_a_container_with_the_name_of_a_role_gives_the_app_that_of_its_folder(desk):
+    desk.write({"news/compose.yml": "services: {app: {image: a}}"})
+    assert (main(ADD), list(desk.services())) == (0, ["news-app"])
+
+
+@pytest.mark.parametrize("address", ["192.168.1.60", "192.168.1.200"])
+def test_a_service_that_was_imported_under_another_name_keeps_that_and_so_its_backups(desk, capsys, address):
+    desk.write({"news/compose.yml": "services: {reader: {image: a, volumes: [./data:/data]}}"})
+    assert main(["services", "import", "news", "--yes", "--set=name=feeds", f"--set=address={address}"]) == 0
+    before = desk.mounts("feeds")
+    assert main(["services", "add", "news", "--yes", "--set=address=192.168.1.61", "--dry-run"]) == 0
+    assert "It starts without the data of feeds" in capsys.readouterr().out
+    assert main(["services", "add", "news", "--yes", "--set=name=feeds"]) == 0
+    [service] = services_named(read_inventory(desk.path), "feeds/reader")
+    assert (service.name, service.app, desk.mounts("feeds")) == ("feeds", "feeds", before)
+
+
+def test_an_app_with_the_volumes_of_an_import_is_backed_up_whole(desk):
+    assert main(["services", "import", *ADD[2:]]) == main(["services", "add", "news", "--yes"]) == 0
+    inventory = read_inventory(desk.path)
+    [whole] = known_services(inventory, ["news"])
+    assert {*whole.volumes} == {volume for part in services_named(inventory, "news") for volume in part.volumes}
+    assert len(whole.volumes) > 1
+
+
+@pytest.mark.parametrize("address", ["192.168.1.60", "news"])
+def test_an_app_at_the_address_of_another_gets_its_nodes_and_outlasts_it(desk, address):
+    desk.write({"wiki/compose.yml": "services: {wiki: {image: a, volumes: [./data:/data]}}"})
+    assert main(ADD) == main(["services", "add", "wiki", "--yes", f"--set=address={address}"]) == 0
+    before = read_inventory(desk.path).configuration.floating("news"), desk.services()["wiki"]
+    assert before[1].volumes[0].nodes == ("pi1", "pi2")
+    assert main(["services", "remove", "news", "--yes"]) == 0
+    assert (read_inventory(desk.path).configuration.floating("news"), *desk.services().values()) == before

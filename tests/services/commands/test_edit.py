@@ -13,7 +13,7 @@ from picluster.inventory import load
 from picluster.provision.nodes.pool import NodePool
 from picluster.services.commands.edit import edit
 from picluster.services.volume_files import VolumeFiles, locate
-from tests.controller.shells import Answering, ChildShell, Heard
+from tests.controller.shells import Answering, ChildShell, Heard, agents_of
 from tests.provision.remote.stage import Pretended
 from tests.support.python import PYTHON_WORD
 
@@ -40,7 +40,7 @@ def node(tmp_path):
 @pytest.fixture
 def files(node):
     with NodePool(lambda _node: ChildShell(node, lambda _line, _root: (0, ())), Heard().prompts()) as pool:
-        yield VolumeFiles(pool, INVENTORY, None, lambda _seconds: None)
+        yield VolumeFiles(pool, INVENTORY, None)
 
 
 @pytest.mark.parametrize("written", ["a/b.yaml", "/config/a/b.yaml", "/srv/app/a/b.yaml", "./a/../a/b.yaml"])
@@ -116,7 +116,7 @@ def test_a_failed_service_is_stopped_and_its_volume_opened_where_the_newest_data
     cluster = Failed()
     shells = {"pi1": Answering([{"kind": "file", "content": "b2s="}]), "pi2": Answering([{"kind": "file", "closed": True}])}
     with NodePool(lambda node: shells[node.name], Heard().prompts()) as pool:
-        files = VolumeFiles(pool, INVENTORY, cluster, lambda _seconds: None)
+        files = VolumeFiles(pool, INVENTORY, agents_of(cluster))
         assert files.read(locate(MOVING, "a")) == b"ok"
     assert (files.stopped, cluster.view.stopped, cluster.holder) == (True, True, "pi1")
     assert shells["pi1"].requests[0]["open"][-3:] == ["open", "moving", "moving"]

@@ -4,11 +4,13 @@ import json
 
 import pytest
 
+from picluster.core.model.containers import Volume
+from picluster.core.model.serialization import plain
 from picluster.inventory import load
 from picluster.provision.remote.delete_volume import delete
 from picluster.provision.remote.edits.holdings import LEFT, PLACE, RECORDS, look
 from picluster.provision.remote.node import Node
-from picluster.services.commands.left_data import left_volumes
+from picluster.services.commands.left_data import left_volumes, own_folder, places
 from tests.services.compose.folder import HOME
 
 STAYS = """
@@ -29,12 +31,26 @@ def test_only_the_named_volume_is_deleted_and_forgotten(tmp_path):
     node, inventory = Node(str(tmp_path)), load(HOME + STAYS, "home.toml")
     node.at(f"{PLACE}/news").mkdir(parents=True)
     node.at(LEFT).parent.mkdir(parents=True)
-    node.at(LEFT).write_text(json.dumps({"news": {"copy_s": 10}}))
+    node.at(LEFT).write_text(json.dumps({"news": plain(Volume("news", "/srv/news", ("pi1",), 10))}))
     node.at(RECORDS).write_text(json.dumps({name: [1, 2, "pi1", ["pi1"]] for name in ("news", "news-2")}))
     for name in ("news", "news-2"):
         node.at(f"{PLACE}/{name}.btrfs").write_bytes(bytes(2_000_000))
-    assert left_volumes(inventory, {"pi1": look(node, [])}) == {"news": {"pi1": 2}}
+    holdings = {"pi1": look(node, [])}
+    [left] = left_volumes(inventory, holdings).values()
+    assert (left.name, [*places(left, holdings)]) == ("news", ["2.0 MB on pi1"])
     for _ in range(2):
         delete(node, "news")
     has = look(node, [])
     assert (left_volumes(inventory, {"pi1": has}), [*has["files"]], [*has["records"]]) == ({}, ["news-2.btrfs"], ["news-2"])
+
+
+def test_a_plain_folder_is_deleted_only_if_picluster_chose_it_and_nothing_else_uses_it(tmp_path):
+    node, inventory = Node(str(tmp_path)), load(HOME + STAYS, "home.toml")
+    left = Volume("news", "/srv/news", ("pi1",))
+    node.at("/srv/news/old").mkdir(parents=True)
+    [told] = places(left, {"pi1": look(node, [left.path])})
+    assert told.endswith(" in /srv/news on pi1")
+    delete(node, "news", folder=own_folder(left, inventory))
+    assert list(node.at("/srv").iterdir()) == []
+    assert not own_folder(Volume("photos", "/mnt/photos", ("pi1",)), inventory)
+    assert not own_folder(left, load(HOME + STAYS + 'path = "/srv/news/inner"', "home.toml"))

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from picluster.agent.clients.cluster import Cluster
 from picluster.agent.control import Control
 from picluster.agent.system.control import ControlSocket
 from picluster.cli.main import main
@@ -22,7 +23,7 @@ from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.prompts import Prompts
 from picluster.services.commands.services import finish, lines_of, print_logs, show
 from tests.agent.support.workbench import Bench
-from tests.controller.shells import Answering, nodes_of
+from tests.controller.shells import Answering, inventory_of, nodes_of
 from tests.dashboard.example import HEALTHY, SCENES
 
 HOME = '[services.home]\nunit = "home.service"\naddress = "web"\n'
@@ -133,7 +134,12 @@ def test_its_log_is_read_where_it_runs(capsys, service, unit, places):
 
     nodes = nodes_of("pi1", "pi2", "pi3", "pi4")
     with NodePool(enter, Prompts(Prefixed(nodes))) as pool:
-        assert print_logs(pool, nodes, Namespace(service=service, lines=7, follow=False)) == 0
+        assert (
+            print_logs(
+                Cluster(pool, replace(inventory_of("pi1"), nodes=nodes)), Namespace(service=service, lines=7, follow=False)
+            )
+            == 0
+        )
     assert [name for name in sorted(shells) if any(f"--unit={unit}" in line for line in shells[name].commands)] == places
     assert sorted(capsys.readouterr().out.splitlines()) == [f"{name} │ hello" for name in places]
 
@@ -144,6 +150,7 @@ def test_every_service_says_how_it_is_why_it_runs_there_and_what_then(capsys):
         "          web moved to pi3 2 min ago because pi1 fell silent",
         "          if this Pi fails, pi1 takes over",
         "! names   runs on pi2 for 3 d; unwell on pi4: no answer for router.lan",
+        "          see its log: picluster services logs names",
         "          dns is held by pi2",
         "          no failover: unwell on pi4: no answer for router.lan",
         "! photos  stopped by hand",

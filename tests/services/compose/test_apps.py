@@ -15,9 +15,10 @@ from picluster.inventory.export import exported
 from picluster.inventory.files import read_for_nodes, read_inventory
 from picluster.inventory.loader import warnings_of
 from picluster.provision.secrets import Secrets
+from picluster.services.compose.draft import Target
 from picluster.services.containers.install import unit_text
 from picluster.services.install.service_files import read_service_files
-from tests.services.compose.folder import HOME
+from tests.services.compose.folder import HOME, converted
 
 APP = '[apps.news]\ncompose = "news/compose.yml"\naddress = "192.168.1.60"\nnodes = ["pi1", "pi2"]\n'
 NEWS = """\
@@ -57,6 +58,9 @@ class Desk:
     def mounts(self, name):
         mounts = self.services()[name].container.mounts
         return {mount.target: mount.source for mount in mounts if not mount.source.startswith("/var/lib/picluster/")}
+
+    def warnings(self):
+        return "\n".join(map(str, warnings_of(self.path.read_text(), str(self.path))))
 
     def mistake(self):
         with pytest.raises(InventoryError) as caught:
@@ -257,3 +261,61 @@ def test_a_client_uses_the_network_of_its_tunnel(desk):
 
 def test_an_edit_of_the_inventory_leaves_the_app_as_it_is_written(desk):
     assert APP in with_node(desk.path.read_text(), str(desk.path), "pi4", {})
+
+
+def test_apps_at_different_addresses_know_each_other_by_their_published_ports(desk):
+    file = "services: {%s: {image: a, networks: [both], ports: [%s]}}\nnetworks: {both: {external: true}}"
+    desk.write({"news/compose.yml": file % ("web", "'8080:8080'"), "proxy/compose.yml": file % ("nginx", "'81:80'")})
+    services = desk.keys('[apps.proxy]\ncompose = "proxy"\naddress = "192.168.1.61"').services()
+    assert "--add-host=web:192.168.1.60" in services["proxy-nginx"].container.options
+    assert not [option for option in services["news-web"].container.options if "nginx" in option]
+    assert "apps.proxy.address: news is in its network, but" in desk.warnings()
+
+
+def test_two_apps_that_mount_one_folder_are_told_that_each_has_its_own(desk):
+    file = "services: {%s: {image: a, volumes: ['%s:/data']}}"
+    desk.write({"news/compose.yml": file % ("web", "/data/in"), "client/compose.yml": file % ("client", "/data/in/new")})
+    client = '[apps.client]\ncompose = "client"\naddress = "news"\nnodes = ["pi1", "pi2"]\n'
+    assert "news mounts /data/in/new too, but each has its own files there" in desk.keys(client).warnings()
+    assert not desk.keys(client + 'volumes = { "data/in/new" = "news/data/in/new" }').warnings()
+    assert desk.mounts("client") == {"/data": "/srv/news/data/in/new"}
+
+
+def test_a_site_opens_the_port_that_it_names_and_no_other_of_the_loopback(desk):
+    desk.write({"news/compose.yml": "services: {web: {image: a, ports: ['127.0.0.1:8000:80', '127.0.0.1:9000:90']}}"})
+    assert desk.services()["news-web"].ports == ()
+    site = '[addresses.web]\naddress = "192.168.1.9"\n[sites."news.home"]\nservice = "news"\nport = 8000'
+    web = desk.keys(site).services()["news-web"]
+    assert ([(port.at, port.number) for port in web.ports], web.sites) == ([("192.168.1.60", 8000)], ("http://news.home/",))
+    assert "--publish=127.0.0.1:9000:90/tcp" in web.container.options
+
+
+def test_a_health_check_without_a_test_is_that_of_the_image(desk):
+    desk.write({"news/compose.yml": "services: {web: {image: a, healthcheck: {disable: false}}, other: {image: b}}"})
+    web, other = desk.services().values()
+    assert "ask-the-server" in unit_text(web, web.container, "id", (), ("ask-the-server",))
+    assert (web.check.every_s, other.check) == (30, None)
+
+
+@pytest.mark.parametrize(
+    ("mount", "source"),
+    [
+        ("/usr/share/appdata/news:/data", "/srv/news/usr/share/appdata/news"),
+        ("/usr/local/news:/data", "/srv/news/usr/local/news"),
+        ("/run/media/me/disk:/data", "/srv/news/run/media/me/disk"),
+        ("/usr/share/appdata:/data:ro", "/usr/share/appdata"),
+        ("/usr/share/zoneinfo:/data", "/usr/share/zoneinfo"),
+        ("/var/log/news:/data", "/var/log/news"),
+    ],
+)
+def test_data_below_a_folder_of_the_system_gets_a_volume_or_a_word(desk, mount, source):
+    desk.write({"news/compose.yml": f"services: {{web: {{image: a, volumes: ['{mount}']}}}}"})
+    assert desk.mounts("news-web") == {"/data": source}
+    is_told = "is not copied or backed up" in str(apps_of(read_inventory(desk.path))["news"].changed)
+    assert is_told is not (source.startswith("/srv") or mount.endswith(":ro"))
+
+
+def test_a_file_with_an_absolute_path_is_brought_to_the_nodes():
+    text = "services: {web: {image: a, volumes: ['/opt/site.conf:/site.conf']}}"
+    imported = converted(text, {"/opt/site.conf": "listen 80;"}, Target("news", "", is_app=True))
+    assert imported.files[imported.services[0].files["/site.conf"]] == "listen 80;"

@@ -90,12 +90,26 @@ def test_words_that_podman_would_misread_get_a_warning(line, said):
     assert said in str(warning)
 
 
+def test_a_container_has_its_share_mounted_first():
+    unit = unit_of(f'{APP}shares = ["/mnt/my-nas/TV Shows"]', "id").splitlines()
+    assert r"Wants=mnt.mount mnt-my\x2dnas.mount mnt-my\x2dnas-TV\x20Shows.mount" in unit
+
+
 @pytest.mark.needs("unshare")  # util-linux, which has findmnt
-@pytest.mark.parametrize(("path", "code"), [("/proc/sys", 0), ("/etc", 1), ("/no such share", 1)])
+@pytest.mark.parametrize(("path", "code"), [("/proc/sys", 0), ("/etc", 1), ("/no such share", 1), ("/dev/shm", 1)])  # noqa: S108
 def test_a_container_starts_only_if_its_share_is_mounted(path, code):
     [line] = [line for line in unit_of(f'{APP}shares = ["{path}"]', "id").splitlines() if "findmnt" in line]
     done = subprocess.run(words(line, "ExecStartPre"), capture_output=True, text=True, check=False, timeout=60)
     assert (done.returncode, path in done.stdout) == (code, bool(code))
+
+
+def test_a_new_check_inside_fails_only_once_the_unit_runs_it(tmp_path):
+    text, unit = f"{APP}check = {{ inside = ['true'] }}", tmp_path / "unit"
+    check = load(HOME + '[addresses.web]\naddress = "192.168.1.9"\n' + text, "home.toml").services[0].check.target
+    for installed, code in ((APP, 0), (text, 1)):
+        unit.write_text(unit_of(installed, "id"))
+        done = subprocess.run([*check[:-2], unit, tmp_path / "health"], capture_output=True, check=False, timeout=60)
+        assert done.returncode == code
 
 
 @pytest.mark.needs("root", "podman", "crun", "unshare", "/var/lib/dpkg/info/busybox-static.list")

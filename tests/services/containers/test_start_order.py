@@ -1,13 +1,16 @@
 """The commands by which a unit tells systemd that its container is ready or done, with the real Podman."""
 
 import os
+import select
 import socket
+import struct
 import subprocess
 import tempfile
 from pathlib import Path
 
 import pytest
 
+from picluster.services.containers.container_mounts import STARTER
 from tests.podman import ONE_HIERARCHY, own_podman, unit_of, words
 
 pytestmark = pytest.mark.needs(
@@ -64,3 +67,24 @@ def test_a_oneshot_container_has_started_only_after_its_success(podman, image):
                 assert b"READY=1" in systemd.recv(100)
             finally:
                 done.kill()
+
+
+def test_a_systemd_that_reads_late_can_still_tell_whose_container_is_ready(podman, image, tmp_path):
+    """It looks the sender up when it reads a message, and knows the process that it has started (man 3 sd_notify)."""
+    volume = f'[volumes.data]\nnodes = ["pi1"]\npath = "{tmp_path}"\n'
+    unit = unit_of(f'{volume}{APP}volumes = ["data/db:/data"]\ncommand = ["sleep", "600"]', image)
+    here = {STARTER: str(podman.starter), "--log-driver=journald": "--log-driver=none"}
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
+        systemd.bind(str(podman.place / "late"))
+        command = [here.get(word, word) for word in words(unit, "ExecStart")]
+        with begun(podman, command, NOTIFY_SOCKET=systemd.getsockname()) as started:
+            assert started.wait(120) == 0
+        heard = []
+        while select.select([systemd], [], [], 0)[0]:
+            text, [(_, _, credentials)], *_ = systemd.recvmsg(100, socket.CMSG_SPACE(12))
+            sender = struct.unpack("iII", credentials)[0]
+            heard += text.decode().split() if sender == started.pid or Path(f"/proc/{sender}").exists() else []
+    conmon = podman.run("podman", "inspect", "--format={{.State.ConmonPid}}", "app").strip()
+    podman.run("podman", "rm", "--force", "--time=0", "app")
+    assert sorted(heard) == [f"MAINPID={conmon}", "READY=1"]

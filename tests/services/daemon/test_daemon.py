@@ -5,7 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.executor_messages import Drain, Drained, Guard, Hold, Leave, Restart, Status, Task
+from picluster.core.model.service_notes import start_note
 from picluster.core.model.services import ServiceState
 from picluster.core.model.volume_notes import opening_note, opening_text
 from picluster.services.daemon.daemon import Executor, World
@@ -65,7 +67,7 @@ class Board:
             *(lambda: self.now_ns, agent, self.systemd, processes, permits, lambda _: True, 1_024, pytest.fail, str),
             volume_note=lambda name: {"home": self.note, opening_note("home"): self.opening}.get(name, ""),
             is_card_full=lambda: self.is_card_full,
-            own_note=lambda _service: self.details.get("own note", ""),
+            own_note=lambda name: self.details.get("start note" if name == start_note("home") else "own note", ""),
             detail=lambda _unit, name: self.details.get(name, ""),
         )
         self.executor = Executor(world)
@@ -119,7 +121,19 @@ class Board:
 
 @pytest.fixture
 def board(tmp_path):
-    return Board(tmp_path / "leases")
+    board = Board(tmp_path / "leases")
+    board.hears(Guard(()))
+    board.said.clear()
+    return board
+
+
+def test_a_new_executor_reports_nothing_until_it_knows_all_services(tmp_path):
+    """A renewal comes first, and names only the services of its address."""
+    board = Board(tmp_path / "leases")
+    assert board.holds(HOME, 3) == 1
+    assert board.said == []
+    board.hears(Guard((HOME, NAMES)))
+    assert board.told().keys() == {"home", "names"}
 
 
 def test_a_service_that_runs_everywhere_is_left_to_systemd_until_somebody_stops_it(board):
@@ -373,3 +387,18 @@ def test_a_restart_whose_stop_needs_sigkill_is_no_failure(board):
     assert board.hears() == [("start", HOME.unit)]
     reported = {report.state for status in board.said if isinstance(status, Status) for report in status.reports}
     assert ServiceState.FAILED not in reported
+
+
+@pytest.mark.parametrize(("state", "code"), [("inactive", Code.RESTORE_UNFINISHED), ("failed", Code.REFILL_UNFINISHED)])
+def test_a_start_that_unfinished_data_blocks_shows_its_cause_and_is_no_crash(board, state, code):
+    def start(unit):
+        board.systemd._do("start", unit, state)
+        board.details["start note"] = f"{board.now_ns + 1} refused {code.value}\n"
+
+    board.systemd.start = start
+    assert board.holds(HOME, 100) > 3
+    assert board.report() == (ServiceState.MISSING, str(Reason(code)))
+    board.holds(replace(HOME, stopped=True), 1)
+    board.starts_end_in("active")
+    assert board.holds(HOME, 2) == 1
+    assert board.report() == (ServiceState.RUNNING, "")

@@ -20,7 +20,7 @@ from picluster.provision.plan_text import told
 from picluster.provision.restarts import digest_of
 from picluster.provision.steps import encoded
 from tests.controller.plan.test_desired_state import what, written
-from tests.provision.example_nodes import BOOKWORM, MATERIAL, RUNS, a_file, node, obey, plan
+from tests.provision.example_nodes import BOOKWORM, MATERIAL, RUNS, a_file, apply_steps, node, plan
 
 HOME = """
 [services.home]
@@ -86,7 +86,7 @@ def planned(facts: Facts, *services: str, name: str = "pi1", files: Mapping[str,
 
 def done(facts: Facts, *services: str) -> Facts:
     """After `up` and a reboot."""
-    after = obey(facts, planned(facts, *services).steps)
+    after = apply_steps(facts, planned(facts, *services).steps)
     return replace(after, files={**after.files, "/proc/cgroups": a_file("memory 0 60 1\n")})
 
 
@@ -141,10 +141,10 @@ def test_the_second_run_has_nothing_to_do(services: tuple[str, ...]) -> None:
 
 def test_cut_off_after_any_step_it_arrives_and_can_be_taken_back() -> None:
     steps = planned(BOOKWORM, HOME, NAMES).steps
-    whole = settled(obey(BOOKWORM, steps))
+    whole = settled(apply_steps(BOOKWORM, steps))
     for count in range(len(steps)):
-        half = obey(BOOKWORM, steps[:count])
-        assert settled(obey(half, planned(half, HOME, NAMES).steps)) == whole, f"cut off after {count} steps"
+        half = apply_steps(BOOKWORM, steps[:count])
+        assert settled(apply_steps(half, planned(half, HOME, NAMES).steps)) == whole, f"cut off after {count} steps"
         left = done(half)
         ours = {path for path in left.files if "home.service" in path or path.startswith(("/etc/home", "/etc/dnsmasq"))}
         assert ours == set(), f"cut off after {count} steps"
@@ -167,15 +167,15 @@ def test_a_changed_file_reaches_the_service_that_reads_it(source: str, once: str
     found = planned(after, HOME, NAMES, files={source: Source(b"changed\n", 0o644)})
     states = {encoded(step)["name"]: encoded(step)["state"] for step in found.steps if "state" in encoded(step)}
     assert (states.get("home.service"), states.get("dnsmasq.service")) == (once, everywhere)
-    assert len(found.changes) == 2
-    assert found.changes[1].meaning == "", "a service that does not run here, or reads it without a restart"
+    assert [bool(change.version) for change in found.changes] == [False, True, False]
+    assert found.changes[2].meaning == "", "a service that does not run here, or reads it without a restart"
 
 
 def test_people_are_told_that_a_service_restarts() -> None:
     after = done(BOOKWORM, HOME)
     running = replace(after, units={**after.units, "home.service": RUNS})
     found = planned(running, HOME, files={"home/unit": Source(b"changed\n", 0o644)})
-    assert found.changes[1].meaning == "home is unavailable while it restarts"
+    assert found.changes[2].meaning == "home is unavailable while it restarts"
 
 
 def test_other_timeouts_restart_nothing() -> None:
@@ -210,7 +210,7 @@ def test_what_left_the_inventory_is_stopped_and_taken_back() -> None:
 def test_a_file_that_a_service_loses_is_a_change_for_it() -> None:
     after = done(BOOKWORM, NAMES)
     found = planned(after, NAMES.replace('files = { "/etc/dnsmasq.d/home.conf" = "names.conf" }', ""))
-    assert of_services(found) == ["/etc/dnsmasq.d/home.conf", "dnsmasq"]
+    assert of_services(found) == ["/etc/dnsmasq.d/home.conf", "version of names", "dnsmasq"]
 
 
 def test_only_candidates_get_anything() -> None:

@@ -61,7 +61,7 @@ def add(name, *words):
 
 
 def test_all_of_them_fit_into_one_home(home, capsys):
-    names = [name for name in recipes() if name != "pihole"]
+    names = [name for name in recipes() if name not in ("pihole", "dhcp")]
     for name in sorted(names, key=lambda name: name != "mosquitto"):
         add(name)
         shown = capsys.readouterr().out

@@ -2,7 +2,7 @@
 
 import pytest
 
-from picluster.services.rules.endings import Endings
+from picluster.services.rules.endings import Endings, ending_reason
 
 S = 1_000_000_000
 
@@ -44,3 +44,10 @@ def test_a_stop_that_fails_at_its_limit_needed_sigkill(took_s, end, killed):
     endings.follow_stop(0, "deactivating", 20)
     endings.follow_stop(took_s * S, end, 20)
     assert endings.was_killed is killed
+
+
+@pytest.mark.parametrize("result", ["signal", "core-dump", "exit-code"])
+def test_no_program_is_killed_by_signal_0(result):
+    """systemd has the status of the main process, also if another command has failed."""
+    assert str(ending_reason(result, "0")).startswith("a command before or after its start")
+    assert str(ending_reason(result, "9")).endswith(" 9")

@@ -52,7 +52,7 @@ class Node:
         effects = self.tenancies.hold("web", until_s * S, self.tasks if tasks is None else tasks)
         self.done += effects
         for effect in effects:
-            self.obey(effect)
+            self.carry_out(effect)
         return self
 
     def run(self, seconds=1):
@@ -62,10 +62,10 @@ class Node:
             self.now_ns += S // 10
             for effect in self.tenancies.tick(self.now_ns, self.tasks, self.views):
                 self.done.append(effect)
-                self.obey(effect)
+                self.carry_out(effect)
         return [effect for effect in self.done[before:] if not isinstance(effect, Permit)]
 
-    def obey(self, effect):
+    def carry_out(self, effect):
         if isinstance(effect, Start):
             self.views[effect.task.name] = FAILED if effect.task.name in self.broken else UP
         elif isinstance(effect, Stop | Kill) and effect.task.name not in self.broken:
@@ -345,10 +345,10 @@ def test_in_maintenance_a_service_is_not_steered_either():
     bench = holding()
     services = bench.agent.services
     services.maintain(bench.clock.ns, ["pi3"], on=True)
-    for deed in (lambda: services.order("home", stopped=True), lambda: services.restart("home")):
+    for action in (lambda: services.order("home", stopped=True), lambda: services.restart("home")):
         with pytest.raises(
             ValueError, match=r"pi3 is in maintenance, .* home. .* home.service there, .*: picluster maintenance off"
         ):
-            deed()
+            action()
     with pytest.raises(ValueError, match="no node 'pi9'; there are: pi1, pi2, pi3"):
         services.maintain(bench.clock.ns, ["pi9"], on=True)

@@ -23,9 +23,10 @@ def digest(content):
 
 
 @contextmanager
-def serving(logins=("",), **more):
-    """A registry that gives nothing without a token, and its layers from another address. These `logins` get a token."""
-    asked = []
+def serving(logins=("",), *, breaks=False, **more):
+    """A registry that gives nothing without a token, and its layers from another address. These `logins` get a token.
+    If it `breaks`, the first download of a layer ends halfway, and its token has expired by then."""
+    asked, tokens = [], ["sesame"]
     pages = {"manifests/1": MANIFEST, f"manifests/sha256:{digest(MANIFEST)}": MANIFEST, **more}
 
     class Handler(BaseHTTPRequestHandler):
@@ -34,12 +35,15 @@ def serving(logins=("",), **more):
             token = self.headers.get("Authorization", "")
             asked.append((self.path.partition("?")[0], token))
             if self.path.startswith("/token"):
-                self.reply(200 if token in logins else 401, json.dumps({"token": "sesame"}).encode())
+                self.reply(200 if token in logins else 401, json.dumps({"token": tokens[-1]}).encode())
             elif self.path.startswith("/elsewhere/"):
                 self.reply(200 if not token else 400, pages.get(self.path.removeprefix("/elsewhere/"), b""))
-            elif token != "Bearer sesame":
+            elif token != f"Bearer {tokens[-1]}":
                 realm = f'Bearer realm="http://{place}/token",service="lab",scope="repository:a/b:pull"'
                 self.reply(401, b"", **{"WWW-Authenticate": realm})
+            elif "/blobs/" in self.path and breaks and len(tokens) == 1:
+                tokens.append("second")
+                self.reply(200, LAYER[:100_000], **{"Content-Length": str(len(LAYER))})
             elif "/blobs/" in self.path:
                 port = self.server.server_address[1]
                 self.reply(307, b"", Location=f"http://localhost:{port}/elsewhere/{self.path.rpartition(':')[2]}")
@@ -78,6 +82,13 @@ def test_a_token_is_fetched_once_and_never_sent_elsewhere(tmp_path):
         assert b"".join(registry.blob(layer).pieces()) == LAYER
         assert [path for path, _ in asked].count("/token") == 1
         assert ("/elsewhere/" + layer.digest, "") in asked
+
+
+def test_a_token_that_expires_during_a_download_is_renewed(tmp_path):
+    registry, layer = ImageRegistry(tmp_path), Layer(digest(LAYER), len(LAYER))
+    with serving(breaks=True, **{layer.digest: LAYER}) as (reference, _):
+        registry.fetch(reference, layer, lambda _size: None)
+    assert b"".join(registry.blob(layer).pieces()) == LAYER
 
 
 def test_what_has_a_digest_is_asked_once(tmp_path):

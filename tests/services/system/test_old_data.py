@@ -61,3 +61,9 @@ def test_a_folder_that_cannot_be_read_is_an_error(old, tmp_path):
         list(old.archive("./gone"))
     with pytest.raises(PiclusterError, match="cannot be read"):
         OldMachine("the old machine", (), str(tmp_path / "gone")).find(["."], ["app"])
+
+
+def test_a_path_may_begin_at_the_home_of_the_old_machine(old, tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    [found] = old.find(["~/old app/my data"], ["app"])
+    assert found.path == str(tmp_path / "old app/my data")

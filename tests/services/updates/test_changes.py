@@ -4,14 +4,19 @@ import hashlib
 import re
 from dataclasses import replace
 
+import pytest
+
+from picluster.agent.install.agent import INVENTORY as INSTALLED
 from picluster.controller.plan.node_plan import plan_for
 from picluster.inventory import load
+from picluster.inventory.groups import groups_of
 from picluster.provision.facts import FileFact, UnitFact
 from picluster.provision.node_context import NodeImage, Source
+from picluster.provision.plan import Plan
 from picluster.provision.steps import Blob, LoadImage, RefreshUnit, Restore, Stamp, Write
 from picluster.services.commands.rollback import left_out
 from picluster.services.containers.install import image_marker
-from picluster.services.updates.changes import groups_of, hold_back, notes_of
+from picluster.services.updates.of_plan import updates_of, without
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S
 
 NOTES = """
@@ -27,55 +32,74 @@ DATABASE = '[services.database]\nimage = "notes:1"\naddress = "web"\nvolumes = [
 UNIT, CONF = "/etc/systemd/system/container-notes.service", "/var/lib/picluster/mounts/notes/etc/notes.conf"
 
 
-def planned(text, facts, version="1"):
+def planned(text, facts, version="1", conf=b"blue\n"):
     cluster = load(INVENTORY + text, "home.toml")
     image = NodeImage("docker.io/library/notes:1", version * 64, b"{}", version * 64, (Blob(b"layer"),))
-    material = replace(MATERIAL, images={image.reference: image}, service_files={"conf": Source(b"blue\n", 0o644)})
+    material = replace(MATERIAL, images={image.reference: image}, service_files={"conf": Source(conf, 0o644)})
     plan = plan_for(cluster, cluster.node("pi1"), material, facts, now_s=NOW_S)
-    return groups_of(cluster.services), [change for change in plan.changes if change.part == "services"]
+    return cluster, Plan((plan,)).only(["services"])
 
 
-def installed(text):
-    """The facts after its first `up`."""
-    steps = [step for change in planned(text, BOOKWORM)[1] for step in change.steps]
+def groups(text):
+    return groups_of(load(INVENTORY + text, "home.toml").services)
+
+
+def installed(text, before=BOOKWORM, version="1"):
+    """The facts after an `up`."""
+    steps = planned(text, before, version)[1].nodes[0].steps
     files = {
         step.path: FileFact(hashlib.sha256(step.content).hexdigest(), step.mode, step.owner, step.content)
         for step in steps
         if isinstance(step, Write)
     }
     files |= {
-        image_marker(one.service): FileFact("1" * 64, 0o600, "root:root") for one in steps if isinstance(one, LoadImage)
+        image_marker(one.service): FileFact(version * 64, 0o600, "root:root") for one in steps if isinstance(one, LoadImage)
     }
     stamps = {step.name: step.value for step in steps if isinstance(step, Stamp)}
     units = {step.name: UnitFact("loaded", "static", "active") for step in steps if isinstance(step, RefreshUnit)}
-    return replace(BOOKWORM, files={**BOOKWORM.files, **files}, stamps=stamps, units={**BOOKWORM.units, **units})
+    return replace(before, files=before.files | files, stamps=before.stamps | stamps, units=before.units | units)
+
+
+def of_release_3(text):
+    """It has recorded no versions."""
+    facts = installed(text)
+    stamps = {name: value for name, value in facts.stamps.items() if not name.startswith("version-")}
+    inventory = FileFact("", 0o644, "root:root", (INVENTORY + text).encode())
+    return replace(facts, stamps=stamps, files={**facts.files, INSTALLED: inventory})
+
+
+both_releases = pytest.mark.parametrize("installed", [installed, of_release_3])
 
 
 def split(text, facts, version="1"):
-    direct, held = hold_back(*planned(text, facts, version), facts)
-    return [step for change in direct for step in change.steps], held
+    cluster, plan = planned(text, facts, version)
+    held = {update.group.name: update for update in updates_of(cluster, plan)}
+    later = [change for update in held.values() for change in update.changes["pi1"]]
+    return without(plan.nodes[0], later).steps, held
 
 
 def test_a_new_service_is_no_update():
     assert split(NOTES, BOOKWORM)[1] == {}
 
 
-def test_a_new_image_is_brought_at_once_and_nothing_else_touches_the_service():
+@both_releases
+def test_a_new_image_is_brought_at_once_and_nothing_else_touches_the_service(installed):
     direct, held = split(NOTES, installed(NOTES), "2")
     assert [step.service for step in direct if isinstance(step, LoadImage)] == ["notes.next"]
     assert not [step for step in direct if isinstance(step, Write | RefreshUnit)]
-    assert [step.path for step in held["notes"].steps if isinstance(step, Write)] == [UNIT]
+    assert [step.path for step in held["notes"].steps() if isinstance(step, Write)] == [UNIT]
 
 
-def test_a_file_that_leaves_the_inventory_stays_until_the_trial():
+@both_releases
+def test_a_file_that_leaves_the_inventory_stays_until_the_trial(installed):
     direct, held = split(NOTES.partition("files =")[0], installed(NOTES))
-    assert Restore(CONF) in held["notes"].steps
+    assert Restore(CONF) in held["notes"].steps()
     assert Restore(CONF) not in direct
 
 
 def test_services_that_share_a_volume_are_one_update():
     text = f'{NOTES}after = ["database"]\n{DATABASE}'
-    [group] = planned(text, BOOKWORM)[0]
+    [group] = groups(text)
     assert [service.name for service in group.services] == ["database", "notes"]
     assert {name: one.changed for name, one in split(text, installed(text), "2")[1].items()} == {
         "database": ("database", "notes")
@@ -85,7 +109,8 @@ def test_services_that_share_a_volume_are_one_update():
 COPIED = NOTES.replace('nodes = ["pi1"]', 'nodes = ["pi1", "pi2"]\nkeep = "10 s"')
 
 
-def test_a_volume_that_is_copied_from_now_on_is_no_update():
+@both_releases
+def test_a_volume_that_is_copied_from_now_on_is_no_update(installed):
     assert split(COPIED, installed(NOTES), "2")[1] == {}
 
 
@@ -102,21 +127,21 @@ OWN_DATABASE = '[volumes.rows]\nnodes = ["pi1"]\n' + DATABASE.replace("notes:/da
 
 def noted(text):
     changed = text.replace('files = { "/etc/notes.conf"', 'files = { "/etc/other.conf"')
-    return list(notes_of(*planned(changed, installed(text)), installed(text)))
+    return [note for update in split(changed, installed(text))[1].values() for note in update.notes()]
 
 
 def test_a_database_at_the_same_address_goes_back_with_its_app():
     text = f'{NOTES}after = ["database"]\n{OWN_DATABASE}'
-    [group] = planned(text, BOOKWORM)[0]
+    [group] = groups(text)
     assert ([service.name for service in group.services], group.outside) == (["database", "notes"], ())
     assert noted(text) == ["the update of notes also restarts database, so that all of their data can go back if it fails"]
     assert left_out(group, [service.unit for service in group.services], ()) == []
     assert "the data of database is not put back" in left_out(group, ["container-notes.service"], ())[0]
-    assert len(planned(NOTES + OWN_DATABASE, BOOKWORM)[0]) == 2
+    assert len(groups(NOTES + OWN_DATABASE)) == 2
 
 
 def test_the_parts_of_an_app_are_one_update():
-    assert len(planned(f'{NOTES}app = "a"\n{OWN_DATABASE}app = "a"\n', BOOKWORM)[0]) == 1
+    assert len(groups(f'{NOTES}app = "a"\n{OWN_DATABASE}app = "a"\n')) == 1
 
 
 def test_a_database_that_does_not_move_with_the_app_is_named_before_the_update():
@@ -126,14 +151,15 @@ def test_a_database_that_does_not_move_with_the_app_is_named_before_the_update()
 
 def test_a_setting_of_an_app_restarts_one_container_and_an_image_all():
     text = f'{NOTES}app = "a"\n{DATABASE}app = "a"\n'
-    [group], facts = planned(text, BOOKWORM)[0], installed(text)
-    assert group.narrowed(split(text, facts, "2")[1].values()) == group
-    part = group.narrowed(split(text.replace("/etc/notes.conf", "/etc/other.conf"), facts)[1].values())
-    assert (part.name, [service.name for service in part.services], part.volumes) == ("database", ["notes"], ())
+    [group], facts = groups(text), installed(text)
+    assert split(text, facts, "2")[1]["database"].group == group
+    part = split(text.replace("/etc/notes.conf", "/etc/other.conf"), facts)[1]["database"]
+    assert ([service.name for service in part.group.services], part.running.volumes) == (["notes"], group.volumes)
     assert noted(text) == ["if the update of notes fails, the data of database, which keeps running, is not put back"]
 
 
-def test_what_a_new_release_adds_to_a_unit_is_no_update():
+@both_releases
+def test_what_a_new_release_adds_to_a_unit_is_no_update(installed):
     text = NOTES.replace("notes:/data", "notes/inner:/data") + 'options = ["--ip=10.88.128.1"]\n'
     facts = installed(text)
     lines = facts.files[UNIT].content.decode().splitlines(keepends=True)
@@ -144,3 +170,34 @@ def test_what_a_new_release_adds_to_a_unit_is_no_update():
     direct, held = split(text, facts)
     assert (held, [step.path for step in direct if isinstance(step, Write)]) == ({}, [UNIT])
     assert list(split(text, facts, "2")[1]) == list(split(text.replace("128.1", "128.2"), facts)[1]) == ["notes"]
+
+
+def test_a_version_is_recorded_once():
+    assert not any(change.version for change in planned(COPIED, installed(COPIED))[1].nodes[0].changes)
+    direct, held = split(COPIED, of_release_3(COPIED))
+    assert (held, [step.name for step in direct if isinstance(step, Stamp)]) == ({}, ["version-notes"])
+
+
+def version_for(facts, image="1", conf=b"blue\n"):
+    [node] = planned(COPIED, facts, image, conf)[1].nodes
+    return next(change.version.version for change in node.changes if change.version)
+
+
+def test_a_new_node_has_the_version_of_one_that_was_updated_and_one_that_was_off_has_not():
+    first, second = version_for(BOOKWORM), version_for(installed(COPIED), conf=b"a new password\n")
+    assert version_for(BOOKWORM, conf=b"a new password\n").digest == second.digest
+    assert (first.can_use(second), second.can_use(first)) == (False, True)
+
+
+def test_a_computer_with_an_earlier_image_is_told_so_also_if_it_brings_a_new_file():
+    updated = installed(COPIED, installed(COPIED), "2")
+    plan = planned(COPIED, updated, "1", b"green\n")[1]
+    assert plan.going_back == ["notes (image)"]
+    assert any("notes (image) goes back" in change.meaning for change in plan.nodes[0].changes)
+    assert planned(COPIED, updated, "3", b"green\n")[1].going_back == []
+
+
+def test_a_node_whose_device_is_unplugged_gets_the_update_too():
+    text = f'{COPIED}devices = ["/dev/ttyUSB0"]\n'
+    facts = installed(text, replace(BOOKWORM, devices=frozenset({"/dev/ttyUSB0"})))
+    assert list(split(text, replace(facts, devices=frozenset()), "2")[1]) == ["notes"]

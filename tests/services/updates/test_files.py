@@ -2,16 +2,18 @@
 
 import itertools
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 from picluster.errors import ProvisionError
 from picluster.provision.remote import apply
 from picluster.provision.steps import Restore, Stamp, Write, encoded
+from picluster.provision.versions import Version
 from picluster.services.updates.record import Side, Update, step_texts
 from picluster.services.updates.system.files import UpdateFiles
-from picluster.services.updates.system.program import finish
-from tests.provision.remote.stage import Pretended
+from picluster.services.updates.system.program import finish, reversed_update
+from tests.provision.remote.stage import OWN, Pretended
 
 HOOK = "/etc/systemd/system/home.service.d/picluster.update.conf"
 PATHS = ("/etc/home/changed", "/etc/home/added", "/etc/home/removed", "/var/lib/picluster/stamps/home")
@@ -84,9 +86,8 @@ def test_the_previous_version_outlasts_a_failed_update_but_not_a_direct_change(n
     third = replace(OFFER, id="second", new=step_texts([encoded(Write(PATHS[0], b"3"))]))
     files.conclude(files.switch(files.stage(third), Side.NEW), Side.OLD)
     assert files.previous().id == "first"
-    assert files.is_in_place(files.previous())
     node.do(Write(PATHS[0], b"4"))
-    assert not files.is_in_place(files.previous())
+    assert files.previous() is None
 
 
 def test_the_verdict_of_one_update_does_not_conclude_another(node):
@@ -111,6 +112,31 @@ def test_the_previous_version_outlasts_what_a_new_release_adds_to_a_unit(node):
     files, unit = UpdateFiles(node.node(), "home"), "/etc/systemd/system/container-home.service"
     offer = replace(OFFER, new=step_texts([encoded(Write(unit, b"ExecStart=podman run 2\n"))]))
     files.conclude(files.stage(offer), Side.NEW)
-    for content, stays in ((b"ExecStart=podman run --no-healthcheck 2\n", True), (b"ExecStart=podman run 3\n", False)):
-        node.do(Write(unit, content))
-        assert files.is_in_place(files.previous()) is stays
+    node.do(Write(unit, b"ExecStart=podman run --no-healthcheck 2\n"))
+    assert files.previous().id == "first"
+
+
+def test_a_version_is_offered_until_its_trial_has_ended_and_a_direct_change_ends_the_way_back(node):
+    files, version = UpdateFiles(node.node(), "home"), Version(7, "new", "first", ("home",), parts=("home 1 image",))
+    offered = node.at("/var/lib/picluster/stamps/version-home.next")
+    for side, digest in ((Side.OLD, ""), (Side.NEW, "new")):
+        update = files.stage(replace(OFFER, version=version))
+        assert (offered.exists(), files.installed(update).digest) == (True, "")
+        files.conclude(update, side)
+        assert (offered.exists(), files.installed(update).digest) == (False, digest)
+    assert UpdateFiles(node.node(), "another-name").previous(["home"]).id == "first"
+    node.do(Stamp("version-home", replace(version, digest="direct").written()))
+    assert files.previous() is None
+
+
+def test_an_update_of_release_3_is_concluded_and_rolled_back(node):
+    files, record = UpdateFiles(node.node(), "home"), Path(__file__).with_name("update-0.3.0.json").read_text()
+    node.put("/var/lib/picluster/updates/home/open.json", record.replace("0:0", OWN))
+    node.do(Write(PATHS[0], b"2"))
+    assert (files.open().is_named_by("first"), files.open().is_named_by("another")) == (True, False)
+    files.conclude(files.open(), Side.NEW)
+    back = reversed_update(files, "second", "9", with_data=True)
+    assert (back.data_from, back.version.volumes) == ("before-first", ("home",))
+    assert not Version(8, "what the upgrade has recorded").can_use(Version.of_mark(back.mark))
+    files.conclude(files.stage(back), Side.NEW)
+    assert version(node)[0] == "1"

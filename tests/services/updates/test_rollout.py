@@ -9,8 +9,8 @@ from picluster.core.model.serialization import plain
 from picluster.core.model.services import Run, Service, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, QuorumView, ServiceNodeView, ServiceView
 from picluster.errors import ProvisionError
+from picluster.inventory.groups import Group
 from picluster.provision.nodes.pool import NodePool
-from picluster.services.updates.changes import Group
 from picluster.services.updates.record import PROGRAM, Result, Verdict
 from picluster.services.updates.rollout import Ending, Rollout
 from tests.controller.shells import Answering, Heard, inventory_of
@@ -21,7 +21,7 @@ EVERYWHERE = replace(ONCE, run=Run.EVERYWHERE)
 PROVEN, UNDONE = {"result": plain(Result(Verdict.PROVEN))}, {"result": plain(Result(Verdict.UNDONE, "it ended", ("oops",)))}
 
 
-def decided(service, answers, calls, outside=(), **more):
+def decided(service, answers, calls, outside=(), agrees=True, **more):
     """pi2 holds the address. `answers` are those of the trials, by node."""
     view = ServiceView("home", service.unit, service.run, "web", (ServiceNodeView("pi2", ServiceState.RUNNING),))
     web = FloatingView("web", "192.0.2.50", NODES, "pi2")
@@ -34,14 +34,15 @@ def decided(service, answers, calls, outside=(), **more):
             do, _name, *words = line.split()[len(PROGRAM) : -1]
             assert words.pop() == "id=first"
             calls.append(" ".join((node.name, do, *words)))
-            return 0, [json.dumps({"say": "busy"}), json.dumps(answers[node.name] if do == "try" else {"result": True})]
+            answer = PROVEN if "unsaved" in words else answers[node.name] if do == "try" else {"result": True}
+            return 0, [json.dumps({"say": "busy"}), json.dumps(answer)]
 
         return Answering(program=program)
 
     ending = Ending(("home",), "first")
     with NodePool(enter, Heard().prompts()) as pool:
-        Rollout(pool, inventory_of(*NODES), "me", pytest.fail).decide(
-            Group((service,), outside), NODES, ending, rehearses=True, **more
+        Rollout(pool, inventory_of(*NODES), "me", pytest.fail, lambda _question: agrees).decide(
+            Group("home", (service,), outside), NODES, ending, rehearses=True, **more
         )
     return ending
 
@@ -83,3 +84,18 @@ def test_back_as_it_was_is_said_only_if_all_is_back(result, outside, told):
     failure = decided(ONCE, {"pi2": {"result": plain(Result(Verdict.UNDONE, "it ended", **result))}}, [], outside).failure
     assert told in failure
     assert ("as it was" in failure) is ("as it was" in told)
+
+
+@pytest.mark.parametrize(("agrees", "last"), [(True, "finish new"), (False, "finish old")])
+def test_the_owner_decides_about_data_that_has_no_way_back(agrees, last):
+    calls, unsaved = [], {"result": plain(Result(Verdict.UNSAVED, "no [backup]", unsaved=("/srv/films",)))}
+    ending = decided(ONCE, {"pi2": unsaved}, calls, agrees=agrees)
+    assert ("pi2 try rehearse unsaved first" in calls, calls[-1].endswith(last)) == (agrees, True)
+    assert ("/srv/films on pi2 is too large to copy" in ending.failure) is not agrees
+
+
+def test_a_rollback_with_data_that_no_node_has_tried_changes_nothing():
+    calls = []
+    ending = decided(ONCE, {"pi2": {"result": plain(Result(Verdict.IDLE))}}, calls, follows=True)
+    assert (sorted(calls[1:]), ending.updated) == ([f"{node} finish old" for node in NODES], [])
+    assert "stays as it was" in ending.failure

@@ -1,16 +1,25 @@
 """When a new version has proved itself, and when it has failed."""
 
+import os
+from dataclasses import replace
+
+import pytest
+
+from picluster.core.model.containers import Container
 from picluster.core.model.services import Check, CheckKind, Run, Service
+from picluster.services.updates.system.units import StartProgress
 from picluster.services.updates.trial import Trial, UnitState
 
 HOME = Service("home", "home.service", Run.ONCE, "web", check=Check(CheckKind.TCP, ("80",), every_s=2), start_s=30)
 OLD, NEW, AGAIN = (UnitState("active", "running", name) for name in ("old", "new", "again"))
+FAILED = UnitState("failed", "failed", "new", "exit-code", "3")
+RAISE = "If it needs longer, raise its start_s"
 
 
-def outcome(*phases, crashes_allowed=0):
+def outcome(*phases, **more):
     """Each phase is a length in seconds, the unit's state and the check's problem. Returns the verdict and its time."""
     problems = []
-    trial = Trial(HOME, problems.pop, 10, "old", crashes_allowed)
+    trial = Trial(HOME, problems.pop, 10, "old", **more)
     for now_s, (unit, problem) in enumerate((unit, problem) for length_s, unit, problem in phases for _ in range(length_s)):
         problems.append(problem)
         if (reason := trial.look(now_s, unit)) or trial.has_passed:
@@ -24,8 +33,8 @@ def test_the_watch_begins_with_the_first_answer_of_the_new_run():
 
 
 def test_a_version_that_hangs_fails_after_start_s():
-    assert outcome((99, NEW, "refused")) == ("did not answer within 30 s (refused)", 31)
-    assert outcome((99, UnitState("activating", "start-post", "new"), "")) == ("did not start within 30 s", 31)
+    assert outcome((99, NEW, "refused")) == (f"did not answer within 30 s (refused). {RAISE}", 31)
+    assert outcome((99, UnitState("activating", "start-post", "new"), "")) == (f"did not start within 30 s. {RAISE}", 31)
 
 
 def test_one_crash_is_enough_even_after_an_answer():
@@ -33,8 +42,35 @@ def test_one_crash_is_enough_even_after_an_answer():
     assert outcome((5, NEW, ""), (1, UnitState("failed", "failed", "new", "exit-code", "3"), ""))[0] == "exited with code 3"
 
 
+def database(ready_s):
+    return [Trial(HOME, None, 0, "", ready_s=ready_s)]
+
+
 def test_a_service_that_waits_for_another_may_restart_and_is_then_watched_anew():
-    assert outcome((5, NEW, ""), (99, AGAIN, ""), crashes_allowed=2) == ("passed", 15)
+    assert outcome((5, NEW, ""), (99, AGAIN, ""), needs=database(4)) == ("passed", 15)
+    assert outcome((2, NEW, "refused"), (12, FAILED, ""), (99, AGAIN, ""), needs=database(3)) == ("passed", 24)
+
+
+def test_a_second_start_does_not_hide_a_migration_that_has_failed():
+    assert outcome((20, NEW, "refused"), (99, AGAIN, ""), needs=database(4)) == ("ended by itself", 20)
+    assert outcome((1, NEW, "refused"), (1, FAILED, ""), (99, AGAIN, ""), needs=database(0)) == ("exited with code 3", 1)
+
+
+@pytest.mark.parametrize("check", ["", "refused"])
+def test_a_crash_counts_from_the_moment_at_which_systemd_found_the_database_ready(check):
+    """Its unit is read first, so the app may be seen starting while the database still seems to start."""
+    ready = replace(HOME, container=Container("postgres", ready=("pg_isready",)))
+    database = Trial(ready, lambda: check, 0, "old")
+    app = Trial(HOME, lambda: "refused", 10, "old", [database])
+    starting = UnitState("activating", "start", "new")
+    looks = [(database, starting), (app, starting), (database, NEW), (app, FAILED)]
+    assert [trial.look(now_s, unit) for now_s, (trial, unit) in enumerate(looks)] == ["", "", "", "exited with code 3"]
+
+
+def test_a_migration_gets_more_time_as_long_as_it_is_at_work():
+    assert outcome((80, NEW, "refused"), (99, NEW, ""), is_working=lambda _waited_s, _limit_s: True) == ("passed", 90)
+    reason, at_s = outcome((999, NEW, "refused"), is_working=lambda waited_s, _limit_s: waited_s < 70)
+    assert (reason.startswith("did not answer within 90 s"), at_s) == (True, 91)
 
 
 def test_a_version_that_stops_answering_fails_as_its_check_says():
@@ -45,3 +81,14 @@ def test_a_version_that_stops_answering_fails_as_its_check_says():
 def test_a_start_that_is_skipped_is_no_success():
     skipped = UnitState("inactive", "dead", "new", "exec-condition", "0")
     assert outcome((99, skipped, ""))[0].startswith("was not started")
+
+
+def test_only_a_program_that_writes_and_does_not_listen_yet_is_at_work(tmp_path):
+    progress, unsaved = (StartProgress(print, [str(tmp_path)], is_saved=is_saved) for is_saved in (True, False))
+    (tmp_path / "table").touch()
+    assert progress.goes_on(lambda: False, 601, 600)
+    assert not progress.goes_on(lambda: True, 601, 600), "it has started, and answers wrongly"
+    assert not progress.goes_on(lambda: False, 3_001, 300)
+    os.utime(tmp_path / "table", (0, 0))
+    assert not progress.goes_on(lambda: False, 601, 600)
+    assert (unsaved.goes_on(lambda: True, 601, 30), unsaved.goes_on(lambda: False, 3_601, 30)) == (True, False)

@@ -10,6 +10,7 @@ from picluster.core.model.snapshot import ClusterSnapshot, QuorumView, ServiceNo
 from picluster.core.vitals import Verdict
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
+from picluster.inventory.loader import warnings_of
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.provision.facts import Facts
 from picluster.provision.secrets import Secrets
@@ -77,6 +78,23 @@ def test_a_site_at_the_domain_itself_does_not_hide_its_other_names_from_the_hous
 def test_mistakes_are_named(section, says):
     with pytest.raises(InventoryError, match=says):
         inventory_with("photos.example.org", section=section)
+
+
+@pytest.mark.parametrize(
+    ("options", "says"),
+    [
+        ('["--key-type rsa2048"]', ['Write "--key-type=rsa2048"']),
+        ('["dns.disable-cp"]', ["for a command"]),
+        ('["--key-type=rsa2048", "renew"]', ["for a command"]),
+        ('["--key-type", "rsa2048", "--dns.disable-cp"]', []),
+    ],
+)
+def test_options_that_lego_would_refuse_are_named(options, says):
+    warnings = warnings_of(
+        f'{HOME}[sites."a.example.org"]\nto = "192.0.2.9:80"\n{SECTION}options = {options}\n', "home.toml"
+    )
+    assert len(warnings) == len(says)
+    assert all(words in str(warning) for words, warning in zip(says, warnings, strict=True))
 
 
 def test_up_asks_for_the_token_and_gives_it_to_the_service_alone(tmp_path):

@@ -17,7 +17,7 @@ from picluster.inventory import load
 from picluster.sites.acme.daemon.entry import answer, renewers_of
 from picluster.sites.acme.daemon.renewer import EXCHANGE_S, View
 from picluster.sites.acme.settings import PEER_KEY, PLACE, SERVICE, SETTINGS, Settings
-from picluster.sites.acme.system.shelf import Shelf
+from picluster.sites.acme.system.certificate_store import CertificateStore
 from picluster.sites.system.served_certificates import served_certificates
 from picluster.volumes.system.certificate import make_certificate
 from picluster.volumes.system.replication_channel import ReplicationServer
@@ -50,9 +50,9 @@ class Cluster:
         for path in (state, served):
             path.mkdir(exist_ok=True)
         (self.directory / f"{DOMAIN}.env").write_text(credentials)
-        shelf = Shelf(state, served, self.door.reload if name == "pi3" else lambda: None)
+        store = CertificateStore(state, served, self.door.reload if name == "pi3" else lambda: None)
         clocks = (lambda: time.time() + self.later_s, lambda: self.later_s)
-        [renewer] = renewers_of(self.settings, self.directory, state, shelf, partial(self.view, name), *clocks)
+        [renewer] = renewers_of(self.settings, self.directory, state, store, partial(self.view, name), *clocks)
         self.alive[name] = renewer, ReplicationServer(0, self.directory / PEER_KEY, partial(answer, [renewer]))
 
     def stop(self, name):
@@ -68,7 +68,7 @@ class Cluster:
         self.later_s += time_s
         for renewer, _ in [*self.alive.values()] * 2:
             renewer.turn()
-        return {renewer.note for renewer, _ in self.alive.values()}
+        return {str(renewer.note or "") for renewer, _ in self.alive.values()}
 
 
 @pytest.fixture

@@ -93,8 +93,8 @@ def test_histories_merge_to_the_newest_certificate_that_suits_in_any_order():
     ],
 )
 def test_what_a_node_reports(history, days, note, lacks):
-    assert note_of(DOMAIN, "a", history, NOW_S + days * DAY_S) == note
-    assert lacks_certificate(note) is lacks
+    found = note_of(DOMAIN, "a", history, NOW_S + days * DAY_S)
+    assert (str(found or ""), found is not None and lacks_certificate(found)) == (note, lacks)
 
 
 def test_no_token_gets_from_legos_output_into_the_log_or_the_note():

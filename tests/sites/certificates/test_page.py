@@ -1,6 +1,7 @@
-"""How devices get the root certificate: one text in the manual, on the page and at the command line."""
+"""How devices get the root certificate: one text on the page and at the command line."""
 
 import re
+from html import unescape
 from pathlib import Path
 
 import pytest
@@ -14,9 +15,6 @@ from picluster.sites.certificates.devices import SYSTEMS
 from picluster.sites.certificates.page import PAGE, SERVED, served_files
 from picluster.sites.system.site_certificates import SiteCertificates
 
-MANUAL = Path(__file__).parents[3] / "docs/guides/certificates.md"
-EXAMPLE = ("home-root.crt", "picluster home (*.home)")
-
 
 @pytest.fixture
 def inventory(tmp_path, monkeypatch):
@@ -27,15 +25,6 @@ def inventory(tmp_path, monkeypatch):
     return path
 
 
-@pytest.mark.parametrize("system", SYSTEMS, ids=lambda system: system.name)
-def test_the_manual_has_the_same_steps(system):
-    section = MANUAL.read_text(encoding="utf-8").partition(f"### {system.name}\n")[2]
-    steps = [
-        step for _, step in re.findall(r"^(\d)\. (.+)$", re.split(r"^#", section, maxsplit=1, flags=re.MULTILINE)[0], re.M)
-    ]
-    assert steps == list(system.steps_for(*EXAMPLE))
-
-
 def test_the_front_door_has_the_page_and_each_root(tmp_path):
     house, sites = SiteCertificates(tmp_path, "home"), ["photos.home", "nas.lan", "shop.example.com"]
     assert served_files(sites[2:]) == {}
@@ -44,6 +33,8 @@ def test_the_front_door_has_the_page_and_each_root(tmp_path):
     page = files.pop(PAGE)
     assert set(re.findall(r'href="(.+?)"', page)) == set(files) == {"home-root.crt", "lan-root.crt"}
     assert files == {f"{domain}-root.crt": house.root(domain) for domain in ("home", "lan")}
+    steps = [step for system in SYSTEMS for step in system.steps_for("home-root.crt", "picluster home (*.home)")]
+    assert [unescape(step) for step in re.findall("<li>(.+)</li>", page)] == steps
     assert "PRIVATE" not in "".join(files.values())
     assert all(root.fingerprint in page for root in house.roots().values())
 

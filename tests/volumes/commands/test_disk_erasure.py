@@ -11,7 +11,7 @@ from picluster.inventory import load
 from picluster.volumes.commands import disk_erasure
 from picluster.volumes.commands.disk_erasure import Erasure, add_erase
 from tests.provision.example_nodes import BOOKWORM
-from tests.volumes.install.test_volume_disks import CLUSTER, EMPTY, PHOTOS, TEXT
+from tests.volumes.install.test_disk_formatting import CLUSTER, EMPTY, PHOTOS, TEXT
 
 FACTS = {"pi1": replace(BOOKWORM, disks=(PHOTOS,))}
 TWINS = load(TEXT.replace('pi1 = "S5"', 'pi1 = "S5", pi2 = "S5"'), "home.toml")

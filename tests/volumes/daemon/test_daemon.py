@@ -19,6 +19,7 @@ from picluster.volumes.rules import messages
 from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.snapshots import next_name, sorted_names, turn_of
+from tests.support.notes import sentences
 
 VOTERS = ("pi1", "pi2", "pi3")
 DIARY = Volume("diary", "/srv/diary", ("pi1", "pi2"), copy_s=1, size_mb=150)
@@ -147,7 +148,7 @@ class House:
         self.disks = {name: Disk() for name in VOTERS}
         self.records = {name: Records() for name in VOTERS}
         self.notes, self.up, self.holder = {}, set(VOTERS), ""
-        self.kept = []
+        self.kept, self.last_seconds = [], []
         """The nodes that have told users of data that they have set aside."""
         self.running = set()
         """The services that have processes."""
@@ -167,7 +168,9 @@ class House:
                 time.monotonic_ns,
                 lambda _text: None,
                 lambda note, text: (
-                    self.notes.update({name: text}) if note == "diary" else self.other_notes.update({(name, note): text})
+                    self.notes.update({name: sentences(text)})
+                    if note == "diary"
+                    else self.other_notes.update({(name, note): sentences(text)})
                 ),
                 lambda _volume: None,
                 pytest.fail,
@@ -175,6 +178,7 @@ class House:
                 lambda _volume, _place: self.kept.append(name),
                 self.warnings.append,
                 lambda volume, *use: self.uses.update({volume: use}),
+                report_last_seconds=lambda _volume, _place: self.last_seconds.append(name),
             )
         )
 
@@ -254,7 +258,7 @@ rarely_copied = pytest.mark.parametrize("house", [replace(DIARY, copy_s=600)], i
 
 def test_the_first_data_is_on_the_first_node(house):
     house.holder = "pi2"
-    with pytest.raises(VolumeError, match="the newest data of diary is on pi1"):
+    with pytest.raises(VolumeError, match="its newest data is on pi1"):
         house.replicators["pi2"].open("diary")
     house.start("pi1").append("a")
     house.until_current("pi1", "pi2")
@@ -274,7 +278,8 @@ def test_after_a_power_cut_the_other_goes_on_and_the_first_one_follows(house):
     house.until_current("pi1", "pi2")
     assert house.disks["pi1"].live is None
     assert any("beyond" in kept for kept in house.disks["pi1"].kept)
-    until(lambda: house.kept == ["pi1"])
+    until(lambda: house.last_seconds == ["pi1"])
+    assert not house.kept, "the phone stays silent about what a power cut may cost"
 
 
 def test_the_last_of_several_services_closes_their_volume(house):
@@ -354,7 +359,7 @@ def test_a_planned_move_loses_nothing(house):
     assert house.start("pi2") == ["a", "the last word"]
     until(lambda: house.replicators["pi2"].state()["diary"]["copies_s"])
     assert house.disks["pi1"].live is None
-    assert not house.kept, "so nobody is told to look for it"
+    assert not house.kept + house.last_seconds, "so nobody is told to look for it"
     assert not house.disks["pi1"].kept, "and it takes no space"
 
 
@@ -371,7 +376,7 @@ def test_a_copy_without_the_last_changes_of_an_orderly_stop_is_not_used(house, r
     house.holder = ""
     with pytest.raises(VolumeError, match="pi2 does not answer"):
         house.replicators["pi1"].send_to("diary", "pi2", print)
-    with pytest.raises(VolumeError, match="the newest data of diary is on pi1"):
+    with pytest.raises(VolumeError, match="its newest data is on pi1"):
         house.start("pi2")
     house.replicators["pi2"].look("diary")
     assert house.notes["pi2"] == "its newest data is on pi1"
@@ -521,7 +526,7 @@ def test_who_was_away_waits_for_the_newest_data(house):
     house.cut("pi1")
     house.boot("pi2")
     house.holder = "pi2"
-    with pytest.raises(VolumeError, match="the newest data of diary is on pi1"):
+    with pytest.raises(VolumeError, match="its newest data is on pi1"):
         house.replicators["pi2"].open("diary")
     house.replicators["pi2"].look("diary")
     assert house.notes["pi2"] == "its newest data is on pi1"

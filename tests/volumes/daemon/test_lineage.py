@@ -16,6 +16,7 @@ from picluster.volumes.rules import messages
 from picluster.volumes.rules.record import Record
 from picluster.volumes.system.record_file import RecordFile
 from picluster.volumes.system.volume_places import check_place
+from tests.support.notes import sentences
 from tests.volumes.daemon.test_daemon import VOTERS, by_wire, until
 from tests.volumes.system import test_btrfs
 from tests.volumes.system.test_btrfs import Pi
@@ -28,6 +29,7 @@ class House:
     def __init__(self, directory, last):
         self.new_card = partial(Pi, directory, last)
         self.pis, self.records, self.replicators, self.notes = {}, {}, {}, {}
+        self.epochs, self.voters = dict.fromkeys(VOTERS, 1), dict.fromkeys(VOTERS, VOTERS)
         self.holder, self.kept, self.running = None, [], ()
         for name in VOTERS:
             self.boot(name, self.new_card())
@@ -37,7 +39,7 @@ class House:
         self.replicators[name] = Replicator(
             LocalNode(
                 name,
-                lambda: VOTERS,
+                lambda: self.voters[name],
                 lambda: {"diary": replace(pi.volume, copy_s=600)},
                 pi.files,
                 None,
@@ -46,12 +48,13 @@ class House:
                 lambda _volume: time.monotonic_ns() + 10**9 if self.holder is pi else 0,
                 time.monotonic_ns,
                 print,
-                lambda note, text: self.notes.update({(name, note): text}),
+                lambda note, text: self.notes.update({(name, note): sentences(text)}),
                 lambda _volume: None,
                 pytest.fail,
                 users=lambda _volume: self.running,
                 report_kept=lambda _volume, place: self.kept.append(Path(place)),
                 check_place=partial(check_place, pi.place),
+                epoch=lambda: self.epochs[name],
             )
         )
 
@@ -271,3 +274,64 @@ def test_data_of_the_other_kind_is_not_passed_over(house):
     check_place(second.place, second.volume)
     with pytest.raises(DataMisplacedError, match=r"diary\.btrfs"):
         check_place(second.place, replace(second.volume, copy_s=0, mirrored=True))
+
+
+# ── after a recovery ────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def recovered(house, name, card):
+    house.epochs[name], house.voters[name] = 1_800_000_000, ("pi2",)
+    house.boot(name, card)
+
+
+def switched_off(house, name):
+    """Returns its own card, and no image of it: btrfs would have to tell a dozen file systems with one UUID apart."""
+    pi, replicator = house.pis[name], house.replicators.pop(name)
+    house.holder = None if house.holder is pi else house.holder
+    if name in pi.volume.nodes:
+        replicator.close("diary")
+    return pi
+
+
+def test_what_nodes_write_after_they_were_given_up_is_set_aside_however_often_they_start(house):
+    january(house)
+    cards = {name: switched_off(house, name) for name in VOTERS}
+    recovered(house, "pi2", cards["pi2"])
+    assert house.start("pi2").file.read_bytes() == b"June"
+    house.pis["pi2"].write(b"July, on the survivor")
+    house.stop("pi2")
+    cards["pi2"] = switched_off(house, "pi2")
+    for _ in range(3):
+        for name in ("pi1", "pi3"):
+            house.boot(name, cards[name])
+        house.start("pi1").write(b"July, elsewhere")
+        house.stop("pi1")
+        cards |= {name: switched_off(house, name) for name in ("pi1", "pi3")}
+    for name in ("pi1", "pi3"):
+        house.boot(name, cards[name])
+    assert cards["pi1"].files.turn(cards["pi1"].volume) == 4
+    recovered(house, "pi2", cards["pi2"])
+    assert house.start("pi2").file.read_bytes() == b"July, on the survivor"
+    house.write("pi2", b"August")
+    assert [(place / house.pis["pi1"].file.name).read_bytes() for place in house.kept] == [b"July, elsewhere"]
+
+    # With the survivor's data and the old inventory, it begins no turn whose name the survivor will use.
+    house.stop("pi2")
+    cards = {name: switched_off(house, name) for name in ("pi1", "pi2")}
+    house.boot("pi1", cards["pi1"])
+    house.holder = house.pis["pi1"]
+    with pytest.raises(VolumeWaitsError, match="epoch 1800000000"):
+        house.replicators["pi1"]._copies.open(house.pis["pi1"].volume)
+
+
+def test_data_is_lost_once_the_silent_node_that_has_it_is_given_up(house):
+    january(house)
+    cards = {name: house.cut(name) for name in VOTERS}
+    house.boot("pi3", cards["pi3"])
+    house.boot("pi2", house.new_card())
+    house.records["pi2"].write("diary", house.records["pi3"].read("diary"))
+    house.note("pi2")
+    assert "lost" not in house.state("pi2")
+    recovered(house, "pi2", house.pis["pi2"])
+    house.note("pi2")
+    assert house.state("pi2")["lost"]

@@ -15,6 +15,7 @@ from picluster.volumes.daemon import daemon, mirrors
 from picluster.volumes.daemon.daemon import Replicator
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.mirror import Mirror, mirror_of, mirror_port
+from tests.support.notes import sentences
 from tests.volumes.daemon.test_daemon import VOTERS, Records, until
 
 DIARY = Volume("diary", "/srv/diary", ("pi1", "pi2"), size_mb=150, mirrored=True)
@@ -154,7 +155,7 @@ class House:
                 lambda _volume: time.monotonic_ns() + 10**9 if self.holder == name and name in self.up else 0,
                 time.monotonic_ns,
                 lambda _text: None,
-                lambda mark, text: self.notes.update({name: text} if mark == "diary" else {}),
+                lambda mark, text: self.notes.update({name: sentences(text)} if mark == "diary" else {}),
                 lambda _volume: None,
                 pytest.fail,
             )
@@ -290,7 +291,7 @@ def test_who_was_away_waits_for_the_newest_data(house):
     house.cut("pi1")
     house.boot("pi2")
     assert house.notes["pi2"] == "its newest data is on pi1"
-    with pytest.raises(VolumeError, match="the newest data of diary is on pi1"):
+    with pytest.raises(VolumeError, match="its newest data is on pi1"):
         house.start("pi2")
     house.holder = ""
     house.boot("pi1")

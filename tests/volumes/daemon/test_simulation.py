@@ -51,8 +51,8 @@ class KeepsNothing(SteppedCopies):
 
 
 class AsksNobody(CopyChecks):
-    def _ask(self, other, volume):
-        return replace(super()._ask(other, volume) or Holding(), have=())
+    def _ask(self, other, volume, record):
+        return replace(super()._ask(other, volume, record) or Holding(), have=())
 
 
 class TrustsTheRecord(CopyChecks):

@@ -1,6 +1,6 @@
 """Names of snapshots, and which are needed."""
 
-from picluster.volumes.rules.snapshots import next_name, obsolete, parent_of, sorted_names, turn_of
+from picluster.volumes.rules.snapshots import is_nearly_all, next_name, obsolete, parent_of, sorted_names, turn_of
 
 NAMES = ["9-2", "10-1", "9-10", "live", "9-1", "kept", "0-1"]
 
@@ -19,3 +19,11 @@ def test_the_difference_is_sent_to_the_newest_that_both_have():
 
 def test_those_that_others_have_last_and_the_newest_stay():
     assert obsolete(NAMES, ["9-2"]) == ["9-1", "9-10"]
+
+
+def test_only_the_changes_since_the_last_copy_are_what_a_power_cut_may_cost():
+    assert is_nearly_all("3-7", ["3-7"])
+    assert is_nearly_all("3-7", ["3-7", "3-8"])
+    assert not is_nearly_all("3-7", ["3-7", "3-9"])
+    assert not is_nearly_all("3-7", ["3-7", "4-1"])
+    assert not is_nearly_all("", [])

@@ -9,16 +9,16 @@ from picluster.volumes.system.replicator_socket import read_note
 
 def judged(place, later_s=0):
     obstacles = Obstacles()
-    obstacles.update(BootClock().now_ns() + later_s * 10**9, "", [read_note(opening_note("home"), place) or ""])
+    obstacles.update(BootClock().now_ns() + later_s * 10**9, None, [read_note(opening_note("home"), place) or ""])
     return obstacles
 
 
 def test_a_refusal_lasts_through_the_next_attempt_until_one_succeeds(tmp_path):
     note_request("home", str(tmp_path))
-    assert (judged(tmp_path, 2).is_waiting, judged(tmp_path).cause) == (True, "")
+    assert (judged(tmp_path, 2).is_waiting, judged(tmp_path).cause) == (True, None)
     note_answer("home", "no replicator answers", str(tmp_path))
     note_request("home", str(tmp_path))
-    assert judged(tmp_path).cause == "its volume cannot be opened: no replicator answers"
+    assert str(judged(tmp_path).cause) == "its volume cannot be opened: no replicator answers"
     note_answer("home", "", str(tmp_path))
     assert judged(tmp_path, 2) == Obstacles()
     assert list(tmp_path.iterdir()) == []

@@ -3,11 +3,12 @@
 import ctypes
 import mmap
 import os
+import shutil
 import subprocess
 
 import pytest
 
-from picluster.volumes.system.read_ahead import read_ahead
+from picluster.volumes.system.read_ahead import newest_files, read_ahead
 from picluster.volumes.system.start_lists import StartListFiles
 from picluster.volumes.system.start_recorder import Opens
 
@@ -47,6 +48,16 @@ def test_only_plain_files_are_read_once_and_as_far_as_the_memory_goes(tmp_path):
     assert read_ahead([*others, b"", small, small, large, last], most_bytes=MIB) == 1_500
 
 
+def test_of_a_volume_the_files_that_changed_last_come_first_and_links_are_not_followed(tmp_path):
+    (tmp_path / "data/db").mkdir(parents=True)
+    (tmp_path / "data/link").symlink_to(tmp_path)
+    for age, name in enumerate(("data/db/log", "data/photo", "outside")):
+        (tmp_path / name).touch()
+        os.utime(tmp_path / name, (0, 1_000 - age))
+    assert newest_files(bytes(tmp_path / "data")) == [bytes(tmp_path / "data/db/log"), bytes(tmp_path / "data/photo")]
+    assert newest_files(bytes(tmp_path / "gone")) == []
+
+
 @pytest.mark.needs("root")
 def test_what_a_process_outside_the_slice_opens_is_not_noted(tmp_path):
     """One that has ended counts as inside. `tests/machines/services/test_household.py` has real services and containers."""
@@ -59,3 +70,19 @@ def test_what_a_process_outside_the_slice_opens_is_not_noted(tmp_path):
     opens.read()
     os.close(opens.events)
     assert [path for path in opens.paths() if path.startswith(str(tmp_path))] == [str(tmp_path / "theirs")]
+
+
+@pytest.mark.needs("root")
+def test_a_library_that_is_alike_on_the_node_and_in_an_image_is_listed_in_both(tmp_path):
+    own = tmp_path / "libc.so"
+    in_image = tmp_path / "layer" / own.relative_to("/")
+    own.write_text("code")
+    in_image.parent.mkdir(parents=True)
+    shutil.copy2(own, in_image)
+    opens = Opens("picluster-home.slice")
+    opens.layers.append(str(tmp_path / "layer"))
+    opens.watch(str(tmp_path))
+    subprocess.run(["cat", own], check=True, stdout=subprocess.DEVNULL)
+    opens.read()
+    os.close(opens.events)
+    assert [path for path in opens.paths() if path.startswith(str(tmp_path))] == [str(own), str(in_image)]

@@ -12,6 +12,7 @@ import pytest
 
 from picluster.volumes.daemon.stalls import HANGING_TICKS, Stall
 from picluster.volumes.rules.damage import CheckRecord
+from picluster.volumes.system.start_lists import StartListFiles
 from picluster.volumes.system.storage_probe import StorageProbe
 from picluster.volumes.system.stored_data import CheckFile, StoredFiles
 from tests.loops import MISSING
@@ -142,3 +143,24 @@ def test_the_result_of_a_check_outlasts_the_replicator_and_a_broken_one_counts_a
     assert file.load() == record
     (tmp_path / "diary.checked").write_bytes(bytes(9))
     assert file.load() == CheckRecord()
+
+
+def test_after_reading_ahead_a_takeover_finds_its_data_without_the_card(pi, tmp_path):
+    def sectors_read():
+        device = other.place.stat().st_dev
+        return int(Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()[2])
+
+    photo = write_photo(pi).relative_to(pi.volume.path)
+    with ExitStack() as last:
+        other = Pi(tmp_path, last)
+        name = pi.send(other, 1)
+        other.files.release(other.volume)
+        with (other.place / "diary.btrfs").open("rb") as file:
+            os.fsync(file.fileno())
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        other.files.prepare(other.volume)
+        StartListFiles(tmp_path, {}, lambda _service: [other.place / "diary" / name]).read_ahead(["diary"])
+        other.open(2)
+        before = sectors_read()
+        size = len(Path(other.volume.path, photo).read_bytes())
+        assert (sectors_read() - before) * 512 < size / 10

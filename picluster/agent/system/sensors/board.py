@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import TypeVar
 
 from picluster.agent.system.sensors.calls import Calls
+from picluster.agent.system.sensors.traffic import Count, bytes_per_s
 from picluster.core.model.vitals import JOB_FILES, SECURITY_UPDATES, Vitals
-from picluster.core.vitals.traffic import Count, bytes_per_s
 
 Value = TypeVar("Value")
 

@@ -205,8 +205,8 @@ class Addresses:
                 for found in self._dump()
                 if found.index == index and found.interface.version == wanted.version and found.interface.ip not in floats
             ]
-            near = [one.ip for one in own if wanted in one.network]
-            far = [one.ip for one in own if wanted.version == 6 or not one.ip.is_link_local]
+            near = [interface.ip for interface in own if wanted in interface.network]
+            far = [interface.ip for interface in own if wanted.version == 6 or not interface.ip.is_link_local]
             if not (near or far):
                 return None
             self._sources[place] = (near or far)[0]
@@ -232,7 +232,9 @@ class Addresses:
         except OSError as error:
             raise KernelError(f"cannot list this machine's interfaces: {error.strerror}") from error
         return tuple(
-            NetworkInterface(link.name, link.up, tuple(one.interface for one in addresses if one.index == link.index))
+            NetworkInterface(
+                link.name, link.up, tuple(address.interface for address in addresses if address.index == link.index)
+            )
             for link in links
         )
 

@@ -103,8 +103,8 @@ class PageServer:
         worker = Thread(target=self._do_work, name="pages", daemon=True)
         worker.start()
         with self._listener, self._selector, self._wake, self._waker:
-            for one in (self._listener, self._wake, self._waker):
-                one.setblocking(False)
+            for channel in (self._listener, self._wake, self._waker):
+                channel.setblocking(False)
             self._selector.register(self._listener, selectors.EVENT_READ)
             self._selector.register(self._wake, selectors.EVENT_READ)
             try:
@@ -159,11 +159,11 @@ class PageServer:
 
     def _has_room(self, client: str) -> bool:
         """Whether one more connection can be served; closes an idle one if necessary."""
-        own = [one for one in self._connections if one.client == client]
+        own = [connection for connection in self._connections if connection.client == client]
         crowd = own if len(own) >= MOST_OF_ONE else self._connections
         if len(crowd) < MOST_CONNECTIONS and crowd is not own:
             return True
-        idle = next((one for one in crowd if not one.answering), None)
+        idle = next((client for client in crowd if not client.answering), None)
         if idle is not None:
             self._leave(idle)
         return idle is not None

@@ -50,7 +50,7 @@ def serve(place: Place, http: Http, watch: AgentClient) -> None:
 
 def counters_at(host: str, port: int) -> Mapping[str, Plain]:
     """The counters of another node. Raises PowerError if it does not answer."""
-    from picluster.core.system.network.page_client import fetch_json  # noqa: PLC0415  only nodes that serve pages need it
+    from picluster.monitoring.system.page_client import fetch_json  # noqa: PLC0415  only nodes that serve pages need it
     from picluster.monitoring.web.worker.move_counts import COUNTERS  # noqa: PLC0415
 
     try:

@@ -40,7 +40,7 @@ class Counting:
         """Fetch the others' counters if that is due, and pass each answer to `hear`."""
         with suppress(ControlError):
             snapshot = look()
-            held = frozenset(one.name for one in snapshot.addresses if one.holder == self._name)
+            held = frozenset(floating.name for floating in snapshot.addresses if floating.holder == self._name)
             if held - self._held:
                 self._tries = self._tries or 1
             self._held = held

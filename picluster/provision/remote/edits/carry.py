@@ -28,7 +28,7 @@ from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import Talk
 from picluster.provision.remote.steps.files import put_file
 
-__all__ = ["STEPS", "serve"]
+__all__ = ["STEPS", "disk_device", "mounted_for_now", "serve"]
 
 Request = dict[str, Any]
 SET_ASIDE = "_set-aside"
@@ -65,7 +65,7 @@ def hold(node: Node, request: Request) -> None:
 
 def copy(node: Node, request: Request) -> None:
     for serial in request["disks"]:
-        _device(node, serial)  # the switch needs it, and cannot be undone
+        disk_device(node, serial)  # the switch needs it, and cannot be undone
     for job in request["copies"]:
         target = node.at(job["to"])
         if busy := [path for path in (job["path"], job["to"]) if mounts(node).get(path)]:
@@ -89,7 +89,7 @@ def switch(node: Node, request: Request) -> None:
     _write(node, JOURNAL, {**journal, "stage": "switching", "made": []})
     has_run = _stop(node, REPLICATOR)
     for serial in request["disks"]:
-        with _mounted(node, _device(node, serial), "noatime") as disk:
+        with mounted_for_now(node, disk_device(node, serial), "noatime") as disk:
             _set_aside(node, disk, names)
     if place.is_dir():
         _set_aside(node, place, names)
@@ -158,7 +158,7 @@ def _source(node: Node, job: Request) -> Iterator[Path]:
         with _opened(node, node.at(PLACE), job) as data:
             yield data
     else:
-        with _mounted(node, _device(node, job["disk"]), "noatime") as disk, _opened(node, disk, job) as data:
+        with mounted_for_now(node, disk_device(node, job["disk"]), "noatime") as disk, _opened(node, disk, job) as data:
             yield data
 
 
@@ -170,14 +170,14 @@ def _opened(node: Node, place: Path, job: Request) -> Iterator[Path]:
         # not closed cleanly.
         loop = node.commands.run("losetup", "--find", "--show", "--read-only", str(file))[-1]
         try:
-            with _mounted(node, loop, "ro", "-t", "ext4") as data:
+            with mounted_for_now(node, loop, "ro", "-t", "ext4") as data:
                 yield data
         finally:
             node.commands.run("losetup", "--detach", loop)
     elif top.is_mount() or not file.exists():
         yield _newest(top)
     else:
-        with _mounted(node, str(file), "loop,noatime,nodiscard") as mounted:
+        with mounted_for_now(node, str(file), "loop,noatime,nodiscard") as mounted:
             yield _newest(mounted)
 
 
@@ -209,7 +209,7 @@ def _unused(path: Path) -> Path:
     return next(name for name in names if not name.exists())
 
 
-def _device(node: Node, serial: str) -> str:
+def disk_device(node: Node, serial: str) -> str:
     device = (node.commands.ask("findfs", f"LABEL=picluster-{serial}") or "").strip()
     if not device:
         raise Failure(f"its disk {serial} is not connected")
@@ -217,7 +217,7 @@ def _device(node: Node, serial: str) -> str:
 
 
 @contextmanager
-def _mounted(node: Node, device: str, options: str, *more: str) -> Iterator[Path]:
+def mounted_for_now(node: Node, device: str, options: str, *more: str) -> Iterator[Path]:
     place = Path(tempfile.mkdtemp(prefix="picluster-edit-", dir=node.at("/run")))
     try:
         node.commands.run("mount", "-o", options, *more, device, str(place))

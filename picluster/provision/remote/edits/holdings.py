@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import time
 from pathlib import Path
 from typing import Any
 
@@ -34,12 +35,23 @@ def look(node: Node, paths: list[str]) -> dict[str, Any]:
         "inventory": node.text(INVENTORY),
         "files": {file.name: round(file.stat().st_size / 1_000_000) for file in files},
         "records": read(node, RECORDS),
+        "copies": {top.name: copy for top in node.at(PLACE).glob("*") if (copy := _newest_copy(top))},
         "left": read(node, LEFT),
         "journal": read(node, JOURNAL),
         "mounts": [*(path for path, is_ours in mounts(node).items() if not is_ours), *_planned_mounts(node)],
         "filled": {path: _used_bytes(node, path) for path in paths if has_files(node.at(path))},
         "free": {path: _free_bytes(node, path) for path in (PLACE, *paths)},
     }
+
+
+def _newest_copy(top: Path) -> dict[str, Any]:
+    """The fields of `Copy`; empty if there is no data (`picluster.volumes.system.btrfs` has the layout)."""
+    marks = sorted(top.glob("*-*.done"), key=lambda mark: [int(number) for number in re.findall(r"\d+", mark.name)])
+    try:
+        newest = marks[-1] if marks else top / "turn"
+        return {"snapshot": newest.stem if marks else "", "age_s": max(0.0, time.time() - newest.stat().st_mtime)}
+    except OSError:
+        return {}
 
 
 def read(node: Node, path: str) -> dict[str, Any]:

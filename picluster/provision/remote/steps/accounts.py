@@ -31,14 +31,14 @@ def remove_user(work: Work, entry: Entry) -> bool:
     """Also removes the group of its name, if it has no other members. Its home is in /run, and stays."""
     if entry["name"] not in work.node.users():
         return False
-    work.node.commands.run("userdel", entry["name"], tell=work.tell)
+    work.node.commands.run("userdel", entry["name"], emit=work.emit)
     return True
 
 
 def remove_group(work: Work, entry: Entry) -> bool:
     if entry["name"] not in work.node.groups():
         return False
-    work.node.commands.run("groupdel", entry["name"], tell=work.tell)
+    work.node.commands.run("groupdel", entry["name"], emit=work.emit)
     return True
 
 
@@ -46,7 +46,7 @@ def remove_member(work: Work, entry: Entry) -> bool:
     user, _, group = entry["name"].partition(":")
     if group not in (work.node.groups_of(user) or ()):
         return False
-    work.node.commands.run("gpasswd", "--delete", user, group, tell=work.tell)
+    work.node.commands.run("gpasswd", "--delete", user, group, emit=work.emit)
     return True
 
 

@@ -95,7 +95,7 @@ def remove_packages(work: Work, entries: Sequence[Entry]) -> bool:
     wait_for_lock(work)
     failure = None
     try:
-        work.node.commands.run("dpkg", "--purge", *there, tell=work.tell, most_s=INSTALLING_S)
+        work.node.commands.run("dpkg", "--purge", *there, emit=work.emit, most_s=INSTALLING_S)
     except CommandFailed as failed:
         failure = failed
     now = Packages(work.node)
@@ -103,7 +103,7 @@ def remove_packages(work: Work, entries: Sequence[Entry]) -> bool:
     if failure is not None and (not left or any(name not in now.installed for name in left)):
         raise failure
     for name in left:
-        work.tell(f"the package {name} stays: others need it")
+        work.emit(f"the package {name} stays: others need it")
     return len(left) < len(there)
 
 
@@ -139,9 +139,9 @@ def repair(work: Work) -> None:
     if not Packages(work.node).broken:
         return
     try:
-        work.node.commands.run("dpkg", "--force-confold", "--configure", "-a", tell=work.tell, most_s=INSTALLING_S)
+        work.node.commands.run("dpkg", "--force-confold", "--configure", "-a", emit=work.emit, most_s=INSTALLING_S)
     except CommandFailed as failure:
-        work.tell(f"{failure}; trying apt-get")
+        work.emit(f"{failure}; trying apt-get")
     if Packages(work.node).broken:
         _apt_get(work, "--fix-broken", "install")
 
@@ -189,7 +189,7 @@ def _update(work: Work) -> None:
     try:
         _apt_get(work, "update")
     except CommandFailed as failure:
-        work.tell(str(failure))
+        work.emit(str(failure))
 
 
 def _apt_get(work: Work, *words: str) -> None:
@@ -198,7 +198,7 @@ def _apt_get(work: Work, *words: str) -> None:
         f"--option=DPkg::Pre-Install-Pkgs::=dd of={incoming} oflag=append conv=notrunc,fsync status=none",
         "--option=DPkg::Tools::Options::dd::Version=2",
     )
-    work.node.commands.run(*APT_GET, *recording, *words, tell=work.tell, most_s=INSTALLING_S)
+    work.node.commands.run(*APT_GET, *recording, *words, emit=work.emit, most_s=INSTALLING_S)
 
 
 def _lists_are_old(work: Work) -> bool:

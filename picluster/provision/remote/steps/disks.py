@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import os
+import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any
@@ -28,6 +29,7 @@ TABLES = ("dos", "gpt", "PMBR", "mac", "sun", "bsd", "atari")
 """libblkid's names of partition tables."""
 SECTORS = "--sectorsize=4096"
 """Before btrfs-progs 6.7 the default is the size of a page: 16K on a Pi 5, which no other Pi can mount."""
+PROBING_S = 5.0
 SWAP = "[SWAP]"
 SYSTEM = ("/", "/boot", "/boot/firmware", "/home", "/usr", "/var")
 BEGINNING = 1 << 20
@@ -64,10 +66,21 @@ def format_disk(work: Work, step: dict[str, Any]) -> bool:
     # Partitions first. Otherwise the kernel keeps them, and a line in /etc/fstab could mount one inside the new data.
     commands.run("wipefs", "--quiet", "--all", "--force", *reversed(disk["devices"]))
     if len(disk["devices"]) > 1:
-        commands.run("partx", "--delete", disk["path"])
+        _forget_partitions(work.node, disk["path"])
     commands.run("mkfs.btrfs", "--quiet", "--force", SECTORS, f"--label={LABEL}{serial}", disk["path"])
     commands.ask("udevadm", "settle")
     return True
+
+
+def _forget_partitions(node: Node, path: str) -> None:
+    """The kernel keeps a partition that is open, as it is for a moment while udev or blkid reads it. Raises Failure."""
+    end_s = time.monotonic() + PROBING_S
+    while time.monotonic() < end_s:
+        with suppress(Failure):
+            node.commands.run("partx", "--delete", path)
+            return
+        time.sleep(0.1)
+    node.commands.run("partx", "--delete", path)
 
 
 def _fact(node: Node, top: Entry, *, known: bool) -> Entry:
@@ -81,7 +94,7 @@ def _fact(node: Node, top: Entry, *, known: bool) -> Entry:
         return {**fact, "refusal": "its content cannot be read"}
     signatures = json.loads(told or "{}").get("signatures", [])
     names = {"type": "btrfs", "label": f"{LABEL}{serial}"}
-    ready = any(names.items() <= one.items() and _is_of(one, top) for one in signatures)
+    ready = any(names.items() <= signature.items() and _is_of(signature, top) for signature in signatures)
     content = content_of(top, signatures, lambda path: _used(node, path)) or _beginning(node, top["path"])
     return {**fact, "ready": ready, "content": content, "refusal": refusal_of(top), "devices": paths}
 
@@ -109,7 +122,7 @@ def content_of(top: Entry, signatures: list[Entry], used: Callable[[str], int]) 
     the used bytes of a file system, or 0 if they are not known."""
     found = []
     for entry in _within(top):
-        kinds = {one["type"]: one.get("label") for one in signatures if _is_of(one, entry)}
+        kinds = {signature["type"]: signature.get("label") for signature in signatures if _is_of(signature, entry)}
         if not kinds and entry["type"] == "part":
             found.append(f"a partition with unknown content, {size(int(entry['size'] or 0))}")
         for kind, label in kinds.items():

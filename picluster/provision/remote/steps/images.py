@@ -42,7 +42,7 @@ def load_image(work: Work, step: dict[str, Any]) -> bool:
             work.manifest.add({"kind": "image", "name": number})
             _lay_out(work, directory, base64.b64decode(step["manifest"]), parts)
             work.wait("unpacks the image")
-            work.node.commands.run("podman", "pull", "--quiet", f"dir:{directory}", tell=work.tell, most_s=LOADING_S)
+            work.node.commands.run("podman", "pull", "--quiet", f"dir:{directory}", emit=work.emit, most_s=LOADING_S)
         work.node.commands.run("podman", "tag", number, str(step["reference"]).partition("@")[0])
         [store] = work.node.commands.run("podman", "info", "--format", STORE)
         private(work.node, LINKS)
@@ -83,7 +83,7 @@ def forget_image(work: Work, entry: Entry) -> bool:
         return False
     users = work.node.commands.ask("podman", "ps", "--all", "--quiet", "--filter", f"ancestor={number}")
     if users is None or users.strip():
-        work.tell(f"the image {number[:12]} stays: a container uses it")
+        work.emit(f"the image {number[:12]} stays: a container uses it")
         return False
     for verb in ("untag", "rm"):
         work.node.commands.run("podman", "image", verb, number)

@@ -60,7 +60,7 @@ def _take_away(work: Work, place: Path, path: str) -> bool:
     elif path in WHOLLY_OURS:
         shutil.rmtree(place)
     elif any(True for _ in place.iterdir()):
-        work.tell(f"{path} stays: it contains files that are not picluster's")
+        work.emit(f"{path} stays: it contains files that are not picluster's")
         return False
     else:
         place.rmdir()

@@ -68,7 +68,7 @@ def run(work: Work, step: dict[str, Any]) -> bool:
     remember_accounts(work, words)
     for path in CHANGES.get(words[0].rpartition("/")[2], ()):
         work.manifest.keep(path)
-    work.node.commands.run(*words, tell=work.tell)
+    work.node.commands.run(*words, emit=work.emit)
     return True
 
 
@@ -78,10 +78,10 @@ def _hosts(text: str, name: str) -> str:
     own = [index for index, line in enumerate(lines) if line.split()[:1] == [OWN_ADDRESS]]
     line = f"{OWN_ADDRESS}\t{name}"
     if own:
-        lines = [one for index, one in enumerate(lines) if index not in own[1:]]
+        lines = [line for index, line in enumerate(lines) if index not in own[1:]]
         if name not in lines[own[0]].split("#")[0].split()[1:]:
             lines[own[0]] = line
     else:
-        local = [index for index, one in enumerate(lines) if one.split()[:1] == ["127.0.0.1"]]
+        local = [index for index, line in enumerate(lines) if line.split()[:1] == ["127.0.0.1"]]
         lines.insert(local[-1] + 1 if local else 0, line)
     return "\n".join([*lines, ""])

@@ -91,7 +91,7 @@ def reload_units(work: Work, names: Iterable[str]) -> bool:
         try:
             _control(work, "reload-or-restart", name)
         except Failure as failure:
-            work.tell(str(failure))
+            work.emit(str(failure))
     return bool(running)
 
 
@@ -147,7 +147,7 @@ def _control(work: Work, *words: str) -> None:
         words = (words[0], "--no-reload", *words[1:])
         work.units_enabled = True
     try:
-        work.node.commands.run("systemctl", "--no-ask-password", "--quiet", *words, tell=work.tell, most_s=STARTING_S)
+        work.node.commands.run("systemctl", "--no-ask-password", "--quiet", *words, emit=work.emit, most_s=STARTING_S)
     except CommandFailed as failure:
         said = work.node.commands.ask(
             "journalctl", f"--unit={words[-1]}", "--lines=5", "--output=cat", "--no-pager", "--quiet"

@@ -14,18 +14,18 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from picluster.core.model.backup import REFILLING
 from picluster.core.system.programs import run, unmount
 from picluster.errors import VolumeError
-from picluster.services.install.service_resources import REFILLING
+from picluster.provision.versions import Version
 from picluster.services.updates.record import Phase, Update, UpdateVolume
 from picluster.volumes.rules.snapshots import sorted_names
 from picluster.volumes.system.btrfs import PLACE
+from picluster.volumes.system.data_versions import MARK, mark_of
 from picluster.volumes.system.kept_data import BEFORE_UPDATE, KEPT_S
 
 __all__ = ["COPIES", "CopiedFiles", "Snapshots", "data_of", "version_for", "written_since"]
 
-MARK = "trusted.picluster.update"
-"""An extended attribute of the top folder, which only root can see (man 7 xattr). It is copied with the data."""
 COPIES = Path("/var/lib/picluster-updates")
 LARGEST_COPY_BYTES = 1_000_000_000
 """The service is stopped while its files are copied."""
@@ -38,7 +38,7 @@ class Snapshots:
     """A volume on btrfs. Methods raise VolumeError or OSError."""
 
     def __init__(self, volume: UpdateVolume, update: Update, place: Path = PLACE) -> None:
-        self._path, self._id, self._source = Path(volume.path), update.id, update.data_from
+        self._path, self._update, self._source = Path(volume.path), update, update.data_from
         self._top, self.has_marks = place / volume.name, True
         self._live, self.kept = self._top / "live", self._top / "kept"
         self.trial, self.saved = self.kept / f"update-{update.id}", self.kept / update.saved_name
@@ -47,12 +47,18 @@ class Snapshots:
         return True
 
     def has_new_data(self) -> bool:
-        return _mark(self._live) == self._id
+        return self._update.is_named_by(mark_of(self._live))
 
     def has_arrived(self) -> bool:
         """Whether the newest copy on this node has the data of the new version."""
-        names = [name for name in sorted_names(path.name for path in self._top.iterdir()) if self._is_complete(name)]
-        return bool(names) and _mark(self._top / names[-1]) == self._id
+        names = sorted_names(done.stem for done in self._top.glob("*.done"))
+        return bool(names) and self._update.is_named_by(mark_of(self._top / names[-1]))
+
+    def kept_as(self, name: str, version: Version | None) -> Path:
+        """The node of a trial keeps the earlier data under that name; the others keep their last copy of that version."""
+        digest = version and (version.digest if version.parts else "")
+        others = (path for path in self.kept.glob(f"{BEFORE_UPDATE}*") if Version.of_mark(mark_of(path)).digest == digest)
+        return self.kept / name if (self.kept / name).exists() else next(others, self.kept / name)
 
     def check_whole(self) -> None:
         """A subvolume is exchanged in one step."""
@@ -63,9 +69,9 @@ class Snapshots:
     def begin(self) -> None:
         """At the first start of the new version."""
         if not self.trial.exists():
-            source = self.kept / self._source if self._source else self._live
+            source = self.kept_as(self._source, self._update.version) if self._source else self._live
             run("btrfs", "subvolume", "snapshot", str(source), str(self.trial), most_s=COPY_S)
-        os.setxattr(self.trial, MARK, self._id.encode())
+        os.setxattr(self.trial, MARK, self._update.mark.encode())
 
     def show_trial(self) -> None:
         """At each start of it."""
@@ -78,7 +84,7 @@ class Snapshots:
 
     def keep_new(self) -> None:
         """After `commit`, or on a node that has received the new data."""
-        if self.trial.exists() and _mark(self.trial) != self._id:
+        if self.trial.exists() and not self._update.is_named_by(mark_of(self.trial)):
             for earlier in self.kept.glob(f"{BEFORE_UPDATE}*"):
                 run("btrfs", "subvolume", "delete", str(earlier))
             self.trial.rename(self.saved)
@@ -93,19 +99,19 @@ class Snapshots:
             unmount(self._path)
             run("mount", "--bind", str(subvolume), str(self._path))
 
-    def _is_complete(self, name: str) -> bool:
-        return (self._top / f"{name}.done").exists()
-
 
 class CopiedFiles:
     """A plain directory, or a mirrored volume. The other node of a mirror gets every write of the trial, but not the copy:
     if it takes over, it goes on with the new version. Methods raise VolumeError or OSError."""
 
     def __init__(self, volume: UpdateVolume, update: Update, place: Path = COPIES) -> None:
-        self._volume, self._path, self._id, self._source = volume, Path(volume.path), update.id, update.data_from
+        self._volume, self._path, self._update, self._source = volume, Path(volume.path), update, update.data_from
         self.kept = place / volume.name
         self.trial, self.saved = self.kept / f"update-{update.id}", self.kept / update.saved_name
-        self._is_tried_here, self.has_marks = update.proven_s > 0, volume.mirrored
+        self.has_marks, self._on_trial = volume.mirrored, f"trial {update.mark}"
+
+    def kept_as(self, name: str, _version: Version | None) -> Path:
+        return self.kept / name
 
     def can_save(self) -> bool:
         """Whether it is small enough, and there is room for its data before and after the trial."""
@@ -117,8 +123,8 @@ class CopiedFiles:
         return not any((size := size + about.st_blocks * 512) > most for _, about in _files(self._path))
 
     def has_new_data(self) -> bool:
-        marks = (self._id,) if self._is_tried_here else (self._id, f"trial {self._id}")
-        return self._volume.mirrored and _mark(self._path) in marks
+        mark = mark_of(self._path) if self._volume.mirrored else ""
+        return self._update.is_named_by(mark if self._update.proven_s else mark.removeprefix("trial "))
 
     def check_whole(self) -> None:
         if self._volume.mirrored and (self._path / REFILLING).exists():
@@ -129,25 +135,25 @@ class CopiedFiles:
         return True
 
     def is_on_trial(self) -> bool:
-        return not self._volume.mirrored or _mark(self._path) == f"trial {self._id}"
+        return not self._volume.mirrored or mark_of(self._path) == self._on_trial
 
     def begin(self) -> None:
         self._check_mounted()
         if self._volume.saved and not self.saved.exists():
             self.check_whole()
             self._copy_to(self.saved)
-        self._set_mark(f"trial {self._id}")
+        self._set_mark(self._on_trial)
         if self._source and self._volume.saved:
-            self._fill_from(self.kept / self._source, f"trial {self._id}")
+            self._fill_from(self.kept / self._source, self._on_trial)
 
     def show_trial(self) -> None:
         """It works in place."""
 
     def commit(self) -> None:
-        self._set_mark(self._id)
+        self._set_mark(self._update.mark)
 
     def keep_new(self) -> None:
-        self._set_mark(self._id)
+        self.commit()
         for earlier in self.kept.glob(f"{BEFORE_UPDATE}*"):
             if earlier != self.saved:
                 shutil.rmtree(earlier)
@@ -155,7 +161,11 @@ class CopiedFiles:
     def undo(self) -> None:
         """A mirror without the marks of this trial was used by the other node since, and has newer data."""
         self._check_mounted()
-        is_half = _mark(self._path) == f"refilling {self._id}" and (self._path / REFILLING).exists() and self.saved.exists()
+        is_half = (
+            mark_of(self._path) == f"refilling {self._update.id}"
+            and (self._path / REFILLING).exists()
+            and self.saved.exists()
+        )
         if self._volume.mirrored and not is_half and not self.is_on_trial():
             self.check_whole()
             return
@@ -188,12 +198,12 @@ class CopiedFiles:
             raise VolumeError(f"{source} is gone")
         others: tuple[str, ...] = ()
         if self._volume.mirrored:  # the other node must not start on what it sees meanwhile
-            if _mark(source):
+            if mark_of(source):
                 os.removexattr(source, MARK)  # it would be copied
             if (self._path / REFILLING).is_symlink():
                 (self._path / REFILLING).unlink()
             (self._path / REFILLING).touch()
-            self._set_mark(f"refilling {self._id}")
+            self._set_mark(f"refilling {self._update.id}")
             others = ("!", "-samefile", str(self._path / REFILLING))
         run("find", f"{self._path}/", "-xdev", "-mindepth", "1", *others, "-delete", most_s=COPY_S)
         _copy(source, self._path)
@@ -208,8 +218,10 @@ class CopiedFiles:
             run("sync", "--file-system", str(self._path), most_s=COPY_S)
 
 
-def data_of(update: Update) -> list[Snapshots | CopiedFiles]:
-    return [Snapshots(volume, update) if volume.snapshots else CopiedFiles(volume, update) for volume in update.volumes]
+def data_of(update: Update, place: Path = PLACE) -> list[Snapshots | CopiedFiles]:
+    return [
+        Snapshots(volume, update, place) if volume.snapshots else CopiedFiles(volume, update) for volume in update.volumes
+    ]
 
 
 def version_for(update: Update, volumes: Sequence[Snapshots | CopiedFiles]) -> tuple[bool, bool]:
@@ -237,13 +249,6 @@ def _files(place: Path) -> Iterator[tuple[str, os.stat_result]]:
 def _copy(source: Path, target: Path) -> None:
     run("cp", "--archive", "--one-file-system", "--reflink=auto", f"{source}/.", f"{target}/", most_s=COPY_S)
     run("sync", "--file-system", str(target), most_s=COPY_S)
-
-
-def _mark(place: Path) -> str:
-    try:
-        return os.getxattr(place, MARK).decode(errors="replace")
-    except OSError:
-        return ""
 
 
 def _exchange(one: Path, other: Path) -> None:

@@ -14,28 +14,30 @@ import base64
 import fcntl
 import json
 import stat
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from picluster.core.model.serialization import Plain
+from picluster.core.model.services import drop_in_path
 from picluster.errors import ProvisionError
 from picluster.provision.remote.apply import DOES
 from picluster.provision.remote.manifest import private, synced
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.step_context import Work
 from picluster.provision.remote.steps.files import put_file, put_link
-from picluster.services.install.service_resources import drop_in_path
-from picluster.services.updates.record import PROGRAM, Phase, Side, Update, offer_name, own_part, step_texts
+from picluster.provision.versions import OFFERED, Version, stamp_name
+from picluster.services.updates.record import PROGRAM, Phase, Side, Update, offer_name, step_texts
+from picluster.volumes.system.data_versions import installed_version
 
-__all__ = ["RUN", "UpdateFiles"]
+__all__ = ["RUN", "UpdateFiles", "is_of_inventory"]
 
 RUN = "/run/picluster-updates"
 OPEN, PREVIOUS = "open.json", "previous.json"
-NEXT, OLD, KEPT = ".next", ".old", ".previous"
+OLD, KEPT = ".old", ".previous"
 """Endings of the links that keep images."""
-SAVING_S = 3_600
 Step = dict[str, Any]
 
 
@@ -58,6 +60,11 @@ class UpdateFiles:
         self._node.at(RUN).mkdir(mode=0o700, parents=True, exist_ok=True)
         return self._node.at(f"{RUN}/{self.name}.{kind}")
 
+    def say(self, message: Plain) -> None:
+        """To the controller that follows the trial."""
+        with self.run_file("progress").open("a", encoding="utf-8") as progress:
+            progress.write(f"{json.dumps(message)}\n")
+
     def open(self, meant: str = "") -> Update | None:
         """`meant` is the ID that it must have."""
         update = self._read(OPEN)
@@ -67,14 +74,22 @@ class UpdateFiles:
 
     def adopt(self, units: Iterable[str]) -> None:
         """Take over an interrupted update of these units from a time when their group had another name."""
-        for file in self._place.parent.glob(f"*/{OPEN}"):
-            other = UpdateFiles(self._node, file.parent.name).open()
-            if other is not None and self.open() is None and set(other.units) & set(units):
+        for other in self._of_all_groups(OPEN):
+            if self.open() is None and set(other.units) & set(units):
                 self.add_hooks(self.note(replace(other, name=self.name)))
-                file.unlink()
+                (self._place.with_name(other.name) / OPEN).unlink()
+                self._apply([_stamp(other.name + OFFERED, None)])
 
-    def previous(self) -> Update | None:
-        return self._read(PREVIOUS)
+    def previous(self, services: Collection[str] = ()) -> Update | None:
+        """The last update of this group, or of any of these services; None if they have changed otherwise since."""
+        found = (
+            update for update in self._of_all_groups(PREVIOUS) if update.name == self.name or {*update.changed} & {*services}
+        )
+        last = max(filter(self._is_in_place, found), key=lambda update: update.id, default=None)
+        return last if last is None or not services or {*last.changed} & {*services} else None
+
+    def installed(self, update: Update) -> Version:
+        return installed_version(update.changed[0], self._node.state("stamps"))
 
     def note(self, update: Update) -> Update:
         private(self._node, "updates")
@@ -89,7 +104,7 @@ class UpdateFiles:
         steps = list(map(json.loads, offer.new))
         for step in steps:
             if step["do"] == "image_link":
-                step["target"] = str((self._images / f"{step['service']}{NEXT}").readlink())
+                step["target"] = str((self._images / f"{step['service']}{OFFERED}").readlink())
         return replace(offer, new=step_texts(steps))
 
     def stage(self, offer: Update) -> Update:
@@ -113,12 +128,15 @@ class UpdateFiles:
                 self._keep_image(step["service"], step["target"])
         self.note(update)
         self.add_hooks(update)
+        if update.version:  # from now on `prepare` can start this version on its data
+            offered = replace(update.version, volumes=tuple(volume.name for volume in update.volumes))
+            self._apply([_stamp(self.name + OFFERED, offered)])
         return self.switch(update, Side.OLD)
 
     def add_hooks(self, update: Update, *, is_patient: bool = False) -> None:
-        """`is_patient`: a start may take long, since data is saved first; the trial has its own time limit."""
+        """`is_patient`: data is saved first, and a migration may take long; the trial has its own time limit."""
         lines = ["[Service]", f"ExecCondition=+{' '.join(PROGRAM)} prepare {self.name}"]
-        text = "".join(f"{line}\n" for line in (*lines, *[f"TimeoutStartSec={SAVING_S}"] * is_patient))
+        text = "".join(f"{line}\n" for line in ([*lines, "TimeoutStartSec=infinity"] if is_patient else lines))
         self._apply(_write(_hook_path(unit), text.encode(), 0o644, "root:root") for unit in update.units)
 
     def switch(self, update: Update, side: Side) -> Update:
@@ -132,10 +150,12 @@ class UpdateFiles:
         """That version stays."""
         update = self.note(replace(update, phase=Phase.PROVEN if side is Side.NEW else Phase.UNDONE))
         update = self.switch(update, side)
+        services = update.version.services if update.version and side is Side.NEW else ()
+        self._apply([*(_stamp(name, update.version) for name in services), _stamp(self.name + OFFERED, None)])
         for service in update.changed:
             if side is Side.NEW and (self._images / f"{service}{OLD}").is_symlink():
                 (self._images / f"{service}{OLD}").replace(self._images / f"{service}{KEPT}")
-            for ending in (NEXT, OLD):
+            for ending in (OFFERED, OLD):
                 (self._images / f"{service}{ending}").unlink(missing_ok=True)
         self._apply({"do": "restore", "path": _hook_path(unit)} for unit in update.units)
         if side is Side.NEW:
@@ -149,10 +169,12 @@ class UpdateFiles:
         """The steps that would bring back what is now at the places which these change."""
         return tuple(dict.fromkeys(step_texts(self._present(json.loads(step)) for step in steps)))
 
-    def is_in_place(self, update: Update) -> bool:
-        """Whether no file has changed since this update."""
-        steps = tuple(step for step in update.new if json.loads(step)["do"] != "stamp")
-        return list(map(_version, self.present(steps))) == list(map(_version, steps))
+    def _is_in_place(self, update: Update) -> bool:
+        """A new release of picluster may have written the units of containers differently."""
+        if update.version and update.version.parts:
+            return self.installed(update).digest == update.version.digest
+        steps = tuple(step for step in update.new if json.loads(step)["do"] == "image_link" or is_of_inventory(step))
+        return self.present(steps) == steps
 
     def is_opened(self, update: Update, volume: str) -> bool:
         """Whether its units still use this copied volume: the inventory may have changed since an interruption."""
@@ -194,6 +216,10 @@ class UpdateFiles:
     def _work(self) -> Work:
         return Work(self._node, lambda _line: None, lambda _reason: None, lambda: False)
 
+    def _of_all_groups(self, name: str) -> list[Update]:
+        found = (UpdateFiles(self._node, file.parent.name)._read(name) for file in self._place.parent.glob(f"*/{name}"))
+        return [update for update in found if update]
+
     def _read(self, name: str) -> Update | None:
         try:
             return Update.read((self._place / name).read_text(encoding="utf-8"))
@@ -203,9 +229,13 @@ class UpdateFiles:
             raise ProvisionError(f"{error}. Delete {self._place / name}, then run picluster up") from error
 
 
-def _version(text: str) -> Step:
-    step: Step = json.loads(text)
-    return {**step, "content": own_part(step["path"], base64.b64decode(step["content"]))} if step["do"] == "write" else step
+def is_of_inventory(step: str) -> bool:
+    """Whether it changes a file that the owner has given."""
+    return "/systemd/system/container-" not in json.loads(step).get("path", "/systemd/system/container-")
+
+
+def _stamp(name: str, version: Version | None) -> Step:
+    return {"do": "stamp", "name": stamp_name(name), "value": version and version.written()}
 
 
 def _hook_path(unit: str) -> str:

@@ -2,21 +2,22 @@
 `{"error": …}`.
 
     stage NAME                   take the update that the controller has handed over
-    try NAME [rehearse] [first]  try it in a unit of its own, which goes on if the controller is gone
+    try NAME [OPTION…]           try it in a unit of its own, which goes on if the controller is gone
     finish NAME new|old|follow   conclude it as the trial on another node has decided; follow: when the data has arrived
     prepare NAME                 for systemd, before each start
-    previous NAME                what a rollback would do here
-    stage-rollback NAME ID [data]
+    previous NAME SERVICE…       what a rollback would do here
+    stage-rollback NAME ID [data] NUMBER
 
 `try` and `finish` may end with `id=ID`, and then refuse any other update.
 """
 
 from __future__ import annotations
 
+import itertools
 import json
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -24,32 +25,33 @@ from picluster.core.model.serialization import Plain, plain
 from picluster.core.system.programs import run
 from picluster.errors import ProvisionError
 from picluster.provision.remote.node import Node
-from picluster.services.updates.record import PROGRAM, Data, Phase, Side, Update
+from picluster.provision.versions import Version
+from picluster.services.updates.record import PROGRAM, Data, Phase, Side, Update, Verdict
 from picluster.services.updates.system.data import data_of, written_since
-from picluster.services.updates.system.files import UpdateFiles
+from picluster.services.updates.system.files import UpdateFiles, is_of_inventory
 from picluster.services.updates.system.units import state_of
 from picluster.services.updates.system.updater import ERRORS, Updater
 
-__all__ = ["finish", "main"]
+__all__ = ["finish", "main", "reversed_update"]
 
 FAILED = 255
 """From a start condition, lower codes would only skip the start (man 5 systemd.service)."""
-LOOK_S = 0.2
+LOOK_S, UNIT_LOOKS = 0.1, 10
 ARRIVAL_S = 30.0
 SHOWN_FILES = 5
 
 
 def main(do: str, name: str, *words: str) -> int:
     files = UpdateFiles(Node(), name)
-    write = _writer(files.run_file("progress") if do == "attempt" else None)
-    updater = Updater(files, lambda text: write({"say": text}))
+    write: Callable[[Plain], None] = files.say if do == "attempt" else lambda message: print(json.dumps(message), flush=True)
+    updater = Updater(files)
     meant = next((word.removeprefix("id=") for word in words if word.startswith("id=")), "")
     verbs: dict[str, Callable[[], object]] = {
         "stage": lambda: _stage(files, files.take_offer()),
-        "stage-rollback": lambda: _stage(files, _reversed(files, words[0], with_data="data" in words)),
-        "attempt": lambda: updater.attempt(meant, rehearses="rehearse" in words, is_first="first" in words),
+        "stage-rollback": lambda: _stage(files, reversed_update(files, words[0], words[-1], with_data="data" in words)),
+        "attempt": lambda: updater.attempt(meant, words),
         "finish": lambda: finish(files, words[0], meant),
-        "previous": lambda: _previous(files),
+        "previous": lambda: _previous(files, words),
         "prepare": updater.prepare,
         "recover": updater.recover,
     }
@@ -64,17 +66,6 @@ def main(do: str, name: str, *words: str) -> int:
         print(f"the update of {name}: {error}", file=sys.stderr) if do == "prepare" else write({"error": str(error)})
         return FAILED
     return 0
-
-
-def _writer(file: Path | None) -> Callable[[dict[str, Plain]], None]:
-    def write(message: dict[str, Plain]) -> None:
-        if file is None:
-            print(json.dumps(message), flush=True)
-        else:
-            with file.open("a", encoding="utf-8") as progress:
-                progress.write(f"{json.dumps(message)}\n")
-
-    return write
 
 
 def _unit(name: str) -> str:
@@ -101,17 +92,19 @@ def _try(files: UpdateFiles, words: tuple[str, ...]) -> None:
     recover = f"--property=ExecStopPost={' '.join(PROGRAM)} recover {files.name}"
     start = ("systemd-run", "--quiet", "--collect", f"--unit={unit}", recover)
     run(*start, *PROGRAM, "attempt", files.name, *words, kind=ProvisionError)
-    while True:
-        has_ended = state_of(unit).active in ("inactive", "failed")
+    for turn in itertools.count(1):
+        has_ended = turn % UNIT_LOOKS == 0 and state_of(unit).active in ("inactive", "failed")
         lines = progress.read_text(encoding="utf-8").split("\n")[:-1]
         for line in lines[shown:]:
             print(line, flush=True)
         shown = len(lines)
+        if lines and json.loads(lines[-1]).get("result", {}).get("verdict") == Verdict.PROVEN.value:
+            return
         if has_ended and (not lines or "say" in json.loads(lines[-1])):
             raise ProvisionError(f"the trial has ended without a result, so it is undone. See journalctl --unit={unit}")
         if has_ended:
             return
-        time.sleep(1.0)
+        time.sleep(LOOK_S)
 
 
 def finish(files: UpdateFiles, how: str, meant: str) -> bool:
@@ -128,45 +121,48 @@ def finish(files: UpdateFiles, how: str, meant: str) -> bool:
     return True
 
 
-def _previous(files: UpdateFiles) -> dict[str, Plain]:
-    update = files.previous()
-    if update is None or not files.is_in_place(update):
+def _previous(files: UpdateFiles, services: Sequence[str]) -> dict[str, object]:
+    if (update := files.previous(services)) is None:
         return {}
-    kept = [data.saved.exists() for volume, data in zip(update.volumes, data_of(update), strict=True) if volume.saved]
-    since_s = update.proven_s
-    written = [name for volume in update.volumes if volume.saved and since_s for name in written_since(volume.path, since_s)]
-    images = {step["service"]: Path(step["target"]).name for step in map(json.loads, update.old) if "target" in step}
+    saved = [(volume, data) for volume, data in zip(update.volumes, data_of(update), strict=True) if volume.saved]
+    new, old = update.version or Version(), update.version_before or Version()
+    since_s = update.proven_s or new.number
+    written = [name for volume, _ in saved if since_s for name in written_since(volume.path, since_s)]
     return {
         "id": update.id,
-        "changed": list(update.changed),
-        "units": list(update.units),
+        "name": update.name,
+        "versions": new.digest and f"{old.digest[:4]} {new.digest[:4]}",  # no more, since they cover secrets
+        "number": files.installed(update).number,
+        "changed": update.changed,
+        "units": update.units,
         "unsaved": [volume.path for volume in update.volumes if not volume.saved],
-        "tried_s": update.proven_s,
-        "uses_data": bool(kept),
-        "has_data": all(kept),
-        "images": plain(images),
-        "has_files": any(_is_file_of_inventory(step) for step in update.old),
+        "tried_s": since_s,
+        "uses_data": bool(saved),
+        "has_data": all(data.kept_as(update.saved_name, update.version_before).exists() for _, data in saved),
+        "images": {step["service"]: Path(step["target"]).name for step in map(json.loads, update.old) if "target" in step},
+        "has_files": any(map(is_of_inventory, update.old)),
         "written": len(written),
-        "newest": plain(written[:SHOWN_FILES]),
+        "newest": written[:SHOWN_FILES],
     }
 
 
-def _is_file_of_inventory(step: str) -> bool:
-    return "/systemd/system/container-" not in json.loads(step).get("path", "/systemd/system/container-")
-
-
-def _reversed(files: UpdateFiles, new_id: str, *, with_data: bool) -> Update:
-    """The update that takes the last one back."""
-    last = files.previous()
-    if last is None:
+def reversed_update(files: UpdateFiles, new_id: str, number: str, *, with_data: bool) -> Update:
+    """The update that takes the last one back. A version of picluster 0.3.0 has no known parts."""
+    if (last := files.previous()) is None:
         raise ProvisionError(f"this node knows no earlier version of {files.name}")
-    volumes = tuple(volume for volume in last.volumes if volume.saved)
+    volumes, present = tuple(volume for volume in last.volumes if volume.saved), files.installed(last)
+    version = last.version_before if last.version_before and last.version_before.digest else Version(digest=new_id)
+    copied = tuple(volume.name for volume in last.volumes if volume.snapshots or volume.mirrored)
+    whole = present if present.digest else Version(services=last.changed, volumes=copied)
+    earlier = (*present.parts, *present.earlier)
     return replace(
         Update(last.name, new_id, last.units, last.changed, volumes, last.old, reloads=last.reloads and not volumes),
         inventory=last.inventory_before or last.inventory,
         inventory_before=last.inventory,
         rolls_back=last.id,
         data_from=last.saved_name if with_data else "",
+        version=Version(int(number), version.digest, new_id, whole.services, whole.volumes, version.parts, earlier),
+        version_before=present,
     )
 
 

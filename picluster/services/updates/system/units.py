@@ -2,23 +2,30 @@
 
 from __future__ import annotations
 
+import re
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 
+from picluster.core.console.log_lines import plain_line
 from picluster.core.model.services import Check, Service
 from picluster.core.system.programs import run
 from picluster.errors import ProvisionError
-from picluster.services.answering import program_lines
+from picluster.services.program_log import SEARCHED_LINES, program_lines
 from picluster.services.system.health_checks import problem_of
+from picluster.services.updates.system.data import written_since
 from picluster.services.updates.trial import Trial, UnitState
 
-__all__ = ["check_of", "follow", "journal_since", "state_of", "systemctl"]
+__all__ = ["StartProgress", "follow", "journal_since", "state_of", "systemctl", "trials_of"]
 
 PROPERTIES = ("ActiveState", "SubState", "InvocationID", "Result", "ExecMainStatus", "CanReload")
 LOOK_S = 0.5
 SYSTEMD_S = 120.0
 MARGIN_S = 60.0
+LOG_S = 5.0
+MOST_PERIODS, LONGEST_S = 10, 3_600
+"""A service that is at work gets up to so many times its `start_s`; and so long if its data could not be saved."""
 
 
 def systemctl(*words: str) -> str:
@@ -33,17 +40,70 @@ def state_of(unit: str) -> UnitState:
     return UnitState(active, sub, invocation, result, status, reloads == "yes")
 
 
-def check_of(service: Service) -> Check | None:
-    """Its own; otherwise its port, if the version that runs now answers there."""
-    if service.check is not None or (check := service.port_check) is None:
-        return service.check
-    return None if problem_of(check) else check
+class StartProgress:
+    """Shows the log of services that take long to start, and finds out whether they are still at work: a migration that is
+    stopped halfway may leave data that no version can read. `paths` have their data, and `is_saved` if it can go back."""
+
+    def __init__(self, say: Callable[[str], None], paths: Sequence[str], *, is_saved: bool = True) -> None:
+        self._say, self._paths, self._is_saved = say, paths, is_saved
+        self._news_s, self._shown = 0.0, set[str]()
+        self._times_s: dict[str, tuple[float, float]] = {}
+        """By unit, when its start began, and when its log is read next."""
+
+    def read_logs(self, trials: Mapping[str, Trial]) -> None:
+        now_s = time.time()
+        for unit, trial in (item for item in trials.items() if item[1].is_starting):
+            began_s, due_s = self._times_s.setdefault(unit, (now_s - 2 * LOOK_S, now_s + 2 * LOG_S))
+            self._times_s[unit] = (began_s, due_s if now_s < due_s else now_s + LOG_S)
+            for line in journal_since(unit, began_s, is_final=False) if now_s >= due_s else ():
+                if line not in self._shown:
+                    self._say(f"{trial.service.name} | {line}")
+                if (kind := re.sub(r"\d+", "", line)) not in self._shown:  # a repeated error differs only in its time
+                    self._news_s = now_s
+                self._shown |= {line, kind}
+
+    def goes_on(self, listens: Callable[[], bool], waited_s: float, limit_s: float) -> bool:
+        """A program whose port is open has started, and answers wrongly."""
+        if waited_s > LONGEST_S or not self._is_saved:
+            return waited_s <= LONGEST_S
+        since_s = time.time() - limit_s / 2
+        is_busy = self._news_s > since_s or any(written_since(path, since_s) for path in self._paths)
+        return is_busy and waited_s < MOST_PERIODS * limit_s and not listens()
 
 
-def follow(trials: Mapping[str, Trial], interruption: Callable[[], str] = str) -> tuple[str, str]:
-    """`trials` by unit. Returns the unit that has failed and why, or two empty texts. `interruption` is called at each look,
-    and may give a reason to end."""
-    left_s = MARGIN_S + sum(one.service.stop_s + 4 * one.service.patience_s + one.watch_s for one in trials.values())
+def trials_of(
+    services: Sequence[Service],
+    progress: StartProgress,
+    most_s: float | None,
+    *,
+    restarts: bool = True,
+    ask: Callable[[Service, Check], str] = lambda _service, check: problem_of(check),
+) -> dict[str, Trial]:
+    """By unit. `most_s` shortens the time for which each is watched. Without a check its port counts, if the version that
+    runs now answers there."""
+    trials: dict[str, Trial] = {}
+    for service in services:
+        port = service.port_check
+        check = service.check or (port if port and not problem_of(port) else None)
+
+        def listens(service: Service = service, port: Check | None = port) -> bool:
+            return port is not None and not ask(service, port)
+
+        trials[service.unit] = Trial(
+            service,
+            partial(ask, service, check) if check else None,
+            service.watch_s if most_s is None else min(most_s, service.watch_s),
+            state_of(service.unit).invocation if restarts else "",
+            [trial for trial in trials.values() if trial.service.name in service.after],
+            partial(progress.goes_on, listens),
+        )
+    return trials
+
+
+def follow(trials: Mapping[str, Trial], progress: StartProgress | None, interruption: Callable[[], str]) -> tuple[str, str]:
+    """Returns the unit that has failed and why, or two empty texts. `interruption` is called at each look, and may give a
+    reason to end."""
+    left_s = MARGIN_S + sum(trial.service.stop_s + trial.service.patience_s + trial.watch_s for trial in trials.values())
     while True:
         began_s, states = time.monotonic(), {unit: state_of(unit) for unit in trials}
         if reason := interruption():
@@ -56,17 +116,23 @@ def follow(trials: Mapping[str, Trial], interruption: Callable[[], str] = str) -
             return "", ""
         if left_s < 0:
             return waiting[0], f"{trials[waiting[0]].service.name} was not started"
+        if progress:
+            progress.read_logs(trials)
         time.sleep(LOOK_S)
-        if not any(state.sub == "condition" for state in states.values()):  # then its data is being saved
+        # Saving the data, and each start, have their own limits.
+        if not any(states[unit].sub == "condition" or trial.is_starting for unit, trial in trials.items()):
             left_s -= time.monotonic() - began_s
 
 
-def journal_since(unit: str, since_s: float) -> tuple[str, ...]:
-    """The last lines of its program."""
-    options = (f"--since=@{since_s:.6f}", "--lines=300", "--output=short-unix", "--no-hostname", "--no-pager", "--quiet")
+def journal_since(unit: str, since_s: float, *, is_final: bool = True) -> tuple[str, ...]:
+    """The last lines of its program. If it wrote none, only the final reading has those of systemd and Podman."""
+    most = f"--lines={SEARCHED_LINES if is_final else 300}"
+    options = (f"--since=@{since_s:.6f}", most, "--output=short-unix", "--no-hostname", "--no-pager", "--quiet")
     with suppress(ProvisionError):
-        run("journalctl", "--sync", kind=ProvisionError)
+        run("journalctl", "--sync", kind=ProvisionError) if is_final else None
     try:
-        return tuple(program_lines(run("journalctl", f"--unit={unit}", *options, kind=ProvisionError).splitlines()))
+        journal = run("journalctl", f"--unit={unit}", "--all", *options, kind=ProvisionError)
     except ProvisionError as error:
         return (str(error),)
+    lines = [plain_line(line) for line in journal.split("\n") if line]
+    return tuple(program_lines(lines, only_own=not is_final))

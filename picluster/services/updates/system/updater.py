@@ -7,29 +7,29 @@ each start. So an undo, a takeover and the first start after a power cut all tak
 from __future__ import annotations
 
 import fcntl
-import json
-import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Collection, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from picluster.agent.system.control import ask
-from picluster.core.model.serialization import rebuilt
+from picluster.agent.requests import CheckResult, RestartService, UpdateEnded, Updating
+from picluster.agent.system.control import ask, local_status
 from picluster.core.model.services import Run, Service
 from picluster.core.system.clock import BootClock
 from picluster.core.system.programs import run
 from picluster.errors import ControlError, PiclusterError, ProvisionError
+from picluster.features import parts
 from picluster.inventory import load
 from picluster.provision.remote.failure import Failure
-from picluster.services.system.health_checks import problem_of
-from picluster.services.updates.record import Data, Phase, Result, Side, Update, Verdict
-from picluster.services.updates.system.data import CopiedFiles, data_of, version_for
+from picluster.services.updates.record import Data, Phase, Rehearser, Result, Side, Update, Verdict
+from picluster.services.updates.system.data import data_of, version_for
 from picluster.services.updates.system.files import UpdateFiles
-from picluster.services.updates.system.units import check_of, follow, journal_since, state_of, systemctl
+from picluster.services.updates.system.units import StartProgress, follow, journal_since, state_of, systemctl, trials_of
 from picluster.services.updates.trial import Trial
+from picluster.volumes.requests import OpenVolume
+from picluster.volumes.system.btrfs import PLACE
 from picluster.volumes.system.replicator_socket import ask_replicator
 from picluster.volumes.system.service_leases import lease_end_ns
 
@@ -37,13 +37,13 @@ __all__ = ["ERRORS", "Updater", "services_of"]
 
 ERRORS = (PiclusterError, Failure, OSError)
 AGENT = Path("/run/picluster")
-REHEARSAL = (sys.executable, "-m", "picluster.backup.system.update_rehearsal")
-REHEARSAL_S = 8_000.0
+BACKUP_S = 20_000.0
+BACKUP = ("/opt/picluster/bin/picluster", "backup", "--here")
 SHORT_WATCH_S = 3
 """After a reload, and on further nodes."""
 HOLD_S = 60
 """For so long after each look the agent keeps the address here."""
-CRASHES_IN_A_GROUP = 2
+CRASHES_IN_AN_UNDO = 2
 LEFT = "its address has left the node of the trial"
 QUIET_S = 900.0
 LOOK_S = 0.2
@@ -52,8 +52,17 @@ LOOK_S = 0.2
 class Updater:
     """For one group of services. Methods raise one of `ERRORS`."""
 
-    def __init__(self, files: UpdateFiles, say: Callable[[str], None]) -> None:
-        self._files, self._say = files, say
+    def __init__(self, files: UpdateFiles, place: Path = PLACE, agent: Path = AGENT) -> None:
+        """`place` has the copied volumes."""
+        self._files, self._data, self._agent = files, partial(data_of, place=place), agent
+
+    def _announce(self, update: Update, what: str, *, is_undone: bool = False) -> None:
+        text = f"the {'rollback' if update.rolls_back else 'update'} of {_names(update)} {what}"
+        with suppress(ControlError):
+            ask(self._agent, UpdateEnded(update.changed[0], text, is_undone))
+
+    def _say(self, text: str) -> None:
+        self._files.say({"say": text})
 
     # ── before each start ───────────────────────────────────────────────────────────────────────────────────────────
 
@@ -73,10 +82,10 @@ class Updater:
     def _open_volumes(self, update: Update) -> None:
         for volume in update.volumes:
             if (volume.snapshots or volume.mirrored) and self._files.is_opened(update, volume.name):
-                ask_replicator({"do": "open", "volume": volume.name, "service": ""})
+                ask_replicator(OpenVolume(volume.name, ""))
 
     def _try_to_prepare(self, update: Update) -> bool:
-        volumes = data_of(update)
+        volumes = self._data(update)
         is_new, is_mixed = version_for(update, volumes)
         is_tried = update.phase is Phase.TRIAL and self.is_under_way()
         if is_tried and update.side is Side.NEW and (update.data is Data.ON_TRIAL or not volumes):
@@ -101,15 +110,15 @@ class Updater:
                 data.undo()
             self._files.conclude(update, Side.OLD)
             if update.phase is Phase.TRIAL:
-                _announce(update, "was interrupted, so the earlier version is back with its data", is_undone=True)
+                self._announce(update, "was interrupted, so the earlier version is back with its data", is_undone=True)
         if is_mixed and not is_tried:
             text = "has reached only some of its volumes, so the later version runs on data of two moments. Check its data"
-            _announce(update, text, is_undone=True)
+            self._announce(update, text, is_undone=True)
         return True
 
     def _begin(self, update: Update) -> None:
         update = self._files.note(replace(update, data=Data.CHANGING))
-        for data in data_of(update):
+        for data in self._data(update):
             data.begin()
             data.show_trial()
         self._files.switch(self._files.note(replace(update, data=Data.ON_TRIAL)), Side.NEW)
@@ -124,28 +133,52 @@ class Updater:
                 return True
         return False
 
-    def attempt(self, meant: str, *, rehearses: bool, is_first: bool) -> Result:
-        """Rehearse, restart, watch; then keep the new version, or undo it. `meant` is the update's ID."""
+    def attempt(self, meant: str, options: Collection[str]) -> Result:
+        """Rehearse, restart, watch; then keep the new version, or undo it. `meant` is the update's ID. Options: `rehearse`;
+        `first` of the nodes; `unsaved`: the owner agrees that some data cannot go back."""
         update = self._files.open(meant)
         if update is None or update.phase is not Phase.STAGED:
             raise ProvisionError("no update is staged here; run picluster up again")
         services = [service for service in services_of(update) if _is_wanted(service)]
-        if not any(state_of(service.unit).is_active for service in services):
+        # A rollback is also for a service that has failed.
+        is_held = update.data_from and services and services[0].run is Run.ONCE and not _interruption(services)
+        if not is_held and not any(state_of(service.unit).is_active for service in services):
             return Result(Verdict.IDLE, notes=(f"{_names(update)} does not run, so it has had no trial",))
         changed = [service for service in services if service.name in update.changed]
         reloads = update.reloads and all(state_of(service.unit).can_reload for service in changed)
         notes: tuple[str, ...] = ()
-        if rehearses and not reloads and services[0].run is Run.ONCE:
+        if "rehearse" in options and not reloads and services[0].run is Run.ONCE:
             rehearsal = self._rehearse(update)
             if rehearsal.verdict is Verdict.REFUSED:
                 with self._files.locked():
                     self._files.conclude(update, Side.OLD)
-                _announce(update, f"was not made, since its rehearsal failed: {rehearsal.reason}", is_undone=True)
+                self._announce(update, f"was not made, since its rehearsal failed: {rehearsal.reason}", is_undone=True)
                 return rehearsal
             notes = rehearsal.notes
-        with self._under_way():
-            result = self._try(update, changed if reloads else services, reloads=reloads, is_short=reloads or not is_first)
-        return replace(result, notes=(*notes, *result.notes))
+        volumes = () if reloads else zip(update.volumes, self._data(update), strict=True)
+        update = replace(update, volumes=tuple(replace(volume, saved=data.can_save()) for volume, data in volumes))
+        if unsaved := tuple(volume.path for volume in update.volumes if not volume.saved):
+            if update.data_from:
+                raise ProvisionError("there is no room to set the present data aside. Free space, or add --keep-data")
+            if "unsaved" not in options and (problem := self._back_up(services, unsaved)):
+                return Result(Verdict.UNSAVED, problem, unsaved=unsaved)
+            way_back = "it could not go back with an undo" if "unsaved" in options else "it was backed up first"
+            notes += (f"{' and '.join(unsaved)} is too large to copy, so {way_back}",)
+        with self._files.run_file("trial").open("w") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+            is_short = reloads or "first" not in options
+            result = self._try(update, changed if reloads else services, reloads=reloads, is_short=is_short)
+        return replace(result, notes=(*notes, *result.notes), unsaved=unsaved)
+
+    def _back_up(self, services: Sequence[Service], paths: Collection[str]) -> str:
+        """Why there is no backup; empty if one was made."""
+        names = [service.name for service in services if any(volume.path in paths for volume in service.volumes)]
+        self._say(f"backing up {' and '.join(paths)}")
+        try:
+            run(*BACKUP, *names, most_s=BACKUP_S, kind=ProvisionError)
+        except ProvisionError as error:
+            return str(error)
+        return ""
 
     def recover(self) -> None:
         """After the trial's process has ended: if that was early, a restart undoes the update."""
@@ -156,63 +189,52 @@ class Updater:
     def _rehearse(self, update: Update) -> Result:
         self._say(f"rehearsing the new version of {_names(update)} on a snapshot of its data")
         try:
-            said = run(*REHEARSAL, update.name, most_s=REHEARSAL_S, kind=ProvisionError)
-            return rebuilt(Result, json.loads(said.splitlines()[-1]))
-        except ProvisionError as error:
+            return parts("system.update_rehearsal", Rehearser)[0].rehearse(update, self._say)
+        except ERRORS as error:
             return Result(Verdict.IDLE, notes=(f"{_names(update)} could not be rehearsed: {error}",))
 
-    @contextmanager
-    def _under_way(self) -> Iterator[None]:
-        with self._files.run_file("trial").open("w") as file:
-            fcntl.flock(file, fcntl.LOCK_EX)
-            yield
-
     def _try(self, update: Update, services: Sequence[Service], *, reloads: bool, is_short: bool) -> Result:
-        volumes = () if reloads else zip(update.volumes, data_of(update), strict=True)
-        saved = tuple(replace(volume, saved=data.can_save()) for volume, data in volumes)
-        notes = [f"{one.path} is too large to save, so it could not go back with an undo" for one in saved if not one.saved]
-        update = replace(update, phase=Phase.TRIAL, volumes=saved, proven_s=time.time())
-        if update.data_from and notes:
-            raise ProvisionError("there is no room to set the present data aside. Free space, or add --keep-data")
-        trials = _trials(services, SHORT_WATCH_S if is_short else None, restarts=not reloads)
-        earlier = _trials(_earlier(update, services), 0, restarts=True)
+        update = replace(update, phase=Phase.TRIAL, proven_s=time.time())
+        is_saved = all(volume.saved for volume in update.volumes)
+        progress = StartProgress(self._say, [volume.path for volume in update.volumes], is_saved=is_saved)
+        trials = trials_of(services, progress, SHORT_WATCH_S if is_short else None, restarts=not reloads)
+        earlier = trials_of(_earlier(update, services), StartProgress(self._say, ()), 0)
         self._say(f"trying the new version of {_names(update)}")
         try:
             with self._files.locked():
                 self._files.note(update)
                 if reloads:
                     self._files.switch(update, Side.NEW)
-                elif len(services) > 1 or any(isinstance(data, CopiedFiles) for data in data_of(update)):
+                else:
                     self._files.add_hooks(update, is_patient=True)
             _hold(services, HOLD_S)
             systemctl("reload", *trials) if reloads else _restart(services)
-            unit, reason = follow(trials, partial(_interruption, services))
-            reason = reason or self._commit()
+            unit, reason = follow(trials, progress, partial(_interruption, services))
+            reason = reason or self.commit()
         except ERRORS as error:
             unit, reason = "", str(error)
         if not reason:
-            _hold(services, 0)
-            _announce(update, "has succeeded")
-            return Result(Verdict.PROVEN, notes=tuple(notes))
+            _release(services, answer=True)
+            self._announce(update, "has succeeded")
+            return Result(Verdict.PROVEN)
         lines = journal_since(unit or services[0].unit, update.proven_s)
-        kept, problem = self._undo(services, earlier, reason)
-        notes += [*kept, *[f"the earlier version does not work either: {problem}"] * bool(problem)]
-        _announce(update, f"was undone: {reason}", is_undone=True)
+        notes, problem = self._undo(services, earlier, reason)
+        notes += [f"the earlier version does not work either: {problem}"] if problem else []
+        self._announce(update, f"was undone: {reason}", is_undone=True)
         if reason == LEFT or (self._files.open() is not None and any(volume.mirrored for volume in update.volumes)):
             raise ProvisionError(reason)  # no verdict: the other nodes go by the data that they find
-        unsaved = tuple(volume.path for volume in saved if not volume.saved)
-        return Result(Verdict.UNDONE, reason, lines, tuple(notes), unsaved, is_down=bool(problem))
+        return Result(Verdict.UNDONE, reason, lines, tuple(notes), is_down=bool(problem))
 
-    def _commit(self) -> str:
+    def commit(self) -> str:
         """Why the new version cannot stay; empty if it does."""
         with self._files.locked():
             update = self._files.open()
-            if update is None or update.side is not Side.NEW or not all(data.is_on_trial() for data in data_of(update)):
+            if update is None or update.side is not Side.NEW or not all(data.is_on_trial() for data in self._data(update)):
                 return LEFT
-            for data in data_of(update):
+            for data in self._data(update):
                 data.commit()
             update = self._files.note(replace(update, phase=Phase.PROVEN))
-            for data in data_of(update):
+            for data in self._data(update):
                 data.keep_new()
             self._files.conclude(update, Side.NEW)
         return ""
@@ -221,25 +243,21 @@ class Updater:
         """Returns notes for the user, and why the earlier version does not work."""
         self._say(f"{reason}; bringing the earlier version back")
         with self._files.locked():
-            update = self._files.open()
-            if update is None:
-                return [], ""
-            if update.phase is Phase.PROVEN or any(data.has_new_data() for data in data_of(update)):
+            volumes = self._data(update) if (update := self._files.open()) else []
+            if update and (update.phase is Phase.PROVEN or any(data.has_new_data() for data in volumes)):
                 raise ProvisionError(f"the new version works, but its update is not concluded: {reason}")
-            # Already now, since systemd would not even prepare a unit whose new file it cannot read.
-            update = self._files.switch(self._files.note(replace(update, phase=Phase.UNDONE)), Side.OLD)
-        problem = ""
-        if not _interruption(services):
+            if update:  # already now, since systemd would not even prepare a unit whose new file it cannot read
+                self._files.switch(self._files.note(replace(update, phase=Phase.UNDONE)), Side.OLD)
+        if not (problem := _interruption(services)):
             for unit, trial in earlier.items():
                 # systemd may restart it by itself meanwhile.
-                trial.before, trial.crashes_allowed = state_of(unit).invocation, CRASHES_IN_A_GROUP
+                trial.before, trial.crashes_allowed = state_of(unit).invocation, CRASHES_IN_AN_UNDO
             _restart(services)
-            problem = follow(earlier, partial(_interruption, services))[1]
-        _hold(services, 0)
-        kept = [
-            f"what the new version wrote is in {data.trial} for a week" for data in data_of(update) if data.trial.exists()
-        ]
-        return kept, problem
+            problem = follow(earlier, None, partial(_interruption, services))[1]
+        _release(services, answer=not problem)
+        return [
+            f"what the new version wrote is in {data.trial} for a week" for data in volumes if data.trial.exists()
+        ], problem
 
 
 def services_of(update: Update, text: str = "") -> list[Service]:
@@ -258,31 +276,15 @@ def _earlier(update: Update, services: Sequence[Service]) -> list[Service]:
 
 def _is_wanted(service: Service) -> bool:
     """Whether it should run here: a user may have stopped one service of a group."""
-    with suppress(ControlError, LookupError):
-        views = ask(AGENT, {"do": "status"})["status"]["cluster"]["services"]
-        return not any(view["stopped"] for view in views if view["name"] == service.name)
+    with suppress(ControlError):
+        return not any(view.stopped for view in local_status(AGENT).cluster.services if view.name == service.name)
     return True
-
-
-def _trials(services: Sequence[Service], most_s: float | None, *, restarts: bool) -> dict[str, Trial]:
-    """`most_s` shortens the time for which each is watched."""
-    trials = {}
-    for service in services:
-        check = check_of(service)
-        trials[service.unit] = Trial(
-            service,
-            partial(problem_of, check) if check else str,
-            service.watch_s if most_s is None else min(most_s, service.watch_s),
-            state_of(service.unit).invocation if restarts else "",
-            CRASHES_IN_A_GROUP if len(services) > 1 or service.after else 0,
-        )
-    return trials
 
 
 def _restart(services: Sequence[Service]) -> None:
     for service in services:
         try:
-            ask(AGENT, {"do": "restart-service", "service": service.name})
+            ask(AGENT, RestartService(service.name))
         except ControlError:  # as in maintenance
             with suppress(ProvisionError):
                 systemctl("reset-failed", service.unit)
@@ -291,7 +293,7 @@ def _restart(services: Sequence[Service]) -> None:
 
 def _interruption(services: Sequence[Service]) -> str:
     _hold(services, HOLD_S)
-    has_left = any(one.run is Run.ONCE and lease_end_ns(one.name) < BootClock().now_ns() for one in services)
+    has_left = any(service.run is Run.ONCE and lease_end_ns(service.name) < BootClock().now_ns() for service in services)
     return LEFT if has_left else ""
 
 
@@ -300,13 +302,17 @@ def _hold(services: Sequence[Service], time_s: float) -> None:
     for service in services:
         if service.run is Run.ONCE:
             with suppress(ControlError):
-                ask(AGENT, {"do": "updating", "service": service.name, "seconds": str(time_s)})
+                ask(AGENT, Updating(service.name, time_s))
 
 
-def _announce(update: Update, what: str, *, is_undone: bool = False) -> None:
-    text = f"the {'rollback' if update.rolls_back else 'update'} of {_names(update)} {what}"
-    with suppress(ControlError):
-        ask(AGENT, {"do": "update-ended", "service": update.changed[0], "text": text, "undone": "yes" * is_undone})
+def _release(services: Sequence[Service], *, answer: bool) -> None:
+    """After a start that took longer than `start_s`, the agent finds a service unwell until its next check, and would give
+    its address away. So it first hears that the services answer."""
+    for service in services:
+        if answer and service.check:
+            with suppress(ControlError):
+                ask(AGENT, CheckResult(service.name, ""))
+    _hold(services, 0)
 
 
 def _names(update: Update) -> str:

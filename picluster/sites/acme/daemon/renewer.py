@@ -9,10 +9,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
+from picluster.core.conditions.reasons import Code, Reason, reason
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.errors import PiclusterError
 from picluster.sites.acme.rules.history import Attempt, History, Issued, Outcome, merged
-from picluster.sites.acme.rules.notes import note_of, unsaved
+from picluster.sites.acme.rules.notes import note_of
 from picluster.sites.acme.rules.schedule import allowed_from_s, is_due
 from picluster.sites.acme.settings import Domain
 
@@ -61,9 +62,9 @@ class Renewer:
         self._unanswered_since_s: float | None = None
 
     @property
-    def note(self) -> str:
+    def note(self) -> Reason | None:
         if self._keeping_problem:
-            return unsaved(self.domain, self._keeping_problem)
+            return reason(Code.CERTIFICATE_UNSAVED, self.domain.name, self._keeping_problem)
         return note_of(self.domain, self._setup, self.history, self._world.wall_s())
 
     def answer(self, message: Mapping[str, Any]) -> dict[str, Any]:
@@ -151,7 +152,7 @@ class Renewer:
                 self._world.keep(self.domain.name, history)
             except OSError as error:
                 if (problem := error.strerror or str(error)) != self._keeping_problem:
-                    self._world.say(unsaved(self.domain, str(error)))
+                    self._world.say(str(reason(Code.CERTIFICATE_UNSAVED, self.domain.name, error)))
                 self._keeping_problem = problem
                 return False
             self._kept = history

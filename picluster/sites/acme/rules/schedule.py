@@ -31,7 +31,7 @@ def is_due(domain: Domain, history: History, now_s: float) -> bool:
 def allowed_from_s(domain: Domain, setup: str, history: History, now_s: float) -> float:
     """The earliest time for the next attempt. One whose outcome nobody knows counts against both limits."""
     attempts = [attempt for attempt in _dated(history, now_s) if attempt.server == domain.server]
-    issuing = [one for one in attempts if one.outcome is not Outcome.FAILED and one.names == domain.names]
+    issuing = [attempt for attempt in attempts if attempt.outcome is not Outcome.FAILED and attempt.names == domain.names]
     times_s = [_refilled_s(issuing, CERTIFICATES, CERTIFICATE_REFILL_S), _refilled_s(attempts, ATTEMPTS, ATTEMPT_REFILL_S)]
     if failures := unsuccessful(setup, history, now_s):
         times_s.append(failures[0].at_s + min(FIRST_PAUSE_S * 2 ** (len(failures) - 1), LONGEST_PAUSE_S))
@@ -41,7 +41,9 @@ def allowed_from_s(domain: Domain, setup: str, history: History, now_s: float) -
 def unsuccessful(setup: str, history: History, now_s: float) -> list[Attempt]:
     """The attempts since the last success or change of the setup, newest first."""
     newest_first = reversed(_dated(history, now_s))
-    return list(itertools.takewhile(lambda one: one.outcome is not Outcome.ISSUED and one.setup == setup, newest_first))
+    return list(
+        itertools.takewhile(lambda attempt: attempt.outcome is not Outcome.ISSUED and attempt.setup == setup, newest_first)
+    )
 
 
 def _dated(history: History, now_s: float) -> list[Attempt]:

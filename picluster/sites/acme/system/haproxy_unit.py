@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import subprocess
+from picluster.core.portable.processes import capture
 
 __all__ = ["reload_haproxy"]
 
@@ -14,11 +14,5 @@ LONGEST_S = 120.0
 
 def reload_haproxy() -> None:
     """Does nothing where it does not run. Raises OSError."""
-    try:
-        done = subprocess.run(
-            ["systemctl", "try-reload-or-restart", UNIT], capture_output=True, timeout=LONGEST_S, check=False
-        )
-    except subprocess.TimeoutExpired:
-        raise OSError(f"the reload of {UNIT} does not end") from None
-    if done.returncode not in (0, NOT_INSTALLED):
+    if capture(["systemctl", "try-reload-or-restart", UNIT], LONGEST_S).code not in (0, NOT_INSTALLED):
         raise OSError(f"{UNIT} cannot be reloaded")

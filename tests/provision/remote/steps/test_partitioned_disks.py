@@ -70,3 +70,19 @@ def test_only_the_partitions_that_the_user_saw_are_erased_and_none_stays(node, d
     assert erase(node, look(node).content)
     assert look(node).ready
     assert not Path(f"/sys/class/block/{disk.name}p1").exists()
+
+
+def test_a_partition_that_is_being_read_for_a_moment_is_erased_all_the_same(node, disk, monkeypatch):
+    seen, run = look(node).content, Commands.run
+    with Path(f"{disk}p1").open("rb") as probed:
+
+        def closing_after_partx(self, *words, **more):
+            try:
+                return run(self, *words, **more)
+            finally:
+                if words[0] == "partx":
+                    probed.close()
+
+        monkeypatch.setattr(Commands, "run", closing_after_partx)
+        assert erase(node, seen)
+    assert not Path(f"/sys/class/block/{disk.name}p1").exists()

@@ -1,0 +1,197 @@
+"""Requests to the agents of a cluster, and waiting for their effects. `cluster.Cluster` reaches the agents over SSH."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import suppress
+from typing import Any
+
+from picluster.agent.clients.waiting import Wait
+from picluster.agent.requests import GetStatus, Move, Standby
+from picluster.core.model.services import Run, ServiceState
+from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, ServiceNodeView
+from picluster.core.model.status import AgentStatus, read_status
+from picluster.core.texts.services import told_refusal, told_state
+from picluster.errors import ControlError
+
+__all__ = ["CHANGE_S", "FAILED_S", "NOTICE_S", "Agents", "Condition", "Send", "held_by", "holder_of"]
+
+Send = Callable[[str | None, Mapping[str, str]], Mapping[str, Any]]
+"""Sends a request to the agent of a node, or with None to any agent, and returns the answer. Raises ControlError."""
+Condition = Callable[[ClusterSnapshot], object]
+
+RELEASE_S = 60.0
+"""How long an agent may keep an address without reporting a handover; agents of 0.2.0 report none."""
+CHANGE_S = 90.0
+"""How long a service may take to stop, or to begin its start."""
+NOTICE_S = 1.0
+"""How long after a restart the agent may still report the service's old state."""
+FAILED_S = 5.0
+"""How long a service has to stay failed: the report may be older than a restart, or its address may move on."""
+LONGEST_START_S = 7_200.0
+"""The agent tells when a service has taken too long to start; this is the most that `start_s` allows."""
+
+
+def held_by(status: AgentStatus) -> tuple[str, ...]:
+    """The addresses that this agent holds."""
+    return tuple(floating.name for floating in status.cluster.addresses if floating.holder == status.node)
+
+
+def holder_of(snapshot: ClusterSnapshot, address: str | None) -> str | None:
+    return next((floating.holder for floating in snapshot.addresses if floating.name == address), None)
+
+
+class Agents:
+    """`node` names the agent that is asked; None is any. Methods raise ControlError if it refuses or does not answer."""
+
+    def __init__(
+        self, send: Send, pause: Callable[[float], None] = time.sleep, now_s: Callable[[], float] = time.monotonic
+    ) -> None:
+        self.ask, self.pause, self.now_s = send, pause, now_s
+
+    def status(self, node: str | None = None) -> AgentStatus:
+        return read_status(self.ask(node, GetStatus()).get("status"))
+
+    def snapshot(self, node: str | None = None) -> ClusterSnapshot:
+        return self.status(node).cluster
+
+    def waiting(self, patience_s: float) -> Wait:
+        return Wait(patience_s, self.pause, self.now_s)
+
+    def snapshots(self, wait: Wait, node: str | None = None) -> Iterator[ClusterSnapshot]:
+        """One for each turn of the wait. The agent of a named node may be restarting, so it only has to answer the last."""
+        failure = None
+        for _ in wait:
+            try:
+                snapshot, failure = self.snapshot(node), None
+            except ControlError as error:
+                if node is None:
+                    raise
+                failure = error
+            else:
+                yield snapshot
+        if failure:
+            raise failure
+
+    def wait(
+        self, condition: Condition, patience_s: float = CHANGE_S, node: str | None = None, *, busy: Condition | None = None
+    ) -> ClusterSnapshot:
+        """The first snapshot that meets the condition, or else the last one. Time does not count while `busy` holds."""
+        wait = self.waiting(patience_s)
+        for snapshot in self.snapshots(wait, node):
+            if condition(snapshot):
+                break
+            if busy and busy(snapshot) and wait.waited_s < LONGEST_START_S:
+                wait.extend()
+        return snapshot
+
+    def until_answering(
+        self,
+        node: str,
+        services: Collection[str],
+        *,
+        is_new: Callable[[str, ServiceNodeView], bool] = lambda _service, _report: True,
+        patience_s: float = CHANGE_S,
+        address: str | None = None,
+    ) -> dict[str, str]:
+        """Wait until the services have passed their checks on that node, however long they take to start. Returns those
+        that have not, with the reasons. `is_new` rejects a report from before a restart. If they move with an `address`,
+        waiting ends when that goes elsewhere."""
+        wait, started = self.waiting(patience_s), set[str]()
+        silent: dict[str, ServiceNodeView | None] = {}
+        for snapshot in self.snapshots(wait, node):
+            views = [view for view in snapshot.services if view.name in services and not view.stopped]
+            reports = {view.name: next((report for report in view.nodes if report.node == node), None) for view in views}
+            silent = {
+                name: report
+                for name, report in reports.items()
+                if report is None or report.state is not ServiceState.RUNNING or not is_new(name, report)
+            }
+            states = {name: report.state for name, report in silent.items() if report}
+            starting = {name for name, state in states.items() if state is ServiceState.STARTING}
+            failed = {name for name, state in states.items() if state.is_trouble or (address and not state.able)}
+            has_left = holder_of(snapshot, address) not in (node, None)
+            if not silent or failed & started or ((failed or has_left) and wait.waited_s > FAILED_S):
+                break
+            if starting and wait.waited_s < LONGEST_START_S:
+                wait.extend()
+            started |= starting
+        by_trouble = sorted(silent.items(), key=lambda item: not (item[1] and item[1].state.is_trouble))
+        return {name: _why_silent(node, report) for name, report in by_trouble}
+
+    def until_released(
+        self, node: str | None, addresses: Collection[str], report: Callable[[str], None] = lambda _text: None
+    ) -> None:
+        """The node was told to hand these addresses over. Waits as long as their data is copied, and reports the progress.
+        Raises ControlError if an address stays."""
+        wait = self.waiting(RELEASE_S)
+        for _ in wait:
+            status = self.status(node)
+            held, leaving = [address for address in held_by(status) if address in addresses], status.leaving or {}
+            if not held:
+                return
+            for address in held:
+                if address in leaving:
+                    wait.extend()
+                    report(leaving[address] or f"stopping the services of {address}")
+                elif reason := status.stayed.get(address):
+                    raise ControlError(f"{address} stays on {status.node} with all its data, because {reason}")
+        raise ControlError(f"{status.node} still holds {' and '.join(held)}; see picluster logs {status.node}")
+
+    def until_held(self, address: str | None, node: str) -> bool:
+        """Whether the address comes to that node in time."""
+        return holder_of(self.wait(lambda snapshot: holder_of(snapshot, address) == node), address) == node
+
+    def stand_by(self, node: str | None, report: Callable[[str], None], *, until_restart: bool = False) -> None:
+        """Put the node on standby, and wait until its addresses have left."""
+        self.ask(node, Standby("restart" if until_restart else "boot"))
+        self.until_released(node, held_by(self.status(node)), report)
+
+    def before_restart(self, node: str, services: Collection[str]) -> None:
+        """Move the addresses of these services off the node, unless a service that runs once would have to move too."""
+        with suppress(ControlError):  # without an agent it holds nothing
+            views = self.snapshot(node).services if services else ()
+            pinned = {view.address for view in views if view.run is Run.ONCE and not view.stopped}
+            self.move_away(node, {view.address for view in views if view.name in services} - pinned)
+
+    def move_away(self, node: str, addresses: Collection[str | None], avoided: Collection[str] = ()) -> None:
+        """Hand those of the addresses that the node holds to nodes on which their services answer already. An address
+        stays if there is no such node."""
+        for address in sorted(filter(None, addresses)):
+            with suppress(ControlError):  # the work on the node is due in any case
+                self._move_away(node, address, avoided)
+
+    def _move_away(self, node: str, address: str, avoided: Collection[str]) -> None:
+        def heirs(snapshot: ClusterSnapshot, *states: ServiceState) -> list[str]:
+            held = (floating for floating in snapshot.addresses if (floating.name, floating.holder) == (address, node))
+            return [heir for floating in held for heir in _heirs(snapshot, floating, states) if heir not in avoided]
+
+        def starting(snapshot: ClusterSnapshot) -> list[str]:
+            return heirs(snapshot, ServiceState.RUNNING, ServiceState.STARTING)
+
+        snapshot = self.snapshot(node)
+        if starting(snapshot) and not heirs(snapshot, ServiceState.RUNNING):
+            snapshot = self.wait(lambda now: heirs(now, ServiceState.RUNNING) or not starting(now), node=node, busy=starting)
+        if ready := heirs(snapshot, ServiceState.RUNNING):
+            self.ask(node, Move(address, ready[0]))
+            self.until_released(node, [address])
+            self.wait(lambda now: holder_of(now, address), RELEASE_S, node)
+
+
+def _heirs(snapshot: ClusterSnapshot, floating: FloatingView, states: Collection[ServiceState]) -> list[str]:
+    """The successors on which all services of the address that run everywhere have one of these states."""
+    views = (view for view in snapshot.services if view.address == floating.name and not view.stopped)
+    services = [view for view in views if view.run is Run.EVERYWHERE]
+    return [
+        heir
+        for heir in floating.successors
+        if not told_refusal(snapshot, floating.name, heir)
+        and all(any(report.node == heir and report.state in states for report in view.nodes) for view in services)
+    ]
+
+
+def _why_silent(node: str, report: ServiceNodeView | None) -> str:
+    if report is None:
+        return f"{node} does not report it"
+    return "it has not passed its check" if report.state is ServiceState.RUNNING else told_state(report)

@@ -1,0 +1,40 @@
+"""The one loop in which commands wait for something that they can only ask for."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+
+__all__ = ["Wait"]
+
+POLL_S = 0.25
+
+
+class Wait:
+    """The body of `for _ in Wait(60)` runs at once, then at intervals, and a last time after the deadline."""
+
+    def __init__(
+        self, patience_s: float, pause: Callable[[float], None] = time.sleep, now_s: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._patience_s, self._pause, self._now_s = patience_s, pause, now_s
+        self._began_s = self._extended_s = now_s()
+
+    @property
+    def waited_s(self) -> float:
+        return self._now_s() - self._began_s
+
+    @property
+    def idle_s(self) -> float:
+        """The time since the last `extend`."""
+        return self._now_s() - self._extended_s
+
+    def extend(self) -> None:
+        """There was progress, so the patience begins anew."""
+        self._extended_s = self._now_s()
+
+    def __iter__(self) -> Iterator[None]:
+        while True:
+            yield
+            if self.idle_s >= self._patience_s:
+                return
+            self._pause(POLL_S)

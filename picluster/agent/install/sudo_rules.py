@@ -1,0 +1,32 @@
+"""What the controller's login may do by sudo without its password (man 5 sudoers).
+
+Always: the questions of `picluster.cli.inspection`, which only read. Everything, if the inventory says so.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from picluster.provision.node_context import NodeContext
+from picluster.provision.nodes.privileges import INSPECT
+from picluster.provision.resources import HEADING, Resource, TextFile
+
+__all__ = ["RULES", "resources"]
+
+RULES = "/etc/sudoers.d/020_picluster"
+SCRIPT = '#!/bin/sh\n{heading}cd / && exec {home}/bin/python3 -I -m picluster.cli.inspection "$@"\n'
+"""A rule for Python itself would also match a link to it, beside which anybody can put an environment of their own."""
+
+
+def resources(context: NodeContext, part: str, home: str) -> Iterator[Resource]:
+    access = context.node.access
+    if access.user == "root" or context.guest:
+        return
+    user = access.user if access.user.islower() else f'"{access.user}"'  # a word in capitals would be an alias
+    rule, meaning = f"{user} ALL=(root) NOPASSWD: {INSPECT}\n", ""
+    if access.sudo_password is False:
+        rule, meaning = f"{user} ALL=(ALL) NOPASSWD: ALL\n", f"sudo no longer asks {access.user} for a password"
+    elif "NOPASSWD: ALL" in context.text(RULES):
+        meaning = f"sudo asks {access.user} for a password again, unless another rule exempts it"
+    yield TextFile(part, INSPECT, SCRIPT.format(heading=HEADING, home=home).encode(), 0o755)
+    yield TextFile(part, RULES, f"{HEADING}{rule}".encode(), 0o440, meaning=meaning)

@@ -1,0 +1,42 @@
+"""The sheet to print: all that `picluster recover` needs if everything but the backups is lost."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from picluster.backup.repository import variables
+from picluster.core.model.inventory import DEFAULT_SSH_PORT
+from picluster.errors import BackupError
+from picluster.inventory.files import read_inventory
+from picluster.provision.secrets import open_secrets
+
+__all__ = ["sheet"]
+
+
+def sheet(path: Path) -> Iterator[str]:
+    """Raises PiclusterError."""
+    inventory = read_inventory(path)
+    backup, folder = inventory.backup, open_secrets(path).directory / "backup"
+    if backup is None or not (folder / "password").exists():
+        raise BackupError('there are no backups yet. Add the lines [backup] and to = "pi3", then run picluster up')
+    yield f"picluster: how to get the cluster {inventory.cluster} back"
+    yield "Keep this sheet away from the Pis. Whoever has it and the backups can read all data and control the cluster."
+    yield from ("", "Password, both words:", f"    {(folder / 'password').read_text(encoding='utf-8').strip()}")
+    if (folder / "environment").exists():
+        yield from ("", "Set these in the environment:")
+        yield from (
+            f"    {name}={value}" for name, value in variables((folder / "environment").read_text(encoding="utf-8")).items()
+        )
+    yield from ("", "If Pis are dead and you still have this computer:", "    picluster recover")
+    yield from ("", "On a new computer, install picluster and restic, and run one of these in an empty folder:")
+    for place in backup.places:
+        if node := inventory.node(place):
+            port = "" if node.access.port == DEFAULT_SSH_PORT else f":{node.access.port}"
+            yield f"    picluster recover --from {node.address or node.name + '.local'}{port}    (if {place} still runs)"
+        elif place.startswith("/"):
+            yield f"    picluster recover --from FOLDER    (where you have mounted the disk that was at {place})"
+        else:
+            login = "    (with your own SSH login there)" if place.startswith("sftp:") else ""
+            yield f"    picluster recover --from {place}{login}"
+    yield from ("", "The Pis:", *(f"    {node.name}  {node.address or 'address by DHCP'}" for node in inventory.nodes))

@@ -1,0 +1,72 @@
+"""Bring the cluster back after Pis, cards or this computer were lost.
+
+    picluster recover                                look at what is left, ask, and go on with it
+    picluster recover --dry-run                      only say what was found, and what would be lost
+    picluster recover --from sftp:me@nas:/backup     on a new computer: get inventory and secrets from the backup first
+    picluster recover --from 192.168.1.23            the same from the Pi that keeps the backups
+
+It lets a minority go on alone, takes the newer of an older copy and a backup, and sets up new cards. It deletes no
+data. After an interruption, run it again. See docs/guides/lost.md.
+
+Exit code 0: all services run; 1: some do not, or no Pi answers; 2: nothing was done.
+"""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+from picluster.agent.clients.cluster import Cluster
+from picluster.controller.commands.up import read
+from picluster.controller.recovery.commands.lost_controller import unpacked
+from picluster.controller.recovery.commands.steps import Recovery
+from picluster.controller.recovery.commands.survey import survey
+from picluster.controller.recovery.decision import decide
+from picluster.controller.recovery.text import findings, no_node_answers, question
+from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.errors import PiclusterError
+from picluster.inventory.commands.inventory_option import add_inventory, find_inventory, inventories
+from picluster.provision.commands.console import watcher_for
+from picluster.provision.commands.ssh_session import add_yes, alone, session
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_inventory(parser)
+    help_text = "get inventory and secrets into this folder first: from a repository, a disk, or the Pi with the backups"
+    parser.add_argument("--from", dest="source", metavar="PLACE", help=help_text)
+    parser.add_argument("--dry-run", action="store_true", help="only say what was found; change no node")
+    parser.add_argument("--wheels", type=Path, metavar="DIR", help="as for `picluster up`")
+    add_yes(parser)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    if arguments.source and arguments.inventory:
+        raise PiclusterError("--from brings the inventory, so name none")
+    try:
+        path = unpacked(arguments.source) if arguments.source else find_inventory(arguments.inventory)
+    except PiclusterError as error:
+        if arguments.source or inventories():
+            raise
+        raise PiclusterError(
+            "no inventory is here. On a new computer, run: picluster recover --from PLACE-OF-THE-BACKUPS"
+        ) from error
+    inventory = read(path)[0]
+    with alone(path, "recover"), session(path, inventory, watcher_for(inventory.nodes)) as there:
+        agents = Cluster(there.pool, inventory)
+        found = survey(there, agents)
+        there.watcher.leave()
+        if not found.nodes:
+            show_lines(*no_node_answers(inventory.node_names))
+            return 1
+        decision = decide(found)
+        show_lines(*findings(found, decision))
+        recovery = Recovery(there, found, decision, arguments)
+        if not (decision.voters or decision.work or found.fresh or found.behind):
+            show_lines("There is nothing to recover.")
+            return recovery.conclude(agents, patience_s=0)
+        if arguments.dry_run:
+            return 0
+        if not confirmed(question(found), arguments):
+            show_message("nothing was done")
+            return 0
+        return recovery.run(agents)

@@ -1,0 +1,1 @@
+"""The parts of `picluster recover` that ask and change nodes."""

@@ -1,0 +1,75 @@
+"""`picluster recover --from`: from the line on paper back to inventory, files and secrets."""
+
+from __future__ import annotations
+
+import base64
+import re
+from pathlib import Path
+
+from picluster.backup.inventory import KINDS
+from picluster.backup.places import CLUSTER_FILES
+from picluster.controller.commands.up import read
+from picluster.controller.recovery.commands.survey import ASK_S
+from picluster.controller.recovery.system.controller_files import archive_in_repository, unpack
+from picluster.core.console.dialogue import show_lines, show_message, typed
+from picluster.core.model.inventory import DEFAULT_SSH_PORT, Node
+from picluster.errors import BackupError, PiclusterError
+from picluster.provision.commands.console import Quiet
+from picluster.provision.commands.ssh_session import session
+from picluster.provision.nodes.shell import Shell
+
+__all__ = ["fetched_archive", "unpacked"]
+
+
+def unpacked(place: str) -> Path:
+    """Write the controller's files into this folder; returns the inventory. Raises PiclusterError."""
+    line = asked_line()
+    archive = fetched_archive(place, line)
+    try:
+        path = unpack(archive, Path())
+        if Path("outside").is_dir():
+            show_message("! files from outside the inventory's folder are in outside/. Put them where it expects them")
+        if len(newer := archives_of_nodes(path)) == 1:
+            unpack(_decrypted(newer.pop(), line), Path(), archive)
+    except OSError as error:
+        raise PiclusterError(f"{error.filename} cannot be written: {error.strerror}") from error
+    show_lines(f"✓ {path}, its files and its secrets are back")
+    return path
+
+
+def archives_of_nodes(path: Path) -> set[bytes]:
+    """Nodes that still run have that of the last `up`, which may be later than the last backup."""
+
+    def archive(_node: Node, shell: Shell) -> bytes:
+        lines: list[str] = []
+        shell.run(f"cat {CLUSTER_FILES}* 2>/dev/null | base64", lines.append, root=True, timeout_s=ASK_S)
+        return base64.b64decode("".join(lines))
+
+    inventory = read(path)[0]
+    with session(path, inventory, Quiet(inventory.nodes)) as there:
+        return {outcome.value for outcome in there.pool.each(inventory.nodes, archive, ASK_S).values() if outcome.value}
+
+
+def asked_line() -> str:
+    """Raises PiclusterError."""
+    words = typed("The password on your sheet, both words: ", secret=True).split()
+    if len(words) != 2:
+        raise BackupError(f"the password has two words with a blank between them, and this has {len(words)}. Try again")
+    return " ".join(words)
+
+
+def fetched_archive(place: str, line: str) -> bytes:
+    """Decrypted, from a repository, a folder, or the Pi with the repository. Raises BackupError."""
+    host = re.fullmatch(r"([\w.-]+)(?::(\d{1,5}))?", place)
+    if place.partition(":")[0] in KINDS or Path(place).is_dir() or host is None:
+        return _decrypted(archive_in_repository(place, line.partition(" ")[0]), line)
+    from picluster.backup.paper_key import paper_key  # noqa: PLC0415  its library is slow to load
+    from picluster.controller.recovery.ssh.paper_login import archive_on_node  # noqa: PLC0415  paramiko is slow to load
+
+    return _decrypted(archive_on_node(host[1], int(host[2] or DEFAULT_SSH_PORT), paper_key(line)[0]), line)
+
+
+def _decrypted(sealed: bytes, line: str) -> bytes:
+    from picluster.backup.system.password import decrypted  # noqa: PLC0415  its library is slow to load
+
+    return decrypted(sealed, line)

@@ -1,0 +1,35 @@
+"""Reads the controller's archive from the Pi with the repository, with the key that the line on paper gives.
+
+The Pi's host key is not known on a new controller. That does no harm: a login by key reveals no secret, and only the owner
+of the line can make an archive that it decrypts.
+"""
+
+from __future__ import annotations
+
+import io
+
+import paramiko
+
+from picluster.backup.install import PAPER_FILES
+from picluster.backup.places import ACCOUNT
+from picluster.errors import BackupError
+from picluster.provision.ssh.transport import Patience, dial
+
+__all__ = ["archive_on_node"]
+
+
+def archive_on_node(host: str, port: int, private_key: str) -> bytes:
+    """Raises BackupError."""
+    patience, (folder, _, first) = Patience(), PAPER_FILES.rpartition("/")
+    try:
+        with paramiko.Transport(dial(host, port, patience)) as transport:
+            transport.connect(username=ACCOUNT, pkey=paramiko.Ed25519Key.from_private_key(io.StringIO(private_key)))
+            files = transport.open_sftp_client()
+            assert files is not None
+            names = sorted(name for name in files.listdir(folder) if name.startswith(first))
+            return b"".join(files.open(f"{folder}/{name}").read() for name in names)
+    except paramiko.AuthenticationException as error:
+        mend = "Check the line, and that this is the Pi which [backup] names"
+        raise BackupError(f"{host} does not know this password, or had picluster 0.3.0 or earlier. {mend}") from error
+    except (OSError, EOFError, paramiko.SSHException) as error:
+        raise BackupError(f"{host} does not answer ({error}). To find the Pis: picluster discover") from error

@@ -1,0 +1,87 @@
+"""Gets the archive of a lost controller's files from a repository, and unpacks it (`picluster.backup.secrets` makes it)."""
+
+from __future__ import annotations
+
+import io
+import json
+import os
+import re
+import tarfile
+from datetime import datetime
+from pathlib import Path, PurePosixPath
+
+from picluster.backup.places import CLUSTER_FILES
+from picluster.backup.repository import FOLDER, TAG
+from picluster.core.portable.permissions import make_private_directory
+from picluster.core.portable.processes import start
+from picluster.errors import BackupError
+from picluster.provision.secrets import SUFFIX
+
+__all__ = ["archive_in_repository", "unpack"]
+
+
+def archive_in_repository(place: str, password: str) -> bytes:
+    """That of the newest version, still encrypted. Credentials come from the environment. Raises BackupError."""
+    repository = str(Path(place, FOLDER)) if Path(place, FOLDER).is_dir() else place
+    if re.sub("//[^/]*@", "//", os.environ.get("RESTIC_REPOSITORY", "")) == re.sub("//[^/]*@", "//", place):
+        repository = os.environ["RESTIC_REPOSITORY"]  # with the server's password, which the inventory may not have
+
+    def restic(*words: str) -> bytes:
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("RESTIC_PASSWORD")}
+        environment |= {"RESTIC_REPOSITORY": repository, "RESTIC_PASSWORD": password}
+        try:
+            with start(["restic", "--no-lock", "--no-cache", *words], environment=environment) as restic:
+                output, errors = restic.communicate()
+        except FileNotFoundError as error:
+            mend = "Install it, such as with apt, brew or winget, and run this again"
+            raise BackupError(f"this machine has no restic, which reads the repository. {mend}") from error
+        if restic.returncode != 0:
+            said = "; ".join(errors.decode(errors="replace").split("\n")[:2])
+            mend = "Check the place, the password, and credentials in the environment, such as AWS_ACCESS_KEY_ID"
+            raise BackupError(f"the repository cannot be read ({said}). {mend}")
+        return output
+
+    versions = [
+        found for found in json.loads(restic("snapshots", "--json", f"--tag={TAG}")) if CLUSTER_FILES in found["paths"]
+    ]
+    if not versions:
+        raise BackupError("the repository has no backup by picluster. Check the place")
+    newest = max(versions, key=lambda found: datetime.fromisoformat(found["time"]))
+    return b"".join(restic("dump", newest["id"], path) for path in sorted(newest["paths"]) if path.startswith(CLUSTER_FILES))
+
+
+def unpack(archive: bytes, folder: Path, own: bytes = b"") -> Path:
+    """Returns the inventory. Only files of the archive `own` are replaced. Raises BackupError, before anything is written,
+    if others are in the way; and OSError."""
+    files, replaceable = _files(archive), _files(own) if own else {}
+    for name, (content, _) in files.items():
+        if (folder / name).exists() and (folder / name).read_bytes() not in (content, replaceable.get(name, (None,))[0]):
+            raise BackupError(
+                f"{folder / name} differs from the one in the backup, and is kept. Run this in an empty folder"
+            )
+    secrets = next(name.parts[0] for name in files if name.parts[0].endswith(SUFFIX))
+    inventory = next(name for name in files if name.with_suffix(SUFFIX) == PurePosixPath(secrets) and name.suffix != ".json")
+    make_private_directory(folder / secrets)
+    files[PurePosixPath(secrets, ".gitignore")] = b"*\n", 0o600
+    # The inventory comes last, so that other commands find none that lacks its files.
+    for name, (content, mode) in sorted(files.items(), key=lambda item: item[0] == inventory):
+        (folder / name).parent.mkdir(mode=0o700 if name.parts[0] == secrets else 0o777, parents=True, exist_ok=True)
+        beside = folder / f"{name}.part"
+        beside.touch(mode & 0o700 | 0o600)
+        beside.write_bytes(content)
+        beside.chmod(mode)
+        beside.replace(folder / name)
+    return folder / inventory
+
+
+def _files(archive: bytes) -> dict[PurePosixPath, tuple[bytes, int]]:
+    """Their contents and modes."""
+    found = {}
+    with tarfile.open(fileobj=io.BytesIO(archive)) as packed:
+        for entry in packed:
+            name, content = PurePosixPath(entry.name), packed.extractfile(entry)
+            if content is None or name.is_absolute() or ".." in name.parts:
+                raise BackupError(f"the archive has {entry.name}, which picluster never puts there")
+            if name.name != "known_hosts.old":  # in archives of 0.3.0; the first login here writes another
+                found[name] = content.read(), entry.mode & 0o777
+    return found

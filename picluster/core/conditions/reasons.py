@@ -1,0 +1,167 @@
+"""Why a service or a node is in its state: a code with values. Programs decide by the code, and people read its sentence."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable
+from dataclasses import dataclass
+from itertools import chain, repeat
+
+__all__ = ["LASTING", "SENTENCES", "Code", "Reason", "Reasoned", "reason", "reason_of", "told"]
+
+
+class Code(enum.Enum):
+    """The values are public: they are in JSON and on the wire. `SENTENCES` shows what each code means."""
+
+    OTHER = "other"
+    # why a service cannot run on a node
+    NO_DEVICE = "no-device"
+    NO_IMAGE = "no-image"
+    LOW_MEMORY = "low-memory"
+    CARD_FULL = "card-full"
+    NO_EXECUTOR = "no-executor"
+    OUTDATED = "outdated"
+    DATA_ONLY_ON = "data-only-on"
+    DATA_ELSEWHERE = "data-elsewhere"
+    NEWEST_DATA_LOST = "newest-data-lost"
+    DATA_LOST = "data-lost"
+    DATA_WAITS = "data-waits"
+    COPY_UNCHECKED = "copy-unchecked"
+    COPY_INCOMPLETE = "copy-incomplete"
+    COPY_DAMAGED = "copy-damaged"
+    STORAGE_FAILED = "storage-failed"
+    VOLUME_REFUSED = "volume-refused"
+    RESTORE_UNFINISHED = "restore-unfinished"
+    REFILL_UNFINISHED = "refill-unfinished"
+    # why it does not run, or not well
+    STOPPED_BY_HAND = "stopped-by-hand"
+    MAINTAINED = "maintained"
+    ENDED = "ended"
+    KEEPS_CRASHING = "keeps-crashing"
+    NEEDED_SIGKILL = "needed-sigkill"
+    CHECK_PENDING = "check-pending"
+    CHECK_FAILED = "check-failed"
+    CHECKS_STOPPED = "checks-stopped"
+    PORT_PENDING = "port-pending"
+    # what to know while it runs
+    WORK_DONE = "work-done"
+    HANDOVER = "handover"
+    NOT_CHECKED = "not-checked"
+    PORT_SILENT = "port-silent"
+    ONE_COPY = "one-copy"
+    COPY_UNDER_WAY = "copy-under-way"
+    VOLUME_LOW = "volume-low"
+    VOLUME_FULL = "volume-full"
+    DAMAGE_FOUND = "damage-found"
+    CERTIFICATE_AWAITED = "certificate-awaited"
+    CERTIFICATE_UNSAVED = "certificate-unsaved"
+    CERTIFICATE_MISSING = "certificate-missing"
+    CERTIFICATE_NOT_RENEWED = "certificate-not-renewed"
+    # of a node
+    LINK_LOSSY = "link-lossy"
+    NO_BROADCASTS = "no-broadcasts"
+    ADDRESS_OUTSIDE = "address-outside"
+    READING = "reading"
+    NO_GATE = "no-gate"
+    DATAGRAMS_DROPPED = "datagrams-dropped"
+    # why nothing would take over
+    LAST_MAJORITY = "last-majority"
+
+    @classmethod
+    def _missing_(cls, _value: object) -> Code:
+        """A code of a later release."""
+        return cls.OTHER
+
+
+SENTENCES = {
+    Code.NO_DEVICE: "no {}",
+    Code.NO_IMAGE: "no image; run picluster up",
+    Code.LOW_MEMORY: "needs {} MB of memory, and this board has {}",
+    Code.CARD_FULL: "its card is full",
+    Code.NO_EXECUTOR: "no executor answers on this node",
+    Code.OUTDATED: "has missed an update",
+    Code.DATA_ONLY_ON: "its data is only on {}",
+    Code.DATA_ELSEWHERE: "its newest data is on {}",
+    Code.NEWEST_DATA_LOST: "its newest data is lost. To use the older copy on {}: sudo picluster volumes accept {}",
+    Code.DATA_LOST: "its data is lost: picluster restore, or on its Pi: sudo picluster volumes start-empty {}",
+    Code.DATA_WAITS: "its data {}",
+    Code.COPY_UNCHECKED: "its copy was not checked yet",
+    Code.COPY_INCOMPLETE: "its copy is {} % complete",
+    Code.COPY_DAMAGED: "its copy of {} is damaged",
+    Code.STORAGE_FAILED: "its storage {}",
+    Code.VOLUME_REFUSED: "its volume cannot be opened: {}",
+    Code.RESTORE_UNFINISHED: "its restore was interrupted",
+    Code.REFILL_UNFINISHED: "an update has not finished putting its earlier data back",
+    Code.STOPPED_BY_HAND: "stopped by hand",
+    Code.MAINTAINED: "stopped, and in maintenance",
+    Code.KEEPS_CRASHING: "keeps crashing",
+    Code.NEEDED_SIGKILL: "its last stop needed SIGKILL",
+    Code.CHECK_PENDING: "it has not passed its check yet",
+    Code.CHECKS_STOPPED: "its checks have stopped on this node: does the board hang?",
+    Code.PORT_PENDING: "its port {} does not answer yet",
+    Code.WORK_DONE: "its work is done",
+    Code.NOT_CHECKED: "it is not checked, since the companion does not run",
+    Code.PORT_SILENT: "its port {} does not answer",
+    Code.ONE_COPY: "one copy of its data",
+    Code.COPY_UNDER_WAY: "{} gets one: {}",
+    Code.VOLUME_LOW: "volume {} is {} % full",
+    Code.VOLUME_FULL: "volume {} is full",
+    Code.DAMAGE_FOUND: "damaged data was found on {}",
+    Code.CERTIFICATE_AWAITED: "waiting for a certificate for {}",
+    Code.CERTIFICATE_UNSAVED: "no certificate for {} can be installed: {}",
+    Code.CERTIFICATE_MISSING: "no certificate for {}: {}",
+    Code.CERTIFICATE_NOT_RENEWED: "{} was not renewed: {}",
+    Code.LINK_LOSSY: "its link loses about {} % of its packets",
+    Code.NO_BROADCASTS: "{} at {} does not answer broadcasts",
+    Code.ADDRESS_OUTSIDE: "{} lies outside its network {}",
+    Code.NO_GATE: (
+        "If this agent hangs or is killed, the kernel continues to answer for its addresses for up to three seconds:  {}"
+    ),
+    Code.DATAGRAMS_DROPPED: "{} datagrams came that are {}",
+    Code.READING: "{}: {}",
+    Code.LAST_MAJORITY: "no majority of the voters would be left",
+}
+"""The other codes have their text as their value. Agents of 0.3.0 get these sentences, and decide by some of them."""
+LASTING = (Code.NO_DEVICE, Code.NO_IMAGE, Code.LOW_MEMORY, Code.DATA_ONLY_ON)
+"""Waiting does not change these."""
+
+
+@dataclass(frozen=True, slots=True)
+class Reason:
+    code: Code
+    values: tuple[str, ...] = ()
+
+    def value(self, place: int = 0) -> str:
+        """Empty if a node has sent too few."""
+        return self.values[place] if place < len(self.values) else ""
+
+    def __str__(self) -> str:
+        sentence = SENTENCES.get(self.code)
+        if sentence is None:
+            return " ".join(self.values) or "a reason that this version does not know"
+        values = chain(self.values, repeat("?"))
+        return sentence.format(*(next(values) for _ in range(sentence.count("{}"))))
+
+
+def reason(code: Code, *values: object) -> Reason:
+    return Reason(code, tuple(map(str, values)))
+
+
+def reason_of(error: Exception) -> Reason:
+    """An error that was raised with a `Reason` has its sentence as its message."""
+    return next((found for found in error.args if isinstance(found, Reason)), Reason(Code.OTHER, (str(error),)))
+
+
+def told(reasons: Iterable[Reason]) -> str:
+    return "; ".join(dict.fromkeys(map(str, reasons)))
+
+
+class Reasoned:
+    """A base for values that have reasons."""
+
+    __slots__ = ()
+    reasons: tuple[Reason, ...]
+
+    def because(self, *codes: Code) -> Reason | None:
+        """Its first reason with one of these codes."""
+        return next((found for found in self.reasons if found.code in codes), None)

@@ -1,0 +1,207 @@
+"""The conditions of services. The parts of an app share them, under the app's name."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+
+from picluster.core.conditions.condition import Condition, Kind
+from picluster.core.conditions.reasons import Code, Reason, told
+from picluster.core.conditions.successors import LAST_MAJORITY, Succession, address_succession, succession
+from picluster.core.model.events import Severity
+from picluster.core.model.services import Run, ServiceState
+from picluster.core.model.snapshot import BackupState, ClusterSnapshot, FloatingView, NodeState, ServiceNodeView, ServiceView
+from picluster.core.texts.amounts import duration, listed
+from picluster.core.texts.memory import shortages
+from picluster.core.texts.services import is_well, told_place
+
+__all__ = ["LOG", "RECOVER", "UP", "failure", "of_services", "of_state", "severity_of"]
+
+INFO, WARNING, BAD = Severity
+RECOVER, UP = "picluster recover", "picluster up"
+CURES = {
+    Code.DATA_LOST: ("To see what is left", RECOVER),
+    Code.NEWEST_DATA_LOST: ("To see what is left", RECOVER),
+    Code.RESTORE_UNFINISHED: ("To finish it", "picluster restore {whole}"),
+    Code.REFILL_UNFINISHED: ("Move it to the node that was interrupted, or run", "picluster restore {whole}"),
+    Code.OUTDATED: ("To bring it up to date", UP),
+    Code.NO_IMAGE: ("", ""),
+    Code.CARD_FULL: ("Delete files on that card", ""),
+    Code.DAMAGE_FOUND: ("Replace that card or disk soon", ""),
+}
+"""By the reason why a service is unwell: advice and command. For all others, its log has more."""
+LOG = ("See its log", "picluster services logs {part}")
+TOLD_APART = (Code.ONE_COPY, Code.COPY_UNDER_WAY, Code.VOLUME_LOW, Code.VOLUME_FULL, Code.OUTDATED, Code.WORK_DONE)
+"""Reasons of a running service that have a condition of their own, or need none."""
+CHANGING = (ServiceState.STARTING, ServiceState.STOPPING)
+AWAY = (NodeState.SILENT, NodeState.LEFT)
+
+
+def of_services(snapshot: ClusterSnapshot) -> Iterator[Condition]:
+    alike: dict[object, list[Condition]] = {}
+    for service in snapshot.services:
+        for found in (*of_state(service, snapshot), *_of_warnings(service, snapshot), *_of_backup(service)):
+            alike.setdefault(found.key, []).append(replace(found, services=(service.name,)))
+    down = {parts[0].subject for parts in alike.values() if parts[0].kind is Kind.SERVICE_DOWN}
+    for parts in alike.values():
+        if parts[0].kind is not Kind.SERVICE_CHANGING or parts[0].subject not in down:
+            yield _merged(parts)
+    yield from _without_successor(snapshot)
+    for shortage in shortages(snapshot):
+        advice, names = "Move an app to another Pi, or give it one with more memory", shortage.names
+        services, nodes = tuple(view.name for view in shortage.services), (shortage.successor,)
+        yield Condition(Kind.SUCCESSOR_MEMORY, WARNING, names[0], str(shortage), advice, services=services, nodes=nodes)
+
+
+def failure(service: ServiceView, snapshot: ClusterSnapshot) -> Condition | None:
+    """Why one service does not run, or not on all nodes on which it should."""
+    subject, text = service.app or service.name, f"{service.name} {told_place(service)}"
+    if service.stopped:
+        text, command = f"{service.name} was stopped by hand", f"picluster services start {service.name}"
+        return Condition(Kind.SERVICE_STOPPED, WARNING, subject, text, "To start it", command)
+    if not service.runs_on:
+        return _not_running(service, snapshot, text)
+    unwell = [report for report in service.nodes if report.state.is_trouble] or _absent(service)
+    level = BAD if _fails_on_holder(service, snapshot.floating(service.address)) else WARNING
+    return _with_cure(Kind.SERVICE_DEGRADED, level, service, text, unwell) if unwell else None
+
+
+def severity_of(service: ServiceView, snapshot: ClusterSnapshot) -> Severity:
+    """For its line in a table."""
+    if is_well(service):
+        return INFO
+    found = failure(service, snapshot)
+    return found.severity if found else WARNING
+
+
+def _absent(service: ServiceView) -> list[ServiceNodeView]:
+    return [report for report in service.nodes if service.run is Run.EVERYWHERE and report.node not in service.runs_on]
+
+
+def of_state(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Condition]:
+    yield from filter(None, [failure(service, snapshot)])
+    if service.stopped:
+        return
+    subject, floating, absent = service.app or service.name, snapshot.floating(service.address), _absent(service)
+    reports = {report.node: report for report in service.nodes}
+    for name in floating.candidates if floating else [node.name for node in snapshot.nodes]:
+        report = reports.get(name)
+        if report is None:
+            yield Condition(Kind.NODE_NOT_READY, INFO, subject, f"{name} does not report {service.name}", nodes=(name,))
+        elif (not report.state.able or report in absent) and not report.because(Code.DATA_ONLY_ON):
+            yield _with_cure(Kind.NODE_NOT_READY, INFO, service, f"{service.name}: {report}", [report])
+    if outdated := [report for report in service.nodes if report.because(Code.OUTDATED)]:
+        yield _with_cure(Kind.OUTDATED, WARNING, service, f"{subject}: {'; '.join(map(str, outdated))}", outdated)
+
+
+def _fails_on_holder(service: ServiceView, floating: FloatingView | None) -> bool:
+    """Then its clients have no answer, wherever else it runs."""
+    reports = (report for report in service.nodes if floating and report.node == floating.holder)
+    return any(report.state not in (ServiceState.RUNNING, *CHANGING) for report in reports)
+
+
+def _not_running(service: ServiceView, snapshot: ClusterSnapshot, text: str) -> Condition:
+    floating, reports = snapshot.floating(service.address), service.nodes
+    changing = [report for report in reports if report.state in CHANGING]
+    troubled = [report for report in reports if report.state.is_trouble]
+    if changing and not any(floating and report.node == floating.holder for report in troubled):
+        return _with_cure(Kind.SERVICE_CHANGING, WARNING, service, text, changing, cure=("", ""))
+    found = _with_cure(Kind.SERVICE_DOWN, BAD, service, text, troubled or reports)
+    away = [
+        node.name for node in snapshot.nodes if node.state in AWAY and (not floating or node.name in floating.candidates)
+    ]
+    lacks_data = [report for report in reports if report.because(Code.DATA_ELSEWHERE, Code.DATA_ONLY_ON, Code.DATA_WAITS)]
+    if away and reports and len(lacks_data) == len(reports):
+        found = replace(
+            found, advice=f"If {listed(away)} {'is' if len(away) == 1 else 'are'} gone for good", command=RECOVER
+        )
+    if floating is not None and floating.holder is None and not found.reasons:
+        text = f"{service.app or service.name} is down: nobody answers for {floating.address}"
+        found = replace(found, text=text, advice="", command="")
+    return replace(found, explained=floating is not None and not snapshot.quorum.held)
+
+
+def _with_cure(
+    kind: Kind,
+    severity: Severity,
+    service: ServiceView,
+    text: str,
+    reports: Sequence[ServiceNodeView],
+    cure: tuple[str, str] | None = None,
+) -> Condition:
+    reasons = tuple(dict.fromkeys(found for report in reports for found in report.reasons))
+    since_s = min((report.for_s for report in reports), default=None)
+    nodes = tuple(report.node for report in reports)
+    advice, command = cure or _cure(reasons, service)
+    return Condition(kind, severity, service.app or service.name, text, advice, command, since_s, reasons, nodes=nodes)
+
+
+def _cure(reasons: Iterable[Reason], service: ServiceView) -> tuple[str, str]:
+    advice, command = next((CURES[found.code] for found in reasons if found.code in CURES), LOG)
+    return advice, command.format(part=service.name, whole=service.app or service.name)
+
+
+def _of_warnings(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Condition]:
+    """Of a service that runs."""
+    subject, reasons = service.app or service.name, service.running_reasons
+    found = partial(Condition, nodes=service.runs_on)
+    if copies := tuple(cause for cause in reasons if cause.code in (Code.ONE_COPY, Code.COPY_UNDER_WAY)):
+        explained = copies[0] in succession(snapshot, service).reasons
+        yield found(Kind.ONE_COPY, WARNING, subject, f"{subject}: {told(copies)}", reasons=copies, explained=explained)
+    for cause in reasons:
+        if cause.code in (Code.VOLUME_LOW, Code.VOLUME_FULL):
+            volume, level = cause.value(), BAD if cause.code is Code.VOLUME_FULL else WARNING
+            section = "apps" if volume == service.app else "volumes"
+            advice = f"Delete files, or write a larger size in [{section}.{volume}] and run"
+            yield found(Kind.VOLUME_SPACE, level, volume, f"{subject}: {cause}", advice, UP, reasons=(cause,))
+    if rest := tuple(cause for cause in reasons if cause.code not in TOLD_APART):
+        cure = ("", "") if all(cause.code is Code.HANDOVER for cause in rest) else _cure(rest, service)
+        yield found(Kind.SERVICE_WARNING, WARNING, subject, f"{subject}: {told(rest)}", *cure, reasons=rest)
+
+
+def _of_backup(service: ServiceView) -> Iterator[Condition]:
+    name, data = service.app or service.name, service.data
+    if data is None:
+        return
+    found = partial(Condition, subject=name, command=f"picluster backup {name}")
+    if data.absent_repository:
+        text = f"The backups are out of reach, since they are on {data.absent_repository}"
+        yield Condition(
+            Kind.BACKUP_UNREACHABLE, WARNING, data.absent_repository, text, "Name a second place as also in [backup]"
+        )
+    if data.backup is BackupState.FAILED:
+        yield found(Kind.BACKUP_FAILED, BAD, text=f"{name}: its last backup failed", advice="To see why")
+    elif data.backup is BackupState.OLD:
+        text = f"{name}: its last backup is {duration(data.backup_age_s or 0)} old"
+        yield found(Kind.BACKUP_OLD, WARNING, text=text, advice="To make one", since_s=data.backup_age_s)
+    elif data.backup is BackupState.NEVER:
+        yield found(Kind.BACKUP_MISSING, INFO, text=f"{name} has no backup yet", advice="To make one")
+
+
+def _without_successor(snapshot: ClusterSnapshot) -> Iterator[Condition]:
+    """Also of addresses without a service. A last majority concerns everything, and the missing voter explains it."""
+    used = {service.address for service in snapshot.services}
+    judged: list[tuple[str, tuple[str, ...], Succession]]
+    judged = [(service.app or service.name, (service.name,), succession(snapshot, service)) for service in snapshot.services]
+    judged += [(view.name, (), address_succession(snapshot, view)) for view in snapshot.addresses if view.name not in used]
+    alike: dict[str, list[Condition]] = {}
+    for name, services, found in judged:
+        if found.hindrance:
+            text, explained = f"{name} has no successor: {found.hindrance}", LAST_MAJORITY in found.reasons
+            condition = Condition(Kind.NO_SUCCESSOR, WARNING, name, text, reasons=found.reasons, explained=explained)
+            alike.setdefault(name, []).append(replace(condition, services=services))
+    yield from map(_merged, alike.values())
+
+
+def _merged(parts: Sequence[Condition]) -> Condition:
+    """The cure is that of the worst part; among equals, of one that has a reason, since the others may only wait for it."""
+    first = min(parts, key=lambda part: (part.severity is not BAD, not part.reasons))
+    texts = dict.fromkeys(part.text for part in (first, *parts) if part is first or part.reasons or not first.reasons)
+    return replace(
+        first,
+        text="; ".join(texts),
+        reasons=tuple(dict.fromkeys(found for part in parts for found in part.reasons)),
+        services=tuple(name for part in parts for name in part.services),
+        nodes=tuple(dict.fromkeys(node for part in parts for node in part.nodes)),
+    )

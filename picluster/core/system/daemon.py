@@ -1,0 +1,186 @@
+"""The frame of every daemon beside the agent. Its main thread sleeps until a signal, a descriptor, a request, another thread
+or a timer has something for it; whatever may block gets a thread for that time.
+
+    daemon = Daemon()
+    daemon.serve(socket, KINDS, handle)
+    daemon.every(2.0, daemon.job(look))
+    order = daemon.run()
+"""
+
+from __future__ import annotations
+
+import os
+import select
+import sys
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Protocol
+
+from picluster.core.signal_orders import Order
+from picluster.core.system.sd_notify import Supervisor
+from picluster.core.system.signals import Signals
+
+if TYPE_CHECKING:
+    from picluster.core.ports import Callers
+    from picluster.core.requests import Answer, Request
+
+__all__ = ["Daemon", "Job", "log"]
+
+Step = Callable[[], object]
+INTERNAL_ERROR = b'{"ok": false, "error": "an internal error ended the request; the journal of the daemon has it"}'
+
+
+class Source(Protocol):
+    def fileno(self) -> int:
+        """Negative while it has none."""
+        ...
+
+
+@dataclass(slots=True)
+class _Timer:
+    step: Step
+    due_s: float
+    period_s: float = 0.0
+
+
+class Job:
+    """Work that may block. A call starts it in a thread, unless it still runs. Call it in the main thread."""
+
+    def __init__(self, work: Step) -> None:
+        self._work = work
+        self._thread: threading.Thread | None = None
+
+    def __call__(self) -> None:
+        if self._thread is None or not self._thread.is_alive():
+            self._thread = threading.Thread(target=self._work, daemon=True)
+            self._thread.start()
+
+    def join(self, timeout_s: float) -> None:
+        if self._thread is not None:
+            self._thread.join(timeout_s)
+
+
+class Daemon:
+    """Only the main thread may make and use it, except for `soon` and `stop`. Sources, sockets and timers are forgotten when
+    `run` returns, so a daemon that reads its files again sets them up again."""
+
+    def __init__(self) -> None:
+        self.supervisor, self._signals = Supervisor(), Signals()
+        self._sources: list[tuple[Source, Step | None]] = []
+        self._served: list[tuple[Callers, Callable[[int, bytes], None]]] = []
+        self._timers: list[_Timer] = []
+        self._steps: deque[Step] = deque()
+        self._orders: list[Order] = []
+        self._wake, self._waker = os.pipe()
+        os.set_blocking(self._waker, False)
+
+    def watch(self, source: Source, step: Step | None = None) -> None:
+        """Wake up when the source is readable, and take that step."""
+        self._sources.append((source, step))
+
+    def serve(self, callers: Callers, kinds: Collection[type[Request]], handle: Callable[[Request], Answer | None]) -> None:
+        """Answer the requests at this socket, each in a thread (`picluster.core.requests.answer_to`)."""
+        from picluster.core.requests import answer_to  # noqa: PLC0415  the executor stays small
+
+        def answer(caller: int, line: bytes) -> None:
+            try:
+                reply = answer_to(line, kinds, handle)
+            except Exception as error:
+                sys.excepthook(type(error), error, error.__traceback__)
+                reply = INTERNAL_ERROR
+            self.soon(partial(callers.say, caller, reply))
+
+        self._served.append((callers, lambda caller, line: Job(partial(answer, caller, line))()))
+
+    def every(self, period_s: float, step: Step) -> None:
+        """At once, and then at multiples of the period. So timers share their wake-ups, also those of other daemons."""
+        self._timers.append(_Timer(step, 0.0, period_s))
+
+    def later(self, delay_s: float, step: Step) -> None:
+        """Once. If that step waits already, it is put off."""
+        self._timers = [timer for timer in self._timers if timer.period_s or timer.step != step]
+        self._timers.append(_Timer(step, time.monotonic() + delay_s))
+
+    def soon(self, step: Step = lambda: None) -> None:
+        """Wake the main thread, and have it take that step."""
+        self._steps.append(step)
+        with suppress(BlockingIOError):  # then it wakes anyway
+            os.write(self._waker, b".")
+
+    def job(self, work: Step) -> Job:
+        """An error of the work ends the daemon, which systemd starts again."""
+
+        def guarded() -> None:
+            try:
+                work()
+            except Exception as error:
+                self.soon(partial(_raise, error))
+
+        return Job(guarded)
+
+    def stop(self, order: Order = Order.STOP) -> None:
+        """Let `run` return, as a signal does."""
+        self.soon(partial(self._orders.append, order))
+
+    def run(self, turn: Callable[[], float | None] = lambda: None) -> Order:
+        """Until there is an order. `turn` is called after every wake-up, and may return after how many seconds it is due
+        again. Raises what a step or a job raises."""
+        self.supervisor.ready()
+        try:
+            while not self._orders:
+                self._run_timers()
+                self._wait(turn())
+        finally:
+            self._sources, self._served, self._timers = [], [], []
+        orders, self._orders = self._orders, []
+        return Order.STOP if Order.STOP in orders else Order.RELOAD
+
+    def close(self) -> None:
+        """The pipe stays, since threads may still write to it."""
+        self._signals.close()
+        self.supervisor.close()
+
+    def _run_timers(self) -> None:
+        now_s = time.monotonic()
+        for timer in [timer for timer in self._timers if timer.due_s <= now_s]:
+            if timer.period_s:
+                timer.due_s = (now_s // timer.period_s + 1) * timer.period_s
+            else:
+                self._timers = [other for other in self._timers if other is not timer]
+            timer.step()
+
+    def _wait(self, pause_s: float | None) -> None:
+        waits_s = [timer.due_s - time.monotonic() for timer in self._timers] + ([] if pause_s is None else [pause_s])
+        steps = {number: step for source, step in self._sources if (number := source.fileno()) >= 0}
+        watched, unsent = [self._signals.fileno(), self._wake, *steps], []
+        for callers, _ in self._served:
+            watched += callers.filenos()
+            unsent += callers.waiting()
+        readable = select.select(watched, unsent, (), max(0.0, min(waits_s)) if waits_s else None)[0]
+        if self._signals.fileno() in readable:
+            self._orders += self._signals.given()
+        if self._wake in readable:
+            os.read(self._wake, 4_096)
+        while self._steps:
+            self._steps.popleft()()
+        for number in readable:
+            if step := steps.get(number):
+                step()
+        for callers, answer in self._served:
+            for caller, line in callers.requests(readable):
+                answer(caller, line)
+            callers.flush()
+
+
+def log(text: str) -> None:
+    """Write a line to the journal."""
+    print(text, file=sys.stderr, flush=True)
+
+
+def _raise(error: Exception) -> None:
+    raise error

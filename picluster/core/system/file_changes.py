@@ -1,0 +1,42 @@
+"""Tells a daemon that files may have changed (man 7 inotify)."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from picluster.core.system.daemon import Daemon
+
+__all__ = ["watching_files"]
+
+IN_CLOSE_WRITE, IN_MOVED_TO, IN_CREATE = 0x8, 0x80, 0x100
+QUIET_S = 2.0
+"""Files that belong together are written one after the other."""
+FALLBACK_S = 10.0
+
+
+@contextmanager
+def watching_files(daemon: Daemon, files: Iterable[Path], step: Callable[[], object]) -> Iterator[None]:
+    """Take the step after each change in the directories of these files, since a file is replaced and not rewritten. If the
+    kernel has no watch left, the step is taken at intervals."""
+    libc = ctypes.CDLL(None)
+    descriptor = libc.inotify_init1(os.O_CLOEXEC)
+    if descriptor < 0:
+        daemon.every(FALLBACK_S, step)
+        yield
+        return
+    with os.fdopen(descriptor, "rb", buffering=0) as changes:
+
+        def put_off() -> None:
+            changes.read(1 << 16)
+            daemon.later(QUIET_S, step)
+
+        for directory in {path.parent for file in files for path in (file, file.resolve())}:
+            if libc.inotify_add_watch(descriptor, bytes(directory), IN_CLOSE_WRITE | IN_MOVED_TO | IN_CREATE) < 0:
+                daemon.every(FALLBACK_S, step)
+        daemon.watch(changes, put_off)
+        daemon.later(0.0, step)  # they may have changed since they were read
+        yield

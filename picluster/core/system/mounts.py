@@ -1,0 +1,63 @@
+"""What is mounted where (man 5 proc, mountinfo). The table is read again only when the kernel reports a change: each
+container makes it longer, and the replicator asks several times for each volume."""
+
+from __future__ import annotations
+
+import os
+import re
+import select
+import threading
+from pathlib import Path
+from typing import BinaryIO, NamedTuple
+
+__all__ = ["Mount", "mount_at"]
+
+
+class Mount(NamedTuple):
+    device: str
+    """`major:minor`"""
+    root: Path
+    """The directory of the file system that it shows."""
+    source: Path
+
+
+class _Table:
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._opened_in = (0, 0)
+        """The process and its namespace."""
+        self._file: BinaryIO | None = None
+        self._lines: dict[str, list[str]] = {}
+
+    def line_of(self, point: str) -> list[str] | None:
+        with self._lock:
+            here = os.getpid(), Path("/proc/self/ns/mnt").stat().st_ino
+            if self._file is None or here != self._opened_in or _has_changed(self._file):
+                if self._file is not None:
+                    self._file.close()
+                self._file = None  # also if it cannot be read now
+                file = Path("/proc/self/mountinfo").open("rb", buffering=0)  # noqa: SIM115  it reports changes
+                lines = (os.fsdecode(line).split(" ") for line in file.readall().splitlines())
+                self._lines, self._file, self._opened_in = {_unescaped(words[4]): words for words in lines}, file, here
+            return self._lines.get(point)
+
+
+_TABLE = _Table()
+
+
+def mount_at(path: Path) -> Mount | None:
+    """The uppermost one. `Path.is_mount` would miss a directory of the same file system. Raises OSError."""
+    words = _TABLE.line_of(str(path.resolve()))
+    if words is None:
+        return None
+    return Mount(words[2], Path(_unescaped(words[3])), Path(_unescaped(words[words.index("-") + 2])))
+
+
+def _has_changed(table: BinaryIO) -> bool:
+    changes = select.poll()
+    changes.register(table, select.POLLPRI)
+    return bool(changes.poll(0))
+
+
+def _unescaped(word: str) -> str:
+    return re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), word)

@@ -1,0 +1,85 @@
+"""Sends a request (`picluster.core.requests`) to the socket of a daemon on this machine.
+
+It imports almost nothing, since a takeover waits for programs that begin with it.
+"""
+
+from __future__ import annotations
+
+import json
+import socket
+import time
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Generator, Mapping
+    from typing import Any
+
+__all__ = ["RequestClient"]
+
+RETRY_S = 0.2
+
+
+class RequestClient:
+    """Its methods raise `error` if the daemon does not answer, or refuses the request."""
+
+    def __init__(self, path: str, name: str, unit: str, error: type[Exception], *, confirms: bool = True) -> None:
+        """`confirms`: whether the daemon has had `ok` in its answers in every release."""
+        self._path, self._name, self._unit, self._error, self._confirms = path, name, unit, error, confirms
+
+    def ask(self, request: Mapping[str, str], timeout_s: float, start_s: float = 0.0) -> dict[str, Any]:
+        """The answer. `start_s` is how long to wait for a daemon that is still starting."""
+        answers = self.follow(request, timeout_s, start_s)
+        try:
+            return next(answers)
+        finally:
+            answers.close()
+
+    def follow(
+        self, request: Mapping[str, str], timeout_s: float, start_s: float = 0.0
+    ) -> Generator[dict[str, Any], None, None]:
+        """The answer and all further lines, with at most `timeout_s` between two. Close it to stop."""
+        is_first = True
+        for line in self._lines(json.dumps(dict(request)).encode() + b"\n", timeout_s, time.monotonic() + start_s):
+            yield self._read(line, needs_ok=is_first and self._confirms)
+            is_first = False
+        raise self._error(f"the {self._name} closed the connection")
+
+    def _lines(self, request: bytes, timeout_s: float, started_s: float) -> Generator[bytes, None, None]:
+        try:
+            with self._connect(timeout_s, started_s) as connection, connection.makefile("rb") as lines:
+                connection.sendall(request)
+                yield from lines
+        except PermissionError as error:
+            import shlex  # noqa: PLC0415  see above
+
+            from picluster.core.system.sudo_user import by_sudo  # noqa: PLC0415
+
+            raise self._error(f"no permission to open {self._path}. Run: {shlex.join(by_sudo())}") from error
+        except OSError as error:
+            mend = f"to see whether it runs: systemctl status {self._unit}"
+            raise self._error(f"no {self._name} answers at {self._path} ({error}); {mend}") from error
+
+    def _connect(self, timeout_s: float, started_s: float) -> socket.socket:
+        while True:
+            connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+            connection.settimeout(timeout_s)
+            try:
+                connection.connect(self._path)
+            except OSError as error:
+                connection.close()
+                if isinstance(error, PermissionError) or time.monotonic() >= started_s:
+                    raise
+                time.sleep(RETRY_S)
+            else:
+                return connection
+
+    def _read(self, line: bytes, *, needs_ok: bool) -> dict[str, Any]:
+        try:
+            answer = json.loads(line)
+        except ValueError:
+            answer = None
+        if not isinstance(answer, dict) or (needs_ok and not ("ok" in answer or "error" in answer)):
+            raise self._error(f"the program at {self._path} is no {self._name}; to see which one listens, run: ss -xlp")
+        if not answer.pop("ok", "error" not in answer):
+            raise self._error(str(answer.get("error")))
+        return answer

@@ -1,0 +1,205 @@
+"""A daemon's socket for requests (`picluster.core.requests`): a Unix stream socket in its run directory (man 7 unix).
+
+A user who can open it can command the daemon. No client can slow the daemon down: unread answers wait in memory up to a
+limit, then the client is dropped, and so is one that sends an endless line. If the process has no descriptor left for a
+client, it closes a spare one to accept and disconnect it: otherwise the socket would stay readable, and the daemon would
+never sleep.
+
+A lock on the run directory (man 2 flock) allows one such daemon per node. The kernel releases it when the daemon ends, so a
+socket that is found under the lock was left by a killed one, and is deleted.
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import grp
+import os
+import pwd
+import socket
+import stat
+from collections.abc import Collection
+from contextlib import ExitStack, suppress
+from itertools import count
+from pathlib import Path
+from typing import BinaryIO
+
+from picluster.errors import ControlError
+
+__all__ = ["RequestSocket"]
+
+LONGEST_REQUEST = 4_096
+LARGEST_BACKLOG = 1 << 18
+"""Bytes that may wait for a client before it is dropped."""
+MOST_CALLERS = 16
+
+
+class Caller:
+    """One connection, with its unprocessed data in both directions."""
+
+    def __init__(self, number: int, connection: socket.socket) -> None:
+        self.number = number
+        self.connection = connection
+        self.incoming = b""
+        self.outgoing = b""
+        self.parting = False
+        """It sends nothing more, and is closed when it has received its answers."""
+
+
+class RequestSocket:
+    """A `picluster.core.ports.Callers`."""
+
+    def __init__(self, path: Path, name: str, *, for_group: bool = False, most_callers: int = MOST_CALLERS) -> None:
+        """`name` is the daemon's. Only this user may open the socket, and with `for_group` the user's own group. Makes the
+        run directory if it is missing. Raises ControlError if that fails, or if another daemon uses it."""
+        self._path, self._most_callers = path, most_callers
+        self._callers: dict[int, Caller] = {}
+        self._numbers = count(1)
+        with ExitStack() as undo:
+            self._lock = _lock(path.parent, name)
+            undo.callback(os.close, self._lock)
+            self._spare = _spare()
+            undo.callback(self._spare.close)
+            self._listener = _listen(path, name, 0o117 if for_group and _has_own_group() else 0o177, most_callers)
+            undo.pop_all()
+        self._door = (self._listener.fileno(),)
+
+    def filenos(self) -> tuple[int, ...]:
+        if not self._callers:
+            return self._door
+        talking = (caller.connection.fileno() for caller in self._callers.values() if not caller.parting)
+        return (*self._door, *talking)
+
+    def waiting(self) -> list[int]:
+        if not self._callers:
+            return []
+        return [caller.connection.fileno() for caller in self._callers.values() if caller.outgoing]
+
+    def requests(self, readable: Collection[int]) -> list[tuple[int, bytes]]:
+        if self._listener.fileno() in readable:
+            self._accept()
+        asked: list[tuple[int, bytes]] = []
+        for caller in list(self._callers.values()):
+            if caller.connection.fileno() in readable:
+                asked += [(caller.number, line) for line in self._read(caller)]
+        return asked
+
+    def say(self, caller: int, line: bytes) -> bool:
+        addressee = self._callers.get(caller)
+        if addressee is not None:
+            addressee.outgoing += line + b"\n"
+        return addressee is not None
+
+    def flush(self) -> None:
+        for caller in list(self._callers.values()):
+            if (caller.outgoing and not self._write(caller)) or (caller.parting and not caller.outgoing):
+                self._drop(caller)
+
+    def close(self) -> None:
+        """Sends waiting answers as far as clients accept them at once. Can be repeated."""
+        if self._listener.fileno() < 0:
+            return
+        self.flush()
+        for caller in list(self._callers.values()):
+            self._drop(caller)
+        self._listener.close()
+        self._path.unlink(missing_ok=True)
+        self._spare.close()
+        os.close(self._lock)
+
+    def _accept(self) -> None:
+        try:
+            connection, _ = self._listener.accept()
+        except OSError as error:
+            if error.errno in (errno.EMFILE, errno.ENFILE):
+                self._hang_up()
+            return  # else the client has disconnected
+        if len(self._callers) >= self._most_callers:
+            connection.close()
+            return
+        connection.setblocking(False)
+        number = next(self._numbers)
+        self._callers[number] = Caller(number, connection)
+
+    def _hang_up(self) -> None:
+        """Disconnect the client that has waited longest, since there is no descriptor for it."""
+        self._spare.close()
+        # Another thread may take the free descriptor; then the next call tries again.
+        with suppress(OSError):
+            self._listener.accept()[0].close()
+        with suppress(OSError):
+            self._spare = _spare()
+
+    def _read(self, caller: Caller) -> list[bytes]:
+        try:
+            received = caller.connection.recv(LONGEST_REQUEST)
+        except BlockingIOError:
+            return []
+        except OSError:
+            received = b""
+        *lines, caller.incoming = (caller.incoming + received).split(b"\n")
+        caller.parting = not received or len(caller.incoming) >= LONGEST_REQUEST
+        return lines
+
+    @staticmethod
+    def _write(caller: Caller) -> bool:
+        """Write as much as possible. False if the client is gone, or reads too slowly."""
+        try:
+            sent = caller.connection.send(caller.outgoing)
+        except BlockingIOError:
+            sent = 0
+        except OSError:
+            return False
+        caller.outgoing = caller.outgoing[sent:]
+        return len(caller.outgoing) <= LARGEST_BACKLOG
+
+    def _drop(self, caller: Caller) -> None:
+        self._callers.pop(caller.number, None)
+        caller.connection.close()
+
+
+def _lock(run_dir: Path, name: str) -> int:
+    try:
+        run_dir.mkdir(parents=True, exist_ok=True)
+        descriptor = os.open(run_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    except OSError as error:
+        mend = f"start the {name} as root, or set run_dir to a directory of yours"
+        raise ControlError(f"{run_dir} cannot be the run directory ({error.strerror}); {mend}") from error
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError as error:
+        os.close(descriptor)
+        raise ControlError(f"another {name} uses {run_dir}; stop it, or set another run_dir for this one") from error
+    return descriptor
+
+
+def _spare() -> BinaryIO:
+    """A descriptor in reserve."""
+    return Path(os.devnull).open("rb", buffering=0)
+
+
+def _has_own_group() -> bool:
+    """Whether this user has a group of the same name: then its other members were added on purpose."""
+    try:
+        return pwd.getpwuid(os.geteuid()).pw_name == grp.getgrgid(os.getegid()).gr_name
+    except KeyError:
+        return False
+
+
+def _listen(path: Path, name: str, umask: int, backlog: int) -> socket.socket:
+    """Call it with the lock held."""
+    if path.exists() and not stat.S_ISSOCK(path.stat().st_mode):
+        raise ControlError(f"{path} exists, but is not a socket; move it away")
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    before = os.umask(umask)
+    try:
+        path.unlink(missing_ok=True)
+        listener.bind(str(path))
+        listener.listen(backlog)
+    except OSError as error:
+        listener.close()
+        raise ControlError(f"cannot listen at {path} ({error}); set another run_dir for the {name}") from error
+    finally:
+        os.umask(before)
+    listener.setblocking(False)
+    return listener

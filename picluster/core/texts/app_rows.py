@@ -1,0 +1,60 @@
+"""The containers of an app as one service, for the dashboard, the status page and `picluster services`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from picluster.core.model.snapshot import BackupState, DataView, ServiceView
+from picluster.core.texts.services import is_well
+
+__all__ = ["entries_of", "whole_app"]
+
+WORST_FIRST = (
+    BackupState.FAILED,
+    BackupState.OLD,
+    BackupState.NEVER,
+    BackupState.UNKNOWN,
+    BackupState.FRESH,
+    BackupState.OFF,
+)
+
+
+def whole_app(decisive: ServiceView, parts: Sequence[ServiceView]) -> ServiceView:
+    """With the state of the `decisive` part, the worst of their data, and the memory and the sites of all."""
+    return replace(
+        decisive,
+        data=_worst([part.data for part in parts if part.data]),
+        memory_mb=sum(part.memory_mb or 0 for part in parts) or None,
+        sites=tuple(site for part in parts for site in part.sites),
+        link=next((part.link for part in sorted(parts, key=lambda part: not part.sites) if part.link), ""),
+    )
+
+
+def entries_of(services: Sequence[ServiceView]) -> Iterator[tuple[str, ServiceView]]:
+    """With their names. An app is one entry while all of its containers run on one node, or were stopped."""
+    groups: dict[str, list[ServiceView]] = {}
+    for view in services:
+        groups.setdefault(view.app or view.name, []).append(view)
+    for name, parts in groups.items():
+        is_alike = len({(part.runs_on, part.stopped) for part in parts}) == 1 and (parts[0].runs_on or parts[0].stopped)
+        if len(parts) == 1:
+            yield name, parts[0]
+        elif is_alike and not any(report.state.is_trouble for part in parts for report in part.nodes):
+            decisive = max(parts, key=lambda part: (not is_well(part), part.data is not None))
+            yield name, whole_app(decisive, parts)
+        else:
+            yield from ((f"{name}/{part.name.removeprefix(f'{name}-')}", part) for part in parts)
+
+
+def _worst(views: Sequence[DataView]) -> DataView | None:
+    if not views:
+        return None
+    ages_s = [view.copy_age_s for view in views if view.copy_age_s is not None]
+    return replace(
+        min(views, key=lambda view: (WORST_FIRST.index(view.backup), -(view.backup_age_s or 0))),
+        copied=all(view.copied for view in views),
+        mirrored=all(view.mirrored for view in views),
+        copy_age_s=max(ages_s) if len(ages_s) == len(views) else None,
+        fill_percent=max((view.fill_percent for view in views if view.fill_percent is not None), default=None),
+    )

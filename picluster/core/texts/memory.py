@@ -1,0 +1,51 @@
+"""Whether the node that would take over has the memory for it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from picluster.core.conditions.successors import succession
+from picluster.core.model.readable_sizes import size
+from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
+from picluster.core.texts.amounts import listed
+from picluster.core.units import MEGABYTE
+
+__all__ = ["Shortage", "shortages"]
+
+
+@dataclass(frozen=True, slots=True)
+class Shortage:
+    """Of all that would move from one node to another at once."""
+
+    holder: str
+    successor: str
+    services: tuple[ServiceView, ...]
+    free_mb: int
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """Of the apps, and of the services that are part of none; the largest first."""
+        by_size = sorted(self.services, key=lambda service: -(service.memory_mb or 0))
+        return tuple(dict.fromkeys(service.app or service.name for service in by_size))
+
+    @property
+    def needed_mb(self) -> int:
+        return sum(service.memory_mb or 0 for service in self.services)
+
+    def __str__(self) -> str:
+        needed, free = size(self.needed_mb * MEGABYTE), size(self.free_mb * MEGABYTE)
+        need = f"{self.successor} needs {needed} of memory for {listed(self.names)}"
+        return f"If {self.holder} fails, {need}, and has {free} free"
+
+
+def shortages(snapshot: ClusterSnapshot) -> Iterator[Shortage]:
+    moving: dict[tuple[str, str], list[ServiceView]] = {}
+    for service in snapshot.services:
+        if service.memory_mb and len(service.runs_on) == 1:
+            moving.setdefault((service.runs_on[0], succession(snapshot, service).successor), []).append(service)
+    free_mb = {node.name: node.free_memory_mb for node in snapshot.nodes if node.free_memory_mb is not None}
+    for (holder, successor), services in moving.items():
+        shortage = Shortage(holder, successor, tuple(services), free_mb.get(successor, 0))
+        if successor in free_mb and shortage.needed_mb > shortage.free_mb:
+            yield shortage

@@ -1,0 +1,47 @@
+"""A cluster's state in one sentence, and how many of its nodes are in which state."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+from picluster.core.conditions.cluster import of_kind, problems
+from picluster.core.conditions.condition import Kind
+from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, QuorumView
+from picluster.core.texts.amounts import number
+
+TROUBLE = (
+    NodeState.SILENT,
+    NodeState.NO_QUORUM,
+    NodeState.DEGRADED,
+    NodeState.LEFT,
+    NodeState.STANDBY,
+    NodeState.STARTING,
+)
+"""States that make a cluster less than healthy, the worst first."""
+
+
+def sentence(snapshot: ClusterSnapshot) -> str:
+    """The most important thing to know right now."""
+    if snapshot.is_waiting:
+        return "waiting for the first heartbeats"
+    causes = of_kind(snapshot, Kind.NO_MAJORITY, Kind.NODE_SILENT, Kind.MAINTENANCE)
+    if found := (*causes, *problems(snapshot), *of_kind(snapshot, Kind.NODE_STARTING)):
+        return found[0].text if found[0].kind is Kind.MAINTENANCE else str(found[0])
+    count = snapshot.quorum.may_fail
+    may_fail = f"{number(count)} voter{'' if count == 1 else 's'} may fail"
+    return f"every address is held, {may_fail}" if snapshot.addresses else may_fail
+
+
+def told_reserve(quorum: QuorumView) -> str:
+    """How many more voters may fail: `one more may fail`."""
+    if not quorum.held:
+        return "no quorum"
+    return f"{number(quorum.may_fail)} more may fail" if quorum.may_fail else "not one more may fail"
+
+
+def tally(nodes: Iterable[NodeView]) -> str:
+    """`1 silent, 6 ready`: how many nodes are in which state, the worst first."""
+    counts = Counter(node.state for node in nodes)
+    order = (*TROUBLE, *(state for state in NodeState if state not in TROUBLE))
+    return ", ".join(f"{counts[state]} {state.value}" for state in order if counts[state])

@@ -1,0 +1,80 @@
+"""Reports on services and their data, of any length: compressed JSON, in as many datagrams as it takes.
+
+Agents before 0.4.0 refuse this kind, and get `services` and `data_reports` instead.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import struct
+import zlib
+from typing import Any, cast
+
+from picluster.core.model.messages import DataReports, Envelope, Fragment, Services
+from picluster.core.model.serialization import plain, rebuilt
+from picluster.failover.wire.fields import malformed
+
+__all__ = ["Reassembly", "fragments_of", "read_fragment", "write_fragment"]
+
+FRAGMENT_BYTES = 1_070
+"""So many fit into a datagram with the longest names."""
+LONGEST_REPORT = 1 << 20
+LONGEST_VALUE = 300
+LATE = 64
+"""A fragment that is further behind comes from a sender that counts anew."""
+KINDS: dict[str, type[Services | DataReports]] = {"services": Services, "data": DataReports}
+_HEAD = struct.Struct("!BBH")
+_UNPRINTABLE = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
+
+
+def fragments_of(message: Services | DataReports) -> list[Fragment]:
+    fields = cast("dict[str, Any]", plain(message))
+    for report in fields["reports"] if isinstance(message, Services) else ():
+        del report["note"], report["passed_s"]
+        for reason in report["reasons"]:  # they may quote any error, and are printed on terminals
+            reason["values"] = [_UNPRINTABLE.sub(" ", value[:LONGEST_VALUE]) for value in reason["values"]]
+    kind = "services" if isinstance(message, Services) else "data"
+    # The default settings take 256 kB for each call.
+    compressor = zlib.compressobj(wbits=12, memLevel=4)
+    data = compressor.compress(json.dumps([kind, fields], separators=(",", ":")).encode()) + compressor.flush()
+    starts = range(0, len(data), FRAGMENT_BYTES)
+    return [Fragment(number, len(starts), data[start : start + FRAGMENT_BYTES]) for number, start in enumerate(starts)]
+
+
+def write_fragment(fragment: Fragment) -> bytes:
+    return _HEAD.pack(fragment.number, fragment.count, len(fragment.data)) + fragment.data
+
+
+def read_fragment(body: bytes, at: int) -> tuple[Fragment, int]:
+    number, count, length = _HEAD.unpack_from(body, at)
+    at += _HEAD.size
+    if number >= count or length > min(FRAGMENT_BYTES, len(body) - at):
+        raise malformed(f"fragment {number} of {count}, with {length} bytes")
+    return Fragment(number, count, body[at : at + length]), at + length
+
+
+class Reassembly:
+    """Of one sender. The fragments of a report have consecutive sequence numbers. A report with a gap is dropped, as a lost
+    datagram would be; the next one has everything again."""
+
+    def __init__(self) -> None:
+        self._incarnation = self._first = 0
+        self._pieces: dict[int, bytes] = {}
+
+    def add(self, envelope: Envelope, fragment: Fragment) -> Services | DataReports | None:
+        """The report that this fragment completes. Raises WireError if that cannot be read."""
+        first = envelope.sequence - fragment.number
+        if envelope.incarnation == self._incarnation and 0 < self._first - first < LATE:
+            return None
+        if (envelope.incarnation, first) != (self._incarnation, self._first):
+            self._incarnation, self._first, self._pieces = envelope.incarnation, first, {}
+        self._pieces[fragment.number] = fragment.data
+        if len(self._pieces) < fragment.count:
+            return None
+        data, self._pieces = b"".join(piece for _, piece in sorted(self._pieces.items())), {}
+        try:
+            kind, fields = json.loads(zlib.decompressobj().decompress(data, LONGEST_REPORT))
+            return rebuilt(KINDS[kind], fields)
+        except (zlib.error, ValueError, TypeError, KeyError, RecursionError) as error:
+            raise malformed(f"{type(error).__name__}: {error}") from error

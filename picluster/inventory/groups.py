@@ -1,0 +1,71 @@
+"""Services whose data belongs together: they are updated, rolled back, backed up, restored and rehearsed as one.
+
+These are services that share a volume, the parts of an app, and services that `after` joins at one address: an app keeps its
+data in a database that is another service.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from picluster.core.model.containers import Volume
+from picluster.core.model.services import Run, Service
+
+__all__ = ["Group", "group_of", "groups_of", "in_order"]
+
+
+@dataclass(frozen=True, slots=True)
+class Group:
+    name: str
+    """The first of its services, in alphabetical order."""
+    services: tuple[Service, ...]
+    """In the order of their start."""
+    outside: tuple[Service, ...] = ()
+    """Other services that these need, and that may have data."""
+
+    @property
+    def volumes(self) -> tuple[Volume, ...]:
+        return tuple(dict.fromkeys(volume for service in self.services for volume in service.volumes))
+
+    @property
+    def run(self) -> Run:
+        return self.services[0].run
+
+
+def groups_of(services: Sequence[Service]) -> list[Group]:
+    """In the order of their start."""
+    ordered = in_order(services)
+    sets: list[set[str]] = []
+    for service in ordered:
+        names = {other.name for other in services if other is service or _is_joined(service, other)}
+        sets = [*(some for some in sets if not some & names), names.union(*(some for some in sets if some & names))]
+    return [_group(ordered, names) for names in sets]
+
+
+def group_of(services: Sequence[Service], name: str) -> Group:
+    """`name` is one of these services."""
+    return next(group for group in groups_of(services) if any(service.name == name for service in group.services))
+
+
+def _is_joined(service: Service, other: Service) -> bool:
+    moves_along = service.run is other.run is Run.ONCE and service.address == other.address
+    is_needed = other.name in service.after or other.app == service.app != ""
+    return (moves_along and is_needed) or not {*other.volumes}.isdisjoint(service.volumes)
+
+
+def _group(ordered: Sequence[Service], names: set[str]) -> Group:
+    members = tuple(service for service in ordered if service.name in names)
+    needed = {name for service in members for name in service.after} - names
+    outside = tuple(other for other in ordered if other.name in needed and (other.volumes or other.container))
+    return Group(min(names), members, outside)
+
+
+def in_order(services: Sequence[Service]) -> list[Service]:
+    """Each after those that it waits for."""
+    waiting, ordered = list(services), []
+    while waiting:
+        names = {service.name for service in waiting}
+        ordered.append(next((service for service in waiting if not names & {*service.after}), waiting[0]))
+        waiting.remove(ordered[-1])
+    return ordered

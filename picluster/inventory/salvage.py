@@ -1,0 +1,49 @@
+"""What is left of an inventory without its mistakes, for verbs that only look at a running cluster."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+from picluster.errors import InventoryError, Mistake
+from picluster.inventory.loader import load
+
+__all__ = ["salvaged"]
+
+HEADER = re.compile(r"\s*\[")
+NEEDED = re.compile(r"\s*\[\s*(cluster|network|quorum|failover|addresses|nodes|access)\b")
+"""The sections by which nodes are found and believed."""
+
+
+def salvaged(text: str, source: str) -> str:
+    """The text with wrong lines left empty, and whole sections where their header is wrong or a key is missing.
+
+    Raises InventoryError with the mistakes of the original if no valid inventory remains.
+    """
+    lines, first = text.split("\n"), None
+    while True:
+        try:
+            load("\n".join(lines), source)
+        except InventoryError as error:
+            first = first or error
+            fewer = _without(lines, error.mistakes, source)
+            if fewer == lines:
+                raise first from None
+            lines = fewer
+        else:
+            return "\n".join(lines)
+
+
+def _without(lines: Sequence[str], mistakes: Sequence[Mistake], source: str) -> list[str]:
+    """Keys go first, since a wrong key can make its section look wrong too. A mistake without a line, such as one in a
+    Compose file, leaves only the needed sections."""
+    wrong = {mistake.line - 1 for mistake in mistakes if mistake.source == source and mistake.line}
+    wrong = {number for number in wrong if number < len(lines) and lines[number].strip()}
+    if keys := {number for number in wrong if not HEADER.match(lines[number])}:
+        return ["" if number in keys else line for number, line in enumerate(lines)]
+    kept, is_dropped = [], False
+    for number, line in enumerate(lines):
+        if HEADER.match(line):
+            is_dropped = number in wrong if wrong else not NEEDED.match(line)
+        kept.append("" if is_dropped else line)
+    return kept

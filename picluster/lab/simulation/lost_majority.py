@@ -1,0 +1,114 @@
+"""Nodes die, `picluster recover` gives them up, and they return with their old files, while the other faults go on.
+
+Often they return together and out of the survivors' reach, so that they hold addresses and run services when they meet. One
+lease after a node has heard a survivor, it must have stopped both; from then on the usual rules hold between the two sides.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from random import Random
+
+from picluster.core.model.timing import LONGEST_LEASE_MS, grant_length_ns
+from picluster.core.units import NS_PER_MS
+from picluster.failover.configuration_step import recovered_epoch
+from picluster.lab.simulation.machine import Machine
+from picluster.lab.simulation.reconfiguration import Controller
+from picluster.lab.simulation.safety_checker import Breach, Violation
+from picluster.lab.simulation.surroundings import Surroundings
+
+__all__ = ["NOT_WITH_RECOVERY", "LostMajority"]
+
+NOT_WITH_RECOVERY = frozenset({"voters", "lease", "wild voters"})
+"""A controller does one thing at a time."""
+LONGEST_GRANT_NS = grant_length_ns(LONGEST_LEASE_MS * NS_PER_MS)
+
+
+class LostMajority:
+    """All times are true ones. `done` counts what has happened, beside the other faults."""
+
+    def __init__(
+        self,
+        shared: Surroundings,
+        machines: Mapping[str, Machine],
+        controller: Controller,
+        done: Counter[str],
+        chance: Random,
+    ) -> None:
+        self._shared, self._machines, self._controller, self._done, self._chance = shared, machines, controller, done, chance
+        voters = controller.newest.voters
+        least = min(len(voters) // 2 + 1, len(voters) - 1) if chance.random() < 0.8 else 1
+        self._dead = chance.sample(voters, chance.randint(least, len(voters) - 1))
+        self._survivors = [name for name in machines if name not in self._dead]
+        self._met: dict[str, object] = {}
+        """By node that has met a survivor since its agent started, a token of that meeting."""
+
+    def play(self, lease_ns: int) -> Iterator[int]:
+        """Yields how long the world runs before the next step."""
+        shared, chance = self._shared, self._chance
+        self._note("deaths", self._dead)
+        for name in self._dead:
+            self._machines[name].is_dead = True
+            self._machines[name].cut_power()
+        yield LONGEST_GRANT_NS
+        yield from self._recover(lease_ns)
+        links = [link for dead in self._dead for other in self._survivors for link in ((dead, other), (other, dead))]
+        links = links if chance.random() < 0.7 else []
+        shared.network.cut(links)
+        yield 4 * lease_ns
+        self._note("return", self._dead)
+        shared.meet, shared.started = self._meet, self._started
+        shared.oracle.apart.update(self._dead)
+        for name in self._dead:
+            self._machines[name].is_dead = False
+            self._machines[name].boot(chance.randrange(lease_ns))
+        yield LONGEST_GRANT_NS + chance.randrange(3 * lease_ns, 10 * lease_ns)
+        shared.network.mend(links)
+        yield LONGEST_GRANT_NS + 4 * lease_ns
+
+    def _recover(self, lease_ns: int) -> Iterator[int]:
+        """The survivors are restarted with the new configuration, at any time and in any order."""
+        before = self._controller.newest
+        voters = tuple(voter for voter in before.voters if voter not in self._dead)
+        after = replace(before, epoch=recovered_epoch(before.epoch, 0), voters=voters, tie_breaker=False)
+        self._controller.newest = after
+        self._note("recovery", self._survivors)
+        machines = [self._machines[name] for name in self._chance.sample(self._survivors, len(self._survivors))]
+        for machine in machines:
+            machine.on_disk = after
+            machine.stop(self._chance.randrange(lease_ns))
+            yield self._chance.randrange(2 * lease_ns)
+        while any(machine.process and machine.process.member.configuration is not after for machine in machines):
+            yield lease_ns
+
+    def _started(self, node: str) -> None:
+        """An agent with the old files has forgotten whom it met. One with the new files is no stranger any more."""
+        if self._machines[node].on_disk is self._controller.newest:
+            self._meet(node)
+        else:
+            self._met.pop(node, None)
+            self._shared.oracle.apart.add(node)
+
+    def _meet(self, node: str) -> None:
+        if node in self._dead and node not in self._met:
+            self._met[node] = meeting = object()
+            if self._shared.oracle.activities(self._shared.timeline.now_ns, node):
+                self._note("meeting in service", [node])
+            self._shared.timeline.after(LONGEST_GRANT_NS, self._check, node, meeting)
+
+    def _check(self, node: str, meeting: object) -> None:
+        oracle, now_ns = self._shared.oracle, self._shared.timeline.now_ns
+        if self._met.get(node) is not meeting:
+            return
+        oracle.apart.discard(node)
+        is_old = self._machines[node].on_disk is not self._controller.newest
+        if is_old and (activities := oracle.activities(now_ns, node)):
+            text = f"{node} has met a survivor, and goes on with {', '.join(activities)}"
+            oracle.violations.append(Violation(Breach.STAYS_ON, now_ns, text))
+
+    def _note(self, kind: str, nodes: list[str]) -> None:
+        self._done[kind] += 1
+        if self._shared.journal:
+            self._shared.journal.note("", f"⚡ {kind}: {' '.join(nodes)}")

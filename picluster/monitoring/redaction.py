@@ -1,0 +1,78 @@
+"""Takes the cluster's secrets out of a text, in whatever line of a log they may have ended up."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Iterator
+from itertools import pairwise
+from urllib.parse import quote, unquote
+
+from picluster.core.model.inventory import Inventory
+from picluster.core.secret_files import value_of
+from picluster.inventory.apps import apps_of
+
+__all__ = ["HIDDEN", "redacted"]
+
+HIDDEN = "[secret]"
+SETTING = re.compile(r"""([\w.-]+)["']?\s*[=:]\s*(.+?),?$""")
+SECRET_NAME = re.compile(r"pass|pwd|secret|token|key|auth|cred|salt", re.IGNORECASE)
+LOGIN_IN_URL = re.compile(r"(?<=://)[^\s/@]+(?=@)")
+WORD = re.compile(r"[\w+-]{12,}")
+"""A part of a longer secret that is one by itself, such as the topic in a URL."""
+SHORTEST_VALUE, SHORTEST_PASSWORD = 8, 3
+
+
+def redacted(text: str, inventory: Inventory, secret_files: Iterable[str]) -> str:
+    """`secret_files` are the texts in the folder of secrets. Names that the inventory has stay, since the gaps would show a
+    password that equals one."""
+    files = [*secret_files, *(content for app in apps_of(inventory).values() for content in app.secrets.values())]
+    secrets = {secret for content in files for secret in _in_file(content)} | set(_in_inventory(inventory))
+    secrets -= {
+        inventory.cluster,
+        *inventory.node_names,
+        *(name for service in inventory.services for name in (service.name, service.app)),
+    }
+    spellings = {
+        form
+        for secret in secrets
+        for form in (secret, quote(secret, "", errors="replace"), unquote(secret), json.dumps(secret)[1:-1])
+    }
+    for secret in sorted(spellings, key=len, reverse=True):
+        if len(secret.strip()) >= SHORTEST_PASSWORD:
+            text = re.sub(r"\s+".join(map(re.escape, secret.split())), HIDDEN, text)  # long lines were wrapped
+    return LOGIN_IN_URL.sub(HIDDEN, text)
+
+
+def _in_file(content: str) -> Iterator[str]:
+    """A file may be one password, or have lines with names and values, or be JSON or a key."""
+    lines = [line.strip() for line in content.splitlines() if line.strip()]
+    for line in lines:
+        if len(lines) == 1 or len(line) >= SHORTEST_VALUE:
+            yield line
+        if line.startswith("#"):
+            continue
+        yield from WORD.findall(line)
+        yield from (
+            word for word in re.split(r"[\s:]+", line)[1:][-1:] if "=" not in line and len(word) > SHORTEST_PASSWORD + 1
+        )
+        yield from (login.rpartition(":")[2] for login in LOGIN_IN_URL.findall(line))
+        if setting := SETTING.search(line):
+            value = value_of(setting[2])
+            if len(value) >= SHORTEST_VALUE or SECRET_NAME.search(setting[1]):
+                yield value
+
+
+def _in_inventory(inventory: Inventory) -> Iterator[str]:
+    """Passwords that the owner wrote into a container's environment or command."""
+    for container in (service.container for service in inventory.services if service.container):
+        words = (*container.command, *container.options)
+        pairs = (
+            *container.environment,
+            *(word.rpartition("=")[::2] for word in words),
+            *pairwise(words),
+        )
+        for name, value in pairs:
+            if SECRET_NAME.search(name):
+                yield value
+            yield from (login.rpartition(":")[2] for login in LOGIN_IN_URL.findall(value))

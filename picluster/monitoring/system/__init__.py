@@ -1,0 +1,1 @@
+"""What touches the world: requests to other nodes."""

@@ -1,0 +1,38 @@
+"""The weekly message about images that have newer tags. The ledger has its time, so only one node sends it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from picluster.core.model.events import Severity
+from picluster.notifications.rules.announcer import TEXT_BYTES
+from picluster.notifications.rules.ledger import Entry, Ledger, Message
+from picluster.notifications.rules.wording import one_line
+from picluster.notifications.settings import Kind, Settings
+
+__all__ = ["ATTEMPT_S", "is_due", "with_versions"]
+
+KEY = "versions"
+WEEK_S = 7 * 86_400
+ATTEMPT_S = 3_600.0
+"""How often the leader looks whether it is due, and tries again if no registry has answered."""
+ADVICE = ". Choose with: picluster services update. No such messages: picluster notify versions off"
+
+
+def is_due(ledger: Ledger, settings: Settings, wall_s: float) -> bool:
+    """Only a receiver of messages is a reason to ask the registries."""
+    has_readers = any(receiver.kind is not Kind.PING for receiver in settings.receivers)
+    return settings.new_versions and has_readers and abs(wall_s - ledger.entry(KEY).since_s) >= WEEK_S
+
+
+def with_versions(ledger: Ledger, waiting: Sequence[str], settings: Settings, wall_s: float) -> Ledger:
+    """After a look at the registries. Without anything `waiting`, only its time is noted."""
+    if not is_due(ledger, settings, wall_s):
+        return ledger
+    if waiting:
+        title = f"{len(waiting)} new versions are waiting" if waiting[1:] else "A new version is waiting"
+        text = one_line(", ".join(waiting), TEXT_BYTES - len(ADVICE)) + ADVICE
+        message = Message(f"{KEY}#{ledger.entry(KEY).version + 1}", title, text, Severity.INFO, wall_s, (KEY,))
+        receivers = (receiver.id for receiver in settings.receivers if receiver.kind is not Kind.PING)
+        ledger = ledger.with_message(message, receivers)
+    return ledger.with_entries([Entry(KEY, since_s=wall_s)])

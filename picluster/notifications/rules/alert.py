@@ -1,0 +1,74 @@
+"""One thing that the owner may be told of: a condition of the cluster or its end, and how long it has to last."""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass
+
+from picluster.core.model.events import Severity
+
+__all__ = ["PLANNED_S", "Alert", "Topic", "subject_of", "topic_of"]
+
+PLANNED_S = 900.0
+"""How long planned work may take, such as a reboot or a move, before its effects count as a fault."""
+
+
+class Topic(enum.Enum):
+    """In the order of importance. The values are part of keys, which webhooks get."""
+
+    POWER = "power"
+    MAJORITY = "majority"
+    NODE = "node"
+    SERVICE = "service"
+    ADDRESS = "address"
+    FAILOVER = "failover"
+    VOLUME = "volume"
+    DAMAGE = "damage"
+    STORAGE = "storage"
+    DATA = "data"
+    CARD = "card"
+    FILE_SYSTEM = "file-system"
+    VOLTAGE = "voltage"
+    HEAT = "heat"
+    LINK = "link"
+    UPDATE = "update"
+    BACKUP = "backup"
+    CERTIFICATE = "certificate"
+
+    def key(self, subject: str = "") -> str:
+        return f"{self.value}:{subject}" if subject else self.value
+
+
+_TOPICS = {topic.value: topic for topic in Topic}
+
+
+@dataclass(frozen=True, slots=True)
+class Alert:
+    """A problem, or its absence. Where nobody can tell, as of the heat of a Pi that is down, there is no alert."""
+
+    key: str
+    """`node:pi2`."""
+    title: str
+    delay_s: float
+    """How long it has to last before it is told."""
+    severity: Severity = Severity.INFO
+    """INFO: there is no problem, and the title is that of the message for its end."""
+    text: str = ""
+    advice: str = ""
+    hold_s: float = 0.0
+    """How much longer its message may wait, since its text is about to change."""
+    explains: tuple[str, ...] = ()
+    """The keys of problems that its text names as consequences."""
+
+    @property
+    def is_problem(self) -> bool:
+        return self.severity is not Severity.INFO
+
+
+def topic_of(key: str) -> Topic | None:
+    """None for a key of a later version."""
+    return _TOPICS.get(key.partition(":")[0])
+
+
+def subject_of(key: str) -> str:
+    return key.partition(":")[2]

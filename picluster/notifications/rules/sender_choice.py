@@ -1,0 +1,104 @@
+"""Which node sends what to a receiver, and when it tries again.
+
+For each receiver the nodes form a queue, and only the first sends. After a failure it goes to the end, so a node without
+internet does not hold a message up. A message counts as delivered when the receiver has confirmed it: if its sender dies
+before the others learn that, it is sent twice.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from picluster.core.model.events import Severity
+from picluster.notifications.rules.ledger import MOST_MESSAGES, Message
+from picluster.notifications.rules.reports import Turn
+from picluster.notifications.rules.wording import one_line
+from picluster.notifications.settings import Kind, Receiver
+
+__all__ = ["PING_S", "Action", "Attempt", "Outbox", "combined"]
+
+FIRST_RETRY_S, LAST_RETRY_S = 5.0, 60.0
+PING_S = 50.0
+"""Counted from the end of a request, and less than a minute: Uptime Kuma has no grace period."""
+REJOIN_S = 4.0
+"""A node without a majority waits so long after it has reached the receiver. If its cable was just plugged in again, it
+learns meanwhile that the others have told the owner."""
+MOST_SINGLE = 5
+"""More waiting messages are sent as one."""
+LINE_BYTES = 75
+"""`MOST_MESSAGES` lines with their times stay below the 4,096 bytes of a message of ntfy."""
+
+
+class Action(enum.Enum):
+    SEND = "send"
+    CONNECT = "connect"
+    """Only find out whether the receiver can be reached."""
+    PING = "ping"
+
+
+@dataclass(frozen=True, slots=True)
+class Attempt:
+    receiver: Receiver
+    action: Action
+    messages: tuple[Message, ...] = ()
+
+
+class Outbox:
+    """This node's attempts for one receiver."""
+
+    def __init__(self, receiver: Receiver) -> None:
+        self.receiver = receiver
+        self.turn = Turn(receiver.id)
+        self.error = ""
+        """Why the last attempt failed."""
+        self.attempts = 0
+        """How many have ended."""
+        self._retry_s = FIRST_RETRY_S
+        self._next_s = 0.0
+        self._reached = self._forced = False
+
+    def is_first(self, own: str, others: Mapping[str, Turn]) -> bool:
+        """`others` are the turns of the nodes that are heard."""
+        return all(not turn.busy and (self.turn.number, own) < (turn.number, node) for node, turn in others.items())
+
+    def hurry(self) -> None:
+        """For a test: end the pause after a failure, and ping out of turn."""
+        self._next_s, self._forced = 0.0, self.receiver.kind is Kind.PING
+
+    def begin(self, waiting: Sequence[Message], now_s: float, *, is_first: bool, has_majority: bool) -> Attempt | None:
+        if self.turn.busy or now_s < self._next_s or not (is_first or self._forced):
+            return None
+        if self.receiver.kind is Kind.PING and (has_majority or self._forced):
+            attempt = Attempt(self.receiver, Action.PING)
+        elif not waiting:
+            return None
+        elif not has_majority and not self._reached:
+            attempt = Attempt(self.receiver, Action.CONNECT)
+        else:
+            attempt = Attempt(self.receiver, Action.SEND, tuple(waiting if len(waiting) > MOST_SINGLE else waiting[:1]))
+        self.turn, self._forced = replace(self.turn, busy=True), False
+        return attempt
+
+    def finish(self, attempt: Attempt, error: str, others: Mapping[str, Turn], now_s: float) -> None:
+        self.turn, self._reached = replace(self.turn, busy=False), attempt.action is Action.CONNECT and not error
+        if self._reached:
+            self._next_s = now_s + REJOIN_S
+            return
+        self.error, self.attempts = error, self.attempts + 1
+        if error:
+            self.turn = replace(self.turn, number=max(turn.number for turn in (self.turn, *others.values())) + 1)
+            self._next_s, self._retry_s = now_s + self._retry_s, min(2 * self._retry_s, LAST_RETRY_S)
+        else:
+            self._next_s, self._retry_s = now_s + PING_S * (attempt.action is Action.PING), FIRST_RETRY_S
+
+
+def combined(messages: Sequence[Message], clocks: Sequence[str]) -> Message:
+    """Many messages as one, with a line for each. `clocks` are their times as text."""
+    lines = [f"{clock}  {one_line(message.title, LINE_BYTES)}" for clock, message in zip(clocks, messages, strict=True)]
+    dropped = ["Earlier ones may have been dropped."] if len(messages) >= MOST_MESSAGES else []
+    severity = max((message.severity for message in messages), key=list(Severity).index)
+    about = tuple(dict.fromkeys(key for message in messages for key in message.about))
+    text = "\n".join([*dropped, *lines, "The present state: picluster status"])
+    return Message(messages[-1].id, f"{len(messages)} messages had to wait", text, severity, messages[-1].at_s, about)

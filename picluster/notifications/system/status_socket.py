@@ -1,0 +1,83 @@
+"""The notifier's socket, by which `picluster notify` gets its status, and has it send a test."""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections import deque
+from collections.abc import Callable
+from pathlib import Path
+
+from picluster.core.model.serialization import plain
+from picluster.core.requests import Answer, Request
+from picluster.core.system.request_client import RequestClient
+from picluster.errors import ControlError
+from picluster.notifications.status import Status
+
+__all__ = ["KINDS", "SOCKET", "GetStatus", "SendTest", "StatusBoard", "ask_notifier"]
+
+SOCKET = "notifier.sock"
+ANSWER_S = 10.0
+START_S = 20.0
+"""A test waits so long for a notifier that `up` has started a moment ago."""
+NO_REACTION = "the notifier does not react. See why: journalctl -u picluster-notifier"
+
+
+class GetStatus(Request, do="status"):
+    """The answer is a `Status`."""
+
+
+class SendTest(Request, do="test"):
+    """The answer is the `Status` when every receiver has the test or has refused it, or after so long."""
+
+    seconds: float
+
+
+KINDS = (GetStatus, SendTest)
+
+
+def ask_notifier(run_dir: Path, request: GetStatus | SendTest) -> Answer:
+    """Raises ControlError."""
+    wait_s = request.seconds if isinstance(request, SendTest) else 0.0
+    client = RequestClient(str(run_dir / SOCKET), "notifier", "picluster-notifier", ControlError)
+    return client.ask(request, wait_s + 2 * ANSWER_S, min(wait_s, START_S))
+
+
+class StatusBoard:
+    """Between the notifier's loop and the threads that answer requests."""
+
+    def __init__(self, wake: Callable[[], None]) -> None:
+        self.tests: deque[str] = deque()
+        """The IDs of the test messages that the loop is to send."""
+        self._wake = wake
+        self._changed = threading.Condition()
+        self._status: Status | None = None
+
+    def publish(self, status: Status) -> None:
+        with self._changed:
+            self._status = status
+            self._changed.notify_all()
+
+    def answer(self, request: Request) -> Answer:
+        """Raises ControlError."""
+        status = self._await(lambda _status: True, ANSWER_S)
+        if isinstance(request, SendTest):
+            name, before = f"test-{os.urandom(4).hex()}", {receiver.id: receiver.attempts for receiver in status.receivers}
+            self.tests.append(name)
+            self._wake()
+            status = self._await(
+                lambda now: name in now.messages and all(receiver.has_result(name, before) for receiver in now.receivers),
+                request.seconds,
+            )
+            if name not in status.messages:
+                raise ControlError(NO_REACTION)
+        answer = plain(status)
+        assert isinstance(answer, dict)
+        return answer
+
+    def _await(self, is_final: Callable[[Status], bool], most_s: float) -> Status:
+        with self._changed:
+            self._changed.wait_for(lambda: self._status is not None and is_final(self._status), most_s)
+            if self._status is None:
+                raise ControlError(NO_REACTION)
+            return self._status

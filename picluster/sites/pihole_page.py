@@ -1,0 +1,52 @@
+"""Makes http://pi.hole/admin/ open Pi-hole's page, which has another port than 80 so that the front door can have that.
+
+Where the front door answers at Pi-hole's address, it forwards the name. Elsewhere the kernel changes the port (man 8 nft).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from picluster.core.model.inventory import Inventory, IPAddress
+from picluster.core.model.services import Service
+from picluster.sites.settings import HTTP_PORTS, Sites
+
+__all__ = ["NAME", "pages", "with_page_rules"]
+
+NAME = "pi.hole"
+HTTP = HTTP_PORTS[0]
+RULES = "/etc/pihole-page.nft"
+"""The recipe's unit loads it."""
+TABLE = """\
+table inet pihole_page {{
+    chain incoming {{
+        type nat hook prerouting priority -100
+        {family} daddr {address} tcp dport {http} dnat {family} to {host}:{port}
+    }}
+}}
+"""
+EMPTY = "table inet pihole_page\ndelete table inet pihole_page\n"
+
+
+def pages(inventory: Inventory) -> Iterator[tuple[Service, IPAddress, int]]:
+    """The Pi-holes that answer `pi.hole` with their floating address, each with that and the port of its page."""
+    for service in inventory.services:
+        floating = inventory.configuration.floating(service.address) if service.address else None
+        if service.container and floating:
+            variables = dict(service.container.environment)
+            port = variables.get("FTLCONF_webserver_port", "")
+            named = variables.get(f"FTLCONF_dns_reply_host_IPv{floating.address.version}")
+            if named == str(floating.address) and port.isascii() and port.isdecimal() and int(port) != HTTP:
+                yield service, floating.address, int(port)
+
+
+def with_page_rules(inventory: Inventory) -> Inventory:
+    sites, changed = inventory.setting(Sites), {}
+    for service, address, port in pages(inventory):
+        beside = (other for other in inventory.services if other.address == service.address)
+        is_taken = (sites and sites.address == service.address) or any(HTTP in other.tcp_ports for other in beside)
+        family, host = ("ip6", f"[{address}]") if address.version == 6 else ("ip", address)
+        table = "" if is_taken else TABLE.format(family=family, address=address, http=HTTP, host=host, port=port)
+        changed[service.name] = replace(service, made_files=(*service.made_files, (RULES, EMPTY + table)))
+    return replace(inventory, services=tuple(changed.get(service.name, service) for service in inventory.services))

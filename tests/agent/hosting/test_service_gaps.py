@@ -1,0 +1,52 @@
+"""Why a service did not answer, and for how long."""
+
+from dataclasses import replace
+
+from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.model.events import EventKind
+from picluster.core.model.services import ServiceReport, ServiceState
+from picluster.core.texts.moves import told_move_time
+from tests.agent.hosting.test_services import holding
+
+
+def test_each_gap_of_a_service_has_its_reason():
+    bench = holding()
+
+    def after(state, *reasons):
+        for report in (ServiceReport("home", ServiceState.RUNNING, 60), ServiceReport("home", state, reasons=reasons)):
+            bench.executor.say(report)
+            bench.step()
+        return bench.told(EventKind.SERVICE_DOWN)[-1].text.partition(": ")[2]
+
+    log = "See its log: picluster services logs home"
+    assert after(ServiceState.STARTING) == f"its program has ended, or was restarted. {log}"
+    assert after(ServiceState.FAILED, Reason(Code.KEEPS_CRASHING)) == f"keeps crashing. {log}"
+    bench.executor.say(ServiceReport("home", ServiceState.RUNNING, 60))
+    bench.step()
+    bench.agent.services.restart("home")
+    assert after(ServiceState.STOPPING) == "its restart was ordered"
+    bench.agent.services.stop("web")
+    assert after(ServiceState.STOPPING) == "its address web leaves this node"
+
+
+def test_a_move_is_timed_until_its_service_answers():
+    bench = holding()
+    bench.agent.services.let_go("web")
+    bench.executor.say(ServiceReport("home", ServiceState.STARTING))
+    bench.step()
+    bench.agent.services.held("web", bench.clock.ns + 10**9)
+    bench.run(100)
+
+    def move():
+        last = bench.agent.snapshot("").addresses[0].last_move
+        return replace(last, cause="silence", outage_ms=3_000.0)
+
+    assert told_move_time(move()) == ""
+    for _ in range(21):
+        bench.executor.say(ServiceReport("home", ServiceState.STARTING))
+        bench.run(1_000)
+    for state in (ServiceState.RUNNING, ServiceState.STARTING, ServiceState.RUNNING):  # a later restart does not count
+        bench.executor.say(ServiceReport("home", state, 60))
+        bench.run(1_000)
+        assert told_move_time(move()) == " in 24 s"
+    assert told_move_time(replace(move(), cause="moved")) == ", started in 21 s"

@@ -1,0 +1,61 @@
+"""What only a comparison of the nodes' reports shows: a node with an older version, a repository that is down."""
+
+from dataclasses import replace
+
+import pytest
+
+from picluster.agent.observation.snapshot_builder import PeerReport, take_snapshot
+from picluster.core.conditions.cluster import of_kind
+from picluster.core.conditions.condition import Kind
+from picluster.core.model.messages import Services
+from picluster.core.model.services import ServiceReport, ServiceState
+from picluster.core.texts.survival import outlook
+from picluster.inventory import load
+from tests.agent.observation.test_snapshot_builder import SILENT_NS, hearing, heartbeat, held
+
+INVENTORY = load(
+    """
+    cluster.name = "home"
+    nodes = { pi1 = {}, pi2 = {}, pi3 = {} }
+    addresses.web.address = "192.0.2.50"
+    volumes.notes = { nodes = ["pi1", "pi2", "pi3"], keep = "10 s" }
+    services.notes = { unit = "notes", address = "web", volumes = ["notes"] }
+    services.page = { unit = "page", address = "web", after = ["notes"] }
+    backup.to = "pi3"
+    """,
+    "home.toml",
+)
+
+
+def seen(pi3=(5, "new"), *, lacks_data=False, **facts):
+    reports = {}
+    for name, (number, digest) in {"pi1": (5, "new"), "pi2": (5, "new"), "pi3": pi3}.items():
+        state = ServiceState.RUNNING if name == "pi1" else ServiceState.STOPPED
+        hearings = tuple(hearing(other) for other in INVENTORY.node_names if other != name)
+        beat = replace(heartbeat("pi1", *([held()] if name == "pi1" else [])), hearings=hearings)
+        states = {"notes": ServiceState.MISSING if lacks_data and name == "pi3" else state, "page": state}
+        services = Services(tuple(ServiceReport(*item, version=number, digest=digest) for item in states.items()))
+        reports[name] = PeerReport(beat, heard_age_ns=0, services=services, **(facts if name == "pi3" else {}))
+    return take_snapshot(INVENTORY, reports, SILENT_NS, "")
+
+
+@pytest.mark.parametrize(
+    ("version", "word"), [((5, "new"), "SAFE"), ((4, "old"), "AT RISK"), ((4, "new"), "SAFE"), ((0, ""), "SAFE")]
+)
+def test_a_node_with_an_older_version_is_named(version, word):
+    """Equal files under another number are the same version, and a node of 0.3.0 names none."""
+    cluster = seen(version)
+    assert outlook(cluster).word == word
+    assert [found.nodes for found in of_kind(cluster, Kind.OUTDATED)] == ([] if word == "SAFE" else [("pi3",)] * 2)
+
+
+@pytest.mark.parametrize("version", [(6, "failed"), (4, "old")])
+def test_a_node_that_cannot_run_the_database_does_not_count(version):
+    """It records the version of an update at once, also of one that then fails on the others."""
+    assert not of_kind(seen(version, lacks_data=True), Kind.OUTDATED)
+
+
+def test_backups_on_a_node_that_is_down_are_out_of_reach():
+    assert not of_kind(seen(), Kind.BACKUP_UNREACHABLE)
+    [found] = of_kind(seen(silent=True), Kind.BACKUP_UNREACHABLE)
+    assert found.text == "The backups are out of reach, since they are on pi3"

@@ -1,0 +1,38 @@
+"""The second copies of an app reach each other at their usual addresses, and nothing else."""
+
+import errno
+import socket
+from contextlib import ExitStack
+
+import pytest
+
+from picluster.backup.system.second_copy import networks
+from picluster.core.model.containers import Container
+from picluster.core.model.services import Run, Service
+
+
+def part(name, **settings):
+    return Service(name, f"container-{name}.service", Run.ONCE, "web", container=Container("image", **settings))
+
+
+@pytest.mark.needs("root", "ip")
+def test_containers_keep_their_addresses_and_ports_and_have_no_way_out():
+    parts = (
+        part("db", options=("--ip=10.88.144.1",)),
+        part("app", options=("--ip=10.88.144.2",)),
+        part("helper", network_of="app"),
+        part("broker", host_network=True),
+    )
+    with networks(parts, ["192.0.2.50"]) as spaces, ExitStack() as stack:
+        assert spaces["helper"] is spaces["app"]
+        servers = {}
+        for name in ("db", "app", "broker"):
+            with spaces[name].entered():
+                servers[name] = stack.enter_context(socket.create_server(("", 80)))
+                servers[name].settimeout(30)
+        with spaces["app"].entered():
+            for name, address in (("db", "10.88.144.1"), ("broker", "192.0.2.50")):
+                with socket.create_connection((address, 80), 30), servers[name].accept()[0] as connection:
+                    assert connection.getpeername()[0] == "10.88.144.2"
+            with socket.socket() as outward:
+                assert outward.connect_ex(("192.0.2.1", 80)) == errno.ENETUNREACH

@@ -1,0 +1,75 @@
+"""An app and its database have one backup, with the real restic."""
+
+import time
+from dataclasses import replace
+from functools import partial
+
+from picluster.backup.commands.chosen_services import known_services
+from picluster.backup.job import Job
+from picluster.backup.places import backed_up, parts_of
+from picluster.inventory import load
+from tests.backup.test_job import desk, new_desk
+from tests.provision.example_nodes import INVENTORY
+
+__all__ = ["desk", "new_desk"]
+
+SERVICES = """
+[volumes.rows]
+nodes = ["pi1"]
+path = "/srv/rows"
+[volumes.uploads]
+nodes = ["pi1"]
+path = "/srv/uploads"
+[services.app]
+unit = "app.service"
+address = "web"
+after = ["database"]
+volumes = ["uploads"]
+[services.database]
+unit = "database.service"
+address = "web"
+volumes = ["rows"]
+[backup]
+to = "pi1"
+"""
+
+
+def test_each_name_stands_for_all_data_unless_some_is_left_out():
+    inventory = load(INVENTORY + SERVICES, "home.toml")
+    assert [[volume.name for volume in part.volumes] for part in known_services(inventory, ())] == [["rows", "uploads"]] * 2
+    assert backed_up(inventory, "pi1") == known_services(inventory, ())
+    [app] = backed_up(load(f'{INVENTORY}{SERVICES}without = ["database"]\n', "home.toml"), "pi1")
+    assert [volume.name for volume in app.volumes] == ["uploads"]
+
+
+def test_one_version_has_both_and_follows_those_that_each_had_alone(desk):
+    inventory = load(INVENTORY + SERVICES, "home.toml")
+    files = {name: desk.place / f"srv/{name}/file" for name in ("rows", "uploads")}
+
+    def placed(service):
+        return replace(service, volumes=tuple(replace(own, path=f"{desk.place}{own.path}") for own in service.volumes))
+
+    def write(text):
+        for file in files.values():
+            file.parent.mkdir(exist_ok=True)
+            file.write_text(text)
+
+    write("alone")
+    assert not desk.job.back_up(placed(inventory.services[1])).failure
+    desk.job = Job(replace(desk.job._node, parts=partial(parts_of, inventory)), desk.job._backup)
+    app, database = map(placed, known_services(inventory, ()))
+    write("together")
+    began_s = time.time()
+    assert [desk.job.back_up(service).files for service in (app, database)] == [2, 2]
+    [whole], [alone, same] = desk.job.versions([app]), desk.job.versions([database])
+    assert (whole.id, whole.service, same.service) == (same.id, "app", "database")
+    assert len(desk.job.all_versions()) == 2
+    assert desk.records["database"].backed_up_s == desk.records["app"].backed_up_s >= began_s
+
+    write("spoilt")
+    desk.service = database
+    desk.restore(same)
+    assert [file.read_text() for file in files.values()] == ["together", "together"]
+    assert desk.job.versions([app])[-1].before_restore
+    desk.restore(alone)
+    assert [file.read_text() for file in files.values()] == ["alone", "together"]

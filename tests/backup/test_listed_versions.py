@@ -1,0 +1,29 @@
+"""What dashboards say of backups agrees with the repository once a node has listed it."""
+
+import shutil
+import time
+
+import pytest
+
+from picluster.backup.listed_versions import noting_versions
+from picluster.backup.system.node_files import Records
+from picluster.errors import BackupError
+from tests.backup.test_job import Desk
+
+pytestmark = pytest.mark.needs("restic")
+
+
+def test_a_new_card_learns_of_the_versions_and_a_vanished_repository_is_a_failure(tmp_path):
+    desk, records = Desk(tmp_path), Records(tmp_path / "backups.json")
+    (desk.data / "note").write_text("one")
+    assert not desk.job.back_up(desk.service).failure
+
+    def listed():
+        return noting_versions(lambda: desk.job.by_name([desk.service], ["pi1"]), records, time.time())
+
+    [version] = listed()["home"]
+    assert (records.read("home").backed_up_s, records.read("home").failure) == (version.time_s, "")
+    shutil.rmtree(tmp_path / "repository")
+    with pytest.raises(BackupError):
+        listed()
+    assert "has vanished" in records.read("home").failure

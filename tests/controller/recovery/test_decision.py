@@ -1,0 +1,172 @@
+"""What `recover` makes of what is left, what it says, and how it edits the inventory."""
+
+from dataclasses import replace
+
+import pytest
+
+from picluster.backup.commands.chosen_services import known_services
+from picluster.backup.versions import Version
+from picluster.controller.edits.holdings import Copy, Holdings
+from picluster.controller.recovery.decision import Found, Source, decide
+from picluster.controller.recovery.text import findings, next_steps
+from picluster.inventory import load
+from picluster.inventory.editing import with_copy, with_recovery
+from picluster.volumes.rules.record import Record, first_turn
+
+TEXT = """# Mine.
+[cluster]
+name = "home"
+[nodes.pi1]
+[nodes.pi2]
+[nodes.pi3]
+[addresses.web]
+address = "192.0.2.50"
+candidates = ["pi1", "pi2"]
+[volumes.diary]
+nodes = ["pi1", "pi2"]
+keep = "10 s"
+[services.diary]
+unit = "diary.service"
+address = "web"
+volumes = ["diary"]
+[backup]
+to = "pi3"
+"""
+ELSEWHERE = TEXT + 'also = "rest:https://nas.lan/home"\n'
+MIRRORED = ELSEWHERE.replace("10 s", "every write")
+BOTH, ONLY_PI1 = Record(3, 2, "pi1", ("pi1", "pi2"), "id", "3-5"), Record(3, 3, "pi1", ("pi1",), "id", "3-9")
+NOW_S, HOUR_S, EPOCH = 1_800_000_000, 3_600, 1_800_000_000
+COPY, NEW_CARD = Copy("3-7", 2 * HOUR_S), "new"
+
+
+def found(text=TEXT, record=BOTH, backup_age_s=None, installed=None, **nodes):
+    inventory, on_nodes = load(text, "home.toml"), load(installed or text, "cluster.toml")
+    has = {
+        name: Holdings()
+        if copy == NEW_CARD
+        else Holdings(on_nodes, records={"diary": record}, copies={"diary": copy} if copy else {})
+        for name, copy in nodes.items()
+    }
+    backups = {("diary", name): Version("1", "diary", NOW_S - backup_age_s, ()) for name in nodes if backup_age_s}
+    return Found(inventory, known_services(inventory, ()), has, backups=backups, now_s=NOW_S)
+
+
+def outcome(left):
+    decision = decide(left)
+    [rescue] = decision.rescues
+    return rescue.source, rescue.node, len(rescue.accepted), decision.voters
+
+
+def said(left):
+    return "\n".join(findings(left, decide(left)))
+
+
+def test_a_minority_with_a_current_copy_goes_on_alone():
+    left = found(pi2=COPY)
+    assert outcome(left) == (Source.CURRENT, "pi2", 0, ("pi2",))
+    assert "diary: pi2 has its data, except for the last 10 s at most" in said(left)
+    steps = "\n".join(next_steps(left, ("pi2",)))
+    assert "picluster node add pi1 --voter" in steps
+    assert "picluster backup --new-repository" in steps
+
+
+def test_one_dead_pi_of_three_needs_no_recovery():
+    left = found(pi2=COPY, pi3=None)
+    assert outcome(left) == (Source.CURRENT, "pi2", 0, ())
+    assert list(next_steps(left, ("pi1", "pi2", "pi3"))) == ["  for a new pi1: picluster node replace pi1"]
+
+
+@pytest.mark.parametrize(
+    ("backup_age_s", "source"), [(None, Source.OLDER_COPY), (9 * HOUR_S, Source.OLDER_COPY), (HOUR_S, Source.BACKUP)]
+)
+def test_the_newer_of_older_copy_and_backup_is_taken(backup_age_s, source):
+    left = found(record=ONLY_PI1, backup_age_s=backup_age_s, pi2=COPY, pi3=None)
+    assert outcome(left)[:3] == (source, "pi2", 1)
+    assert "older copy on pi2 of 2 h" in said(left)
+    assert said(left).count(" ago") == (2 if backup_age_s else 1)
+
+
+def test_an_old_card_is_no_current_copy():
+    assert outcome(found(pi2=Copy("3-4", HOUR_S)))[:3] == (Source.OLDER_COPY, "pi2", 1)
+
+
+def test_a_survivor_without_a_copy_gets_the_volume_and_the_backup():
+    left = found(pi3=None)
+    assert outcome(left) == (Source.BACKUP, "pi3", 0, ("pi3",))
+    assert [volume.name for volume in decide(left).work[0].new_copies] == ["diary"]
+    edited = with_copy(with_recovery(TEXT, "home.toml", ["pi3"], EPOCH), "home.toml", "diary", "web", "pi3")
+    inventory = load(edited, "home.toml")
+    assert edited.startswith("# Mine.")
+    assert (inventory.configuration.voters, inventory.configuration.epoch) == (("pi3",), EPOCH)
+    assert (
+        inventory.services[0].volumes[0].nodes
+        == inventory.configuration.addresses[0].candidate_names
+        == ("pi1", "pi2", "pi3")
+    )
+    assert with_copy(edited, "home.toml", "diary", "web", "pi3") == edited
+
+
+@pytest.mark.parametrize(
+    "text",
+    [MIRRORED, TEXT.replace('nodes = ["pi1", "pi2"]\nkeep = "10 s"', 'nodes = ["pi1"]'), TEXT.partition("[backup]")[0]],
+)
+def test_data_that_the_survivor_cannot_have_waits_for_a_new_pi(text):
+    assert outcome(found(text, pi3=None)) == (Source.NO_NODE, "", 0, ("pi3",))
+
+
+def test_a_silent_node_is_given_up_once_for_a_backup_though_there_is_a_majority():
+    assert outcome(found(pi2=None, pi3=None)) == (Source.BACKUP, "pi2", 0, ("pi2", "pi3"))
+    recovered = with_recovery(TEXT, "home.toml", ["pi2", "pi3"], EPOCH)
+    assert outcome(found(recovered, pi2=None, pi3=None))[3] == ()
+    assert outcome(found(recovered, replace(BOTH, turn=first_turn(EPOCH) + 1), pi2=None, pi3=None))[3] == ("pi2", "pi3")
+
+
+def test_a_backup_on_a_lost_pi_is_not_promised():
+    left = found(pi2=None)
+    assert outcome(left)[0] is Source.NOTHING
+    assert "volumes start-empty diary" in said(left)
+
+
+def test_half_of_a_mirror_is_accepted_so_that_the_other_half_is_not_overwritten():
+    assert outcome(found(MIRRORED, pi2=None)) == (Source.CURRENT, "pi2", 1, ("pi2",))
+
+
+def test_new_cards_get_the_backup_also_if_the_first_node_of_the_volume_is_missing():
+    assert outcome(found(ELSEWHERE, pi1=NEW_CARD, pi2=NEW_CARD, pi3=NEW_CARD)) == (
+        Source.BACKUP,
+        "pi1",
+        0,
+        ("pi1", "pi2", "pi3"),
+    )
+    assert outcome(found(ELSEWHERE, pi2=NEW_CARD)) == (Source.BACKUP, "pi2", 1, ("pi2",))
+
+
+def test_an_interrupted_restore_is_not_forgotten_though_the_service_runs_empty():
+    left = replace(found(pi1=COPY, pi2=COPY, pi3=None), running=frozenset({"diary"}))
+    assert decide(left).work == ()
+    assert outcome(replace(left, awaited=frozenset({("diary", "pi1")}))) == (Source.BACKUP, "pi1", 0, ())
+
+
+def test_after_an_interruption_the_survivor_still_gets_the_new_inventory():
+    left = found(with_recovery(TEXT, "home.toml", ["pi2"], EPOCH), installed=TEXT, pi2=COPY)
+    assert (left.behind, outcome(left)) == (("pi2",), (Source.CURRENT, "pi2", 0, ()))
+
+
+def test_an_agent_that_has_not_read_the_new_inventory_is_behind_too():
+    left = found(with_recovery(TEXT, "home.toml", ["pi2"], EPOCH), pi2=COPY)
+    assert (left.behind, replace(left, epochs={"pi2": 1}).behind) == ((), ("pi2",))
+
+
+def test_the_copy_of_a_pi_that_was_given_up_is_an_older_one_whatever_its_own_record_says():
+    left = found(with_recovery(TEXT, "home.toml", ["pi2"], EPOCH), installed=TEXT, pi1=COPY)
+    assert outcome(left) == (Source.OLDER_COPY, "pi1", 1, ("pi1",))
+
+
+def test_a_lost_witness_and_the_gateway_leave_the_inventory():
+    witnessed = TEXT.replace("[nodes.pi3]", '[nodes.pi3]\nrole = "witness"').partition("[backup]")[0]
+    assert load(with_recovery(witnessed, "home.toml", ["pi1"], EPOCH), "home.toml").node_names == ("pi1", "pi2")
+    pair = (
+        TEXT.partition("[volumes")[0]
+        + '[network]\ngateway = "192.0.2.1"\n[quorum]\nvoters = ["pi1", "pi2"]\ntwo_node = "gateway"\n'
+    )
+    assert not load(with_recovery(pair, "home.toml", ["pi1"], EPOCH), "home.toml").configuration.tie_breaker

@@ -1,0 +1,110 @@
+"""From the sheet and a real repository back to the files of a controller."""
+
+import shutil
+import subprocess
+
+import pytest
+
+from picluster.backup.commands.awaited_restores import AwaitedRestores
+from picluster.backup.commands.sheet import sheet
+from picluster.backup.places import CLUSTER_FILES
+from picluster.backup.system.password import decrypted
+from picluster.controller.recovery.commands.lost_controller import fetched_archive
+from picluster.controller.recovery.system.controller_files import unpack
+from picluster.errors import BackupError
+from picluster.provision.secrets import open_secrets
+from tests.backup import test_secrets
+from tests.backup.test_secrets import material
+from tests.support.restic_keys import make_repository
+
+path = test_secrets.path
+
+
+def line_of(path):
+    return (path.parent / "home.secrets/backup/password").read_text().strip()
+
+
+def files_in(folder):
+    return {
+        file.relative_to(folder): (file.read_bytes(), file.stat().st_mode) for file in folder.rglob("*") if file.is_file()
+    }
+
+
+def back_up(cluster_file, environment):
+    """As a node does, whose file has this path."""
+    words = ["restic", "--no-cache", "backup", "--tag=picluster", "--stdin", f"--stdin-filename={CLUSTER_FILES}"]
+    subprocess.run(words, input=cluster_file, env=environment, capture_output=True, check=True)
+
+
+def test_the_sheet_has_password_credentials_and_a_command_for_each_place(path):
+    with pytest.raises(BackupError, match="no backups yet"):
+        list(sheet(path))
+    material(path)
+    path.write_text(path.read_text() + 'also = "s3:https://s3.example/home"\n')
+    (path.parent / "home.secrets/backup/environment").write_text("AWS_ACCESS_KEY_ID=me\n")
+    text = "\n".join(sheet(path))
+    for words in (line_of(path), "AWS_ACCESS_KEY_ID=me", "--from pi3.local", "--from s3:https://s3.example/home"):
+        assert words in text
+
+
+@pytest.mark.slow
+@pytest.mark.needs("restic")
+def test_the_newest_files_come_back_from_a_disk_and_a_wrong_word_is_named(path, tmp_path_factory):
+    disk, desk = tmp_path_factory.mktemp("disk"), tmp_path_factory.mktemp("desk")
+    first, word = material(path).cluster, line_of(path).split()[0]
+    make_repository(disk / "picluster", word)
+    environment = {
+        "PATH": shutil.which("restic").rpartition("/")[0],
+        "RESTIC_REPOSITORY": str(disk / "picluster"),
+        "RESTIC_PASSWORD": word,
+    }
+    with pytest.raises(BackupError, match="no backup by picluster"):
+        fetched_archive(str(disk), line_of(path))
+    back_up(first, environment)
+    path.write_text(f"# Edited.\n{path.read_text()}")
+    back_up(material(path).cluster, environment)
+    with pytest.raises(BackupError, match="second word"):
+        fetched_archive(str(disk), f"{word} wrong")
+    with pytest.raises(BackupError, match="wrong password"):
+        fetched_archive(str(disk), "wrong wrong")
+    assert unpack(fetched_archive(str(disk), line_of(path)), desk) == desk / "home.toml"
+    assert files_in(desk) == files_in(path.parent)
+    open_secrets(desk / "home.toml")
+
+
+def test_unpacking_can_be_repeated_and_replaces_no_other_file(path, tmp_path_factory):
+    desk, first = tmp_path_factory.mktemp("desk"), decrypted(material(path).cluster, line_of(path))
+    path.write_text(f"# Edited.\n{path.read_text()}")
+    second = decrypted(material(path).cluster, line_of(path))
+    unpack(first, desk)
+    unpack(first, desk)
+    before = files_in(desk)
+    with pytest.raises(BackupError, match=r"home\.toml differs"):
+        unpack(second, desk)
+    assert files_in(desk) == before
+    assert unpack(second, desk, first).read_text().startswith("# Edited.")
+
+
+def test_a_changed_archive_is_refused(path):
+    sealed = bytearray(material(path).cluster)
+    sealed[100] ^= 1
+    for damaged in (bytes(sealed), material(path).cluster[:-16], b""):
+        with pytest.raises(BackupError, match="cannot be decrypted"):
+            decrypted(damaged, line_of(path))
+
+
+def test_awaited_restores_stay_until_each_is_done_and_are_in_no_backup(path):
+    before, awaited = material(path).cluster, AwaitedRestores(path)
+    awaited.add([("dns", "pi1"), ("dns", "pi2"), ("diary", "pi1")])
+    assert material(path).cluster == before
+    awaited.remove("dns", "pi1")
+    awaited.remove("diary")
+    assert AwaitedRestores(path).read() == {("dns", "pi2")}
+
+
+def test_the_archive_has_secrets_behind_a_link_to_a_folder(path, tmp_path_factory):
+    vault, desk = tmp_path_factory.mktemp("vault"), tmp_path_factory.mktemp("desk")
+    (vault / "token").write_text("secret")
+    (path.parent / "home.secrets/services").symlink_to(vault)
+    unpack(decrypted(material(path).cluster, line_of(path)), desk)
+    assert (desk / "home.secrets/services/token").read_text() == "secret"

@@ -1,0 +1,171 @@
+"""One list says what is wrong, how badly, since when, and what cures it."""
+
+import json
+from dataclasses import replace
+from itertools import product
+
+import pytest
+
+from picluster.core.conditions.cluster import as_json, conditions, of_kind, problems, unsettled
+from picluster.core.conditions.condition import Kind
+from picluster.core.conditions.reasons import Code, Reason, reason
+from picluster.core.conditions.services import severity_of
+from picluster.core.conditions.successors import succession
+from picluster.core.model.events import Severity
+from picluster.core.model.services import Run, ServiceState
+from picluster.core.model.snapshot import Health, NodeState, QuorumView, ServiceNodeView
+from picluster.core.texts.survival import outlook
+from picluster.core.texts.workloads import workloads
+from picluster.inventory import load
+from picluster.inventory.commands.check import meaning
+from picluster.monitoring.web.counters import MoveCounters
+from picluster.monitoring.web.metrics import families
+from tests.dashboard.example import SCENES
+
+SAFE = SCENES["house"]
+PHOTOS = next(service for service in SAFE.services if service.name == "photos")
+HEIR = succession(SAFE, PHOTOS).successor
+FAILED, MISSING = ServiceState.FAILED, ServiceState.MISSING
+
+
+def photos(name="photos", app="", **states):
+    """It runs on pi3, unless `states` has other states and reasons."""
+    reports = {report.node: report for report in PHOTOS.nodes}
+    reports |= {node: ServiceNodeView(node, state, 40, reasons=tuple(why)) for node, (state, *why) in states.items()}
+    return replace(PHOTOS, name=name, app=app, nodes=tuple(reports.values()))
+
+
+def house(*services):
+    return replace(SAFE, services=(*(service for service in SAFE.services if service is not PHOTOS), *services))
+
+
+def without(snapshot, *dead):
+    nodes = tuple(
+        replace(node, state=NodeState.SILENT, heard_s=60.0) if node.name in dead else node for node in snapshot.nodes
+    )
+    services = tuple(
+        replace(service, nodes=tuple(report for report in service.nodes if report.node not in dead))
+        for service in snapshot.services
+    )
+    alive = tuple(voter for voter in snapshot.quorum.voters if voter not in dead)
+    return replace(snapshot, nodes=nodes, services=services, quorum=QuorumView(snapshot.quorum.voters, alive, 2))
+
+
+def test_a_healthy_cluster_has_none():
+    assert conditions(SAFE) == ()
+    assert conditions(house(photos(pi3=(ServiceState.RUNNING, Reason(Code.WORK_DONE))))) == ()
+
+
+@pytest.mark.parametrize("scene", SCENES)
+def test_a_cluster_that_is_not_healthy_has_a_condition_that_says_why(scene):
+    assert SCENES[scene].health is Health.HEALTHY or conditions(SCENES[scene])
+
+
+def test_a_cluster_is_not_healthy_while_a_service_fails_its_clients_on_the_holder():
+    def health(failed):
+        states = {node: (FAILED if node == failed else ServiceState.RUNNING,) for node in ("pi1", "pi2", "pi3")}
+        return house(replace(photos(**states), run=Run.EVERYWHERE)).health
+
+    assert (health("pi3"), health("pi2")) == (Health.DEGRADED, Health.HEALTHY)
+
+
+def test_exit_codes_agree_with_the_conditions():
+    for first, second, dead in product(ServiceState, ServiceState, [(), ("pi1",), ("pi1", "pi2")]):
+        cluster = without(house(photos(pi2=(first,), pi3=(second,))), *dead)
+        kinds = {found.kind for found in conditions(cluster)}
+        assert (cluster.health is Health.DOWN) == bool(kinds & {Kind.NO_MAJORITY, Kind.ADDRESS_VACANT})
+        is_bad = any(found.severity is Severity.BAD for found in conditions(cluster))
+        assert (cluster.health is Health.HEALTHY) != (is_bad or Kind.SERVICE_CHANGING in kinds)
+        down = [found for found in of_kind(cluster, Kind.SERVICE_DOWN) if found.subject == "photos"]
+        assert (severity_of(cluster.services[-1], cluster) is Severity.BAD) == bool(down), (first, second, dead)
+
+
+@pytest.mark.parametrize("state", [ServiceState.RUNNING, ServiceState.STARTING])
+def test_an_app_has_no_successor_on_which_its_database_cannot_run(state):
+    no_copy = (MISSING, reason(Code.DATA_ONLY_ON, "pi3"))
+    app = house(photos("web", "album"), photos("db", "album", pi1=no_copy, pi2=no_copy, pi3=(state,)))
+    [found] = of_kind(app, Kind.NO_SUCCESSOR)
+    assert str(found) == "album has no successor: its data is only on pi3"
+    assert not succession(app, app.services[-2]).successor
+
+
+def test_an_app_is_down_once_with_the_cause_and_the_command_that_shows_more():
+    database = photos("db", "album", pi3=(FAILED, Reason(Code.KEEPS_CRASHING)))
+    [found] = problems(house(photos("web", "album", pi3=(ServiceState.STARTING,)), database))
+    assert (found.kind, found.severity, found.subject, found.since_s) == (Kind.SERVICE_DOWN, Severity.BAD, "album", 40)
+    assert str(found) == "db failed on pi3: keeps crashing. See its log: picluster services logs db"
+
+
+def test_a_node_that_has_missed_an_update_is_never_safe():
+    [other] = {"pi1", "pi2"} - {HEIR}
+    for node in (HEIR, other):
+        cluster = house(photos(**{node: (ServiceState.STOPPED, Reason(Code.OUTDATED))}))
+        assert (outlook(cluster).word, cluster.health) == ("AT RISK", Health.DEGRADED)
+        assert str(problems(cluster)[0]) == f"photos: {node} has missed an update. To bring it up to date: picluster up"
+        assert succession(cluster, cluster.services[-1]).successor == ("" if node == HEIR else HEIR)
+
+
+def test_recover_is_the_cure_where_the_majority_or_the_newest_copy_is_gone():
+    [lost] = of_kind(without(SAFE, "pi1", "pi2"), Kind.NO_MAJORITY)
+    assert (str(lost), lost.since_s) == ("No majority without pi1 and pi2. If they are gone for good: picluster recover", 60)
+    behind = (MISSING, reason(Code.DATA_ELSEWHERE, "pi3"))
+    [down] = of_kind(without(house(photos(pi1=behind, pi2=behind)), "pi3"), Kind.SERVICE_DOWN)[-1:]
+    assert str(down) == "photos runs nowhere: its newest data is on pi3. If pi3 is gone for good: picluster recover"
+    gone = (MISSING, reason(Code.DATA_LOST, "photos"))
+    assert problems(house(photos(pi1=gone, pi2=gone, pi3=gone)))[0].command == "picluster recover"
+
+
+def test_an_unfinished_restore_names_its_cure():
+    [found] = problems(house(photos(pi3=(MISSING, Reason(Code.RESTORE_UNFINISHED)))))
+    assert str(found) == "photos runs nowhere: pi3: its restore was interrupted. To finish it: picluster restore photos"
+
+
+def test_one_copy_is_named_once_also_beside_a_dead_pi():
+    alone = house(photos(pi3=(ServiceState.RUNNING, Reason(Code.ONE_COPY))))
+    for cluster in (alone, without(alone, "pi1")):
+        assert sum(bool(found.because(Code.ONE_COPY)) for found in problems(cluster)) == 1
+    assert [found.kind for found in unsettled(alone)] == [Kind.ONE_COPY]
+
+
+def test_an_address_outside_the_network_is_not_healthy():
+    note = str(reason(Code.ADDRESS_OUTSIDE, PHOTOS.address, "10.0.0.0/24"))
+    moved = replace(SAFE, nodes=tuple(replace(node, note=note) for node in SAFE.nodes))
+    [found] = problems(moved)
+    assert (found.kind, moved.health, outlook(moved).word) == (Kind.ADDRESS_OUTSIDE, Health.DEGRADED, "AT RISK")
+    assert "lies outside the network of pi1, pi2 and pi3, 10.0.0.0/24" in found.text
+
+
+def test_json_and_metrics_have_the_list():
+    cluster = house(photos(pi3=(MISSING, reason(Code.NO_DEVICE, "/dev/ttyUSB0"))))
+    first = json.loads(json.dumps(as_json(cluster)))["conditions"][0]
+    assert (first["kind"], first["reasons"]) == ("service-down", [{"code": "no-device", "values": ["/dev/ttyUSB0"]}])
+    [family] = (family for family in families(cluster, MoveCounters()) if family.name == "picluster_condition")
+    assert family.samples[0][0][1:] == (("kind", "service-down"), ("subject", "photos"), ("severity", "bad"))
+
+
+def test_check_promises_no_takeover_to_a_service_with_one_node():
+    text = """
+        cluster.name = "home"
+        nodes = { pi1 = {}, pi2 = {}, pi3 = {} }
+        addresses.db.address = "192.0.2.54"
+        volumes.db.nodes = ["pi1"]
+        services.db = { unit = "postgresql", address = "db", volumes = ["db"] }
+    """
+    said = meaning(load(text, "home.toml"))
+    assert "only on pi1" in said
+    assert "starts elsewhere" not in said
+    assert said.splitlines()[-1].startswith("! db does not survive a dead Pi")
+
+
+@pytest.mark.parametrize("run", Run)
+def test_the_row_of_a_service_agrees_with_its_conditions_in_all_states(run):
+    for states in product(ServiceState, repeat=3):
+        if run is Run.ONCE and ServiceState.RUNNING in states[:2]:
+            continue  # only on the holder, which is pi3
+        service = replace(photos(**{f"pi{number}": (state,) for number, state in enumerate(states, 1)}), run=run)
+        cluster = house(service)
+        [row] = (row for row in workloads(cluster) if row.name == "photos")
+        levels = {found.severity for found in problems(cluster)}
+        assert (row.severity is Severity.BAD) == (Severity.BAD in levels), states
+        assert row.severity is Severity.INFO or levels, states
+        assert bool(row.hindrance) <= bool(of_kind(cluster, Kind.NO_SUCCESSOR)), states

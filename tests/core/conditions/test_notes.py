@@ -1,0 +1,56 @@
+"""Sentences of earlier releases become codes, and the sentences that these releases decide by stay."""
+
+import pytest
+
+from picluster.core.conditions.notes import note_text, reasons_in
+from picluster.core.conditions.reasons import SENTENCES, Code, Reason, reason, reason_of, told
+from picluster.core.model.serialization import rebuilt
+from picluster.core.model.services import ServiceReport, ServiceState
+from picluster.errors import VolumeError
+
+OF_0_3 = {
+    "no /dev/ttyUSB0": [reason(Code.NO_DEVICE, "/dev/ttyUSB0")],
+    "no image; run picluster up": [Reason(Code.NO_IMAGE)],
+    "needs 900 MB of memory, and this board has 512": [reason(Code.LOW_MEMORY, 900, 512)],
+    "its data is only on pi1 and pi2": [reason(Code.DATA_ONLY_ON, "pi1 and pi2")],
+    "its newest data is on pi1": [reason(Code.DATA_ELSEWHERE, "pi1")],
+    "one copy of its data; pi2 gets one: 43 %, 1.2 GB so far": [
+        Reason(Code.ONE_COPY),
+        reason(Code.COPY_UNDER_WAY, "pi2", "43 %, 1.2 GB so far"),
+    ],
+    "volume home is 85 % full": [reason(Code.VOLUME_LOW, "home", 85)],
+    "its last stop needed SIGKILL; volume home is full": [Reason(Code.NEEDED_SIGKILL), reason(Code.VOLUME_FULL, "home")],
+    "waiting for a certificate for example.org": [reason(Code.CERTIFICATE_AWAITED, "example.org")],
+    "no certificate for example.org: wrong token": [reason(Code.CERTIFICATE_MISSING, "example.org", "wrong token")],
+    "its link loses about 20 % of its packets": [reason(Code.LINK_LOSSY, 20)],
+    "web at pi1 does not answer broadcasts": [reason(Code.NO_BROADCASTS, "web", "pi1")],
+    "no answer for router.lan": [reason(Code.OTHER, "no answer for router.lan")],
+}
+
+
+@pytest.mark.parametrize(("note", "reasons"), OF_0_3.items())
+def test_both_releases_understand_each_other(note, reasons):
+    assert list(reasons_in(note)) == reasons
+    assert told(reasons) == note
+    assert list(reasons_in(note_text(*reasons))) == reasons
+
+
+def test_a_check_that_quotes_a_sentence_keeps_its_code():
+    failed = reason(Code.CHECK_FAILED, "no /dev/null; volume home is full")
+    report = ServiceReport("home", ServiceState.UNWELL, reasons=reasons_in(note_text(failed)))
+    assert (report.reasons, report.because(Code.NO_DEVICE, Code.VOLUME_FULL)) == ((failed,), None)
+
+
+def test_a_code_of_a_later_release_and_missing_values_are_shown():
+    assert str(rebuilt(Reason, {"code": "on-fire", "values": ["it burns"]})) == "it burns"
+    assert str(Reason(Code.VOLUME_LOW, ("home",))) == "volume home is ? % full"
+
+
+def test_an_error_carries_its_reason():
+    error = VolumeError(lost := reason(Code.DATA_LOST, "home"))
+    assert (str(error), reason_of(error)) == (str(lost), lost)
+    assert reason_of(OSError("gone")) == reason(Code.OTHER, "gone")
+
+
+def test_only_codes_with_free_text_have_no_sentence():
+    assert set(Code) - SENTENCES.keys() == {Code.OTHER, Code.ENDED, Code.CHECK_FAILED, Code.HANDOVER}

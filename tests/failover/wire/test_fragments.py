@@ -1,0 +1,84 @@
+"""Reports of any length arrive whole, with their codes; agents of 0.3.0 get the sentences that they know."""
+
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+from picluster.core.conditions.reasons import Code, Reason, reason
+from picluster.core.model.messages import DataReport, DataReports, Fragment, Services
+from picluster.core.model.services import ServiceOrder, ServiceReport, ServiceState
+from picluster.errors import WireError
+from picluster.failover.wire import LONGEST_DATAGRAM
+from picluster.failover.wire.fragments import Reassembly, fragments_of
+from tests.agent.support.workbench import Bench
+from tests.failover.wire.envelopes import CODEC, envelope
+
+NAMES = [Random(number).randbytes(16).hex() for number in range(45)]
+"""The longest names, and they do not compress."""
+MANY = Services(
+    tuple(
+        ServiceReport(name, ServiceState.RUNNING, 7, reasons=(Reason(Code.ONE_COPY), reason(Code.VOLUME_LOW, name, 85)))
+        for name in NAMES
+    ),
+    tuple(NAMES),
+    tuple(ServiceOrder(name, 3, False) for name in NAMES),
+)
+
+
+def datagrams(message, first=1):
+    return [replace(envelope(piece), sequence=first + piece.number) for piece in fragments_of(message)]
+
+
+def received(envelopes):
+    reassembly = Reassembly()
+    return list(filter(None, (reassembly.add(sent, sent.message) for sent in envelopes)))
+
+
+def heard_from_a_peer(version, report):
+    """What pi1 knows of pi2, which takes pi1 for an agent of this version."""
+    bench = Bench().ready()
+    sender = bench.puppets["pi2"].messenger
+    sender.links["pi1"].heartbeat = replace(sender.links["pi1"].heartbeat, version=version)
+    (sender.send_services if isinstance(report, Services) else sender.send_data)(bench.clock.ns, report)
+    bench.run(10)
+    return bench.agent.messenger.links["pi2"]
+
+
+def test_nothing_is_dropped_with_45_services():
+    assert len(fragments_of(MANY)) > 1
+    assert heard_from_a_peer("0.4.0", MANY).services == MANY
+    data = DataReports(tuple(DataReport(name, 42, 3, True, 900, memory_mb=77) for name in NAMES), free_memory_mb=800)
+    assert heard_from_a_peer("0.4.0", data).data == data
+
+
+def test_an_agent_of_0_3_gets_sentences_and_its_sentences_become_codes():
+    report = ServiceReport("home", ServiceState.MISSING, reasons=(reason(Code.NO_DEVICE, "/dev/ttyUSB0"),), version=4)
+    [heard] = heard_from_a_peer("0.3.0", Services((report,))).services.reports
+    assert (heard.note, heard.reasons, heard.version) == ("no /dev/ttyUSB0", report.reasons, 0)
+
+
+def test_fragments_fit_with_the_longest_names():
+    for sent in datagrams(MANY):
+        long = replace(sent, sender="a" * 32, receiver="b" * 32)
+        assert len(CODEC.encode(long)) <= LONGEST_DATAGRAM
+        assert CODEC.decode(CODEC.encode(long)) == long
+
+
+def test_a_gap_costs_one_report_and_a_late_one_does_not_replace_a_newer():
+    short = Services(unable=("web",))
+    assert received(reversed(datagrams(MANY))) == [MANY]
+    assert received([*datagrams(MANY)[1:], *datagrams(MANY, 20)]) == [MANY]
+    assert received([*datagrams(short, 20), *datagrams(MANY, 10)]) == [short]
+    assert received([*datagrams(short, 5_000), *datagrams(MANY, 1)]) == [short, MANY], "its sender counts anew"
+
+
+def test_what_a_program_wrote_cannot_control_a_terminal():
+    report = ServiceReport("home", ServiceState.UNWELL, reasons=(reason(Code.CHECK_FAILED, "a\x1b[2J\udc80" + "b" * 999),))
+    [heard] = received(datagrams(Services((report,))))[0].reports
+    assert (heard.note[:7], len(heard.note)) == ("a [2J b", 300)
+
+
+def test_other_bytes_are_malformed():
+    with pytest.raises(WireError):
+        received([envelope(Fragment(0, 1, b"no zlib"))])

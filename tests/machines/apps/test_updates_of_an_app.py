@@ -1,0 +1,111 @@
+"""The real Miniflux gets versions that migrate its PostgreSQL: three that fail, and a slow one that is rolled back after a
+takeover."""
+
+import itertools
+import json
+
+import pytest
+
+from tests.household import images, news
+from tests.household.broken_versions import ERROR
+from tests.household.home import Home
+from tests.machines.services.test_updates import writing
+from tests.machines.support.fresh import fresh
+from tests.machines.support.image_server import serving
+from tests.machines.support.stage import refused
+from tests.own_network import outside
+
+ADDRESS, PROGRAMS = "10.77.0.61", (images.POSTGRESQL, news.NEWS)
+
+
+@pytest.fixture(autouse=True)
+def _images():
+    if not refused(memory=False):
+        with outside():
+            for program in PROGRAMS:
+                images.built(program)
+
+
+def add_app(home):
+    home.begin()
+    (home.stage.desk / "news").mkdir()
+    (home.stage.desk / "news/compose.yml").write_text(news.COMPOSE)
+    answers = (f"address={ADDRESS}", "nodes=pi1 pi2", "size=600 MB", "keep=12 s")
+    home.must("services", "add", "./news", *(f"--set={answer}" for answer in answers))
+    home.inventory.write_text(f'{home.inventory.read_text()}{news.SETTINGS}[backup]\nto = "pi3"\n')
+    home.must("up", "--yes")
+
+
+def database(home):
+    """What `services` says of it."""
+    return home.run(home.services())[0].get("news-db", {})
+
+
+def settled(home):
+    """The node on which it runs, and the one that would take over."""
+    report = home.ask(lambda: (said := database(home)).get("if_it_died", "").endswith("takes over") and said, "a successor")
+    return report["runs_on"][0], report["if_it_died"].split()[0]
+
+
+def schema(home, node):
+    return home.stage.pi(node).run("podman", "exec", "news-miniflux", "sh", "-c", f'{news.SQL} "{news.SCHEMA}"').split()
+
+
+def update(home, start, only=("--only", "services")):
+    home.registry.publish(news.NEWS, start)
+    home.must("services", "update")
+    [result] = home.run(home.picluster("up", "--yes", *only))
+    return result.code, result.output + result.errors
+
+
+def has_copy_of_update(pi):
+    return bool(pi.run("sh", "-c", "ls -d /var/lib/picluster-volumes/news/kept/before-*", check=False).startswith("/"))
+
+
+@fresh(3, powered=False, most_s=1500.0)
+def test_an_app_and_its_schema_go_back_together(stage):
+    home, numbers = Home(stage, images.Registry(*PROGRAMS)), itertools.count(1)
+    reader = news.Reader(ADDRESS)
+    home.registry.publish(news.NEWS, news.version(0))
+    with serving(home.registry, stage.world.controller):
+        add_app(home)
+        first, second = settled(home)
+        before = schema(home, first)
+        assert "sessions" in before
+
+        with writing(home, reader, numbers) as (confirmed, errors):
+            for kind in ("crashing-migration", "wrong-migration"):
+                code, said = update(home, news.BROKEN[kind])
+                assert (code, "failed in its rehearsal" in said, f"| {ERROR}" in said) == (1, True, True), said
+        assert "raise its start_s" in said
+        assert (errors, schema(home, first)) == ([], before)
+
+        code, said = update(home, news.BROKEN["hidden-migration"], only=())
+        assert (code, "is back as it was" in said) == (1, True), said
+        with stage.world.controller.entered():
+            assert reader.read() == set(confirmed), "it answers when `up` says so"
+        assert schema(home, first) == before
+        plan = json.loads(home.must("up", "--dry-run", "--json").output)["plan"]
+        assert [node["changes"] for node in plan["nodes"]] == [[], [], []], "also the archive names the earlier image"
+
+        code, said = update(home, news.version(1))
+        assert (code, f"news-miniflux | {news.SLOW_LINE}" in said) == (0, True), said
+        assert settled(home) == (first, second), "the checks that failed during the migration move nothing"
+        assert set(schema(home, first)) == {*before, news.table(1)}
+
+        home.must("backup")
+        assert "passed its check" in home.must("rehearse", "news").output
+        stage.until(lambda: has_copy_of_update(stage.pi(second)), "the other node has the new data", 60.0)
+        stage.world.cut(first)
+        home.ask(lambda: reader.write(0) or True, "the other node answers")
+        assert set(schema(home, second)) == {*before, news.table(1)}
+        home.must("services", "rollback", "news", "--yes")
+        assert (home.ask(reader.read, "it answers"), schema(home, second)) == (set(confirmed), before)
+
+        stage.world.plug(first)
+        home.ask(lambda: "missed an update" in json.dumps(database(home)), "the node that was off knows it")
+        assert not database(home)["if_it_died"].endswith("takes over")
+        home.must("up", "--yes")
+        assert settled(home) == (second, first)
+        home.must("move", "news", "--to", first)
+        assert (home.ask(reader.read, "it answers"), schema(home, first)) == (set(confirmed), before)

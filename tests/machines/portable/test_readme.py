@@ -1,0 +1,115 @@
+"""The README's lines, typed as printed: from three Pis with their own system and a Compose folder to a survived drill."""
+
+import shlex
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+from picluster.lab.booted.stock_system import PASSWORD
+from picluster.provision.nodes.privileges import INSPECT
+from tests.machines.support.fresh import PROMPT, YES, fresh
+from tests.machines.support.image_server import PORT, Images, serving
+from tests.machines.support.terminal import typed
+from tests.no_reboot import expect_apart
+from tests.notifications.receiver import receiving
+
+README = Path(__file__).parents[3] / "README.md"
+COMPOSE = f"""\
+services:
+  server:
+    image: 127.0.0.1:{PORT}/notes:1
+    ports: ["2283:8080"]
+    env_file: .env
+    volumes: ["library:/data"]
+    depends_on: [cache]
+  cache:
+    image: 127.0.0.1:{PORT}/notes:1
+volumes:
+  library:
+"""
+SECRET = "s3cret-of-the-app"
+ENTER = (r"\]: $", "")
+VERBS = ["new", "image", "services", "up", "notify", "drill"]
+
+
+def readme_lines():
+    section = README.read_text(encoding="utf-8").split("## On real Pis")[1].split("\n## ")[0]
+    return [shlex.split(line, comments=True)[1:] for line in section.splitlines() if line.startswith("    picluster ")]
+
+
+def test_the_readme_has_the_lines_that_are_typed():
+    assert [words[0] for words in readme_lines()] == VERBS
+
+
+def type_line(stage, *words, answers=(), codes=(0,)):
+    """A question without an answer here makes it fail. The world turns meanwhile, so that a Pi can boot."""
+    said = typed(
+        [sys.executable, "-m", "picluster.cli.main", *words],
+        answers,
+        directory=stage.desk,
+        environment=stage.environment,
+        most_s=400.0,
+        within=stage.world.controller.entered(),
+        meanwhile=stage.world.tend,
+    )
+    assert said.code in codes, f"picluster {shlex.join(words)} ended with {said.code}:\n{said.text[-6000:]}"
+    return said.text
+
+
+@fresh(3, most_s=1200.0)
+def test_the_lines_of_the_readme_lead_to_a_survived_drill(stage):
+    """The Pis have a system, so the README's line for cards is left out, as its comment says. Every answer is the default or
+    a yes, except for the server of the messages, which is the test's own."""
+    lines = {words[0]: words for words in readme_lines()}
+    folder = stage.desk / lines["services"][-1]
+    folder.mkdir()
+    (folder / "compose.yml").write_text(COMPOSE)
+    (folder / ".env").write_text(f"TOKEN={SECRET}\n")
+    images = Images()
+    images.add("1", "1")
+    with ExitStack() as stack:
+        stack.enter_context(serving(images, stage.world.controller))
+        with stage.world.controller.entered():
+            inbox = stack.enter_context(receiving("10.77.0.4"))
+        assert "found 3 new Pis" in type_line(stage, *lines["new"], answers=[ENTER] * 6)
+        type_line(stage, *lines["services"], answers=[ENTER] * 2)
+        logins = [(YES, "all"), (PROMPT, PASSWORD), (rf"without a password.*{YES}", "y"), (rf"Apply.*{YES}", "y")]
+        plan = type_line(stage, *lines["up"], answers=logins).partition("Apply this")[0].rpartition("pi1, pi2, pi3: the")[2]
+        assert "/etc/" not in plan
+        assert f"{folder.name} starts with 2 containers at 10.77.0." in plan
+        assert "sudo no longer asks" in plan.partition("You will notice:")[2]
+        type_line(stage, *lines["notify"], answers=[(r"\]: $", inbox.url), (r"token.*: $", ""), (YES, "y")])
+        assert inbox.titles
+        for name in stage.names:
+            expect_apart(stage.pi(name))
+        # The length of the outage is not for a test to judge on a busy machine.
+        confirmation = (r"Type \S+ to cut it: ", lambda question: question.split()[1])
+        said = type_line(stage, *lines["drill"], answers=[confirmation], codes=(0, 1))
+        assert f"{folder.name}-server was away for" in said
+        assert "a majority receives its heartbeats" in said
+        check_looking(stage, folder.name, inbox.url)
+
+
+def check_looking(stage, app, server):
+    """The owner wants the password back, and later makes a mistake. Neither keeps them from looking."""
+    inventory = stage.desk / "home.toml"
+    text = inventory.read_text()
+    inventory.write_text(text.replace("sudo_password = false", "sudo_password = true") + '[backup]\nto = "pi3"\n')
+    assert "sudo asks pi for a password again" in type_line(stage, "up", "--yes", answers=[(PROMPT, PASSWORD)])
+    assert type_line(stage, "backup", answers=[(PROMPT, PASSWORD)]).count("Password of") == 1
+    said = type_line(stage, "notify", "add", f"--server={server}", "--yes", answers=[(PROMPT, PASSWORD)])
+    assert (said.count("Password of"), "has accepted the test" in said) == (1, True), "it logs in twice"
+    for line in ("sudo -n true", f"sudo -n {INSPECT} edit", f"sudo -n {INSPECT} backup --here --json"):
+        assert "│ refused" in type_line(stage, "run", "--limit", "pi1", "--", f"{line} || echo refused")
+    type_line(stage, "doctor", "--report", answers=[(YES, "y")], codes=(0, 1, 2))
+    [report] = [file.read_text() for file in stage.desk.glob("picluster-report-*.txt")]
+    assert all(words in report for words in ("## Conditions", "of memory", "taken from", "## Log of pi2"))
+    assert SECRET not in report
+    assert "no earlier version" in type_line(stage, "services", "rollback", app, "--dry-run", codes=(2,))
+    inventory.write_text(inventory.read_text() + '[sites."photos.home"]\nservise = "x"\n')
+    assert "last backup" in type_line(stage, "backup", "--list")
+    assert "in use here" in type_line(stage, "volumes")
+    assert "a new start" in type_line(stage, "logs", app)
+    assert "ntfy" in type_line(stage, "notify")
+    assert "servise" in type_line(stage, "services", "--wait", "30", codes=(0, 1))
+    type_line(stage, "doctor", codes=(0, 1, 2))

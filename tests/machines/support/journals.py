@@ -1,0 +1,19 @@
+"""What a failed test shows of the journals of its Pis."""
+
+import re
+
+from picluster.lab.demo.report import last_words
+
+LINES = 40
+EVENT = re.compile(r"picluster\[\d+\]: (warning|bad) ")
+
+
+def excerpts(logs):
+    """Their last lines, and before them the agents' warnings: the cause of a failure is often minutes older."""
+    warnings = [
+        f"{log.stem}: {line}"
+        for log in logs
+        if log.exists()
+        for line in [*filter(EVENT.match, log.read_text(encoding="utf-8", errors="replace").splitlines())][-LINES:]
+    ]
+    return "\n".join(["── warnings", *warnings, last_words(logs, LINES)])

@@ -1,0 +1,32 @@
+"""A real notifier beside a real agent, asked as `picluster notify` asks it."""
+
+import json
+import signal
+from contextlib import ExitStack
+
+from picluster.cli.main import main
+from picluster.notifications.settings import Kind, Receiver, Settings, settings_text
+from tests.agent.companion.test_companion import Board
+from tests.notifications.receiver import receiving
+
+
+def test_it_tells_its_status_and_sends_tests_also_after_a_reload(tmp_path, capsys):
+    asking = ["notifier", "--run-dir", str(tmp_path / "notifier")]
+    assert main([*asking, "--status"]) == 2
+    assert "systemctl status picluster-notifier" in capsys.readouterr().err
+    with ExitStack() as last:
+        inbox, board = last.enter_context(receiving()), Board(tmp_path, last)
+        settings = Settings("ab" * 32, (Receiver("hook", Kind.WEBHOOK, "r1", inbox.url),))
+        (tmp_path / "notify.json").write_text(settings_text(settings))
+        board.start("agent")
+        board.until_there(board.watch())
+        files = ("--settings", str(tmp_path / "notify.json"), "--state-dir", str(tmp_path))
+        notifier = board.start(*asking, *files)
+        for count in (1, 2):
+            assert main([*asking, "--test", "60"]) == 0
+            assert json.loads(capsys.readouterr().out)["receivers"][0]["waiting"] == []
+            assert inbox.titles.count("one: Notifications work") == count
+            notifier.send_signal(signal.SIGHUP)
+        assert main([*asking, "--status"]) == 0
+        assert board.end(notifier)[0] == 0
+    assert not (tmp_path / "notifier/notifier.sock").exists()

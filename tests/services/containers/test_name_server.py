@@ -1,0 +1,77 @@
+"""The name server at 127.0.0.11 in the containers of an app, with the real Podman and dnsmasq."""
+
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import pytest
+
+from picluster.services.containers.name_server import HOOKS, hook_text, with_name_server
+from picluster.services.system.container_names import settings
+from tests.podman import own_podman, unit_of, words
+
+APP = '[services.app]\nimage = "app:1"\naddress = "web"\n'
+REAL = pytest.mark.needs(
+    "root", "podman", "crun", "unshare", "dnsmasq", "nft", "ip", "/var/lib/dpkg/info/busybox-static.list"
+)
+UPSTREAM = "dnsmasq --conf-file=/dev/null --no-resolv --pid-file --host-record=far.example,192.0.2.7"
+"""It has port 53 at all addresses, as a name server in a container does."""
+
+
+@pytest.mark.parametrize(("keys", "has_it"), [('app = "app"', True), ("", False), ('app = "app"\nnetwork = "host"', False)])
+def test_only_apps_with_a_network_of_their_own_have_it(keys, has_it):
+    assert (f"--hooks-dir={HOOKS}" in words(unit_of(APP + keys, "id"), "ExecStart")) is has_it
+
+
+@contextmanager
+def network():
+    """The path of a new one, whose processes end with the block."""
+    script = f"ip link set lo up && {UPSTREAM} && echo ready && read end"
+    with subprocess.Popen(["unshare", "--net", "sh", "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        assert holder.stdout.readline() == b"ready\n"
+        path = Path(f"/proc/{holder.pid}/ns/net")
+        own = path.readlink()
+        try:
+            yield path
+        finally:
+            for link in Path("/proc").glob("[0-9]*/ns/net"):
+                with suppress(OSError):
+                    if link.readlink() == own:
+                        os.kill(int(link.parts[2]), signal.SIGKILL)
+
+
+def said_in_container(script, *options, python=sys.executable):
+    """The container has ended by then, and so has its conmon, for which systemd waits."""
+    with tempfile.TemporaryDirectory() as place, network() as path, own_podman(Path(place)) as podman:
+        (hooks := Path(place, "hooks")).mkdir()
+        (hooks / "names.json").write_text(hook_text(python))
+        own = [word.replace(HOOKS, str(hooks)) for word in with_name_server(("--add-host=db:10.88.144.9", *options))]
+        common = ("--cgroups=disabled", "--log-driver=none", f"--network=ns:{path}")
+        return podman.run("podman", "run", *common, *own, podman.image(), "sh", "-c", script)
+
+
+@REAL
+def test_it_answers_the_names_of_containers_and_forwards_others():
+    ask = "/busybox nslookup -type=a"
+    said = said_in_container(f"/busybox cat /etc/resolv.conf; {ask} db. 127.0.0.11; {ask} far.example.", "--dns=127.0.0.1")
+    assert [line for line in said.splitlines() if line.startswith("nameserver")] == ["nameserver 127.0.0.11"]
+    assert "Address: 10.88.144.9" in said
+    assert "Address: 192.0.2.7" in said
+
+
+@REAL
+def test_the_container_does_not_start_without_it():
+    with pytest.raises(AssertionError, match="hook"):
+        said_in_container("true", python="/none")
+
+
+@pytest.mark.parametrize(
+    ("resolvers", "server"),
+    [("nameserver 127.0.0.53\n\nnameserver 192.0.2.1", "192.0.2.1"), ("nameserver ::1", "10.88.0.1")],
+)
+def test_it_forwards_to_the_name_servers_of_the_node(resolvers, server):
+    assert [line for line in settings({}, resolvers) if line.startswith("server=")] == [f"server={server}"]

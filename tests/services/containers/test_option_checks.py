@@ -1,0 +1,43 @@
+"""`check` names the options and commands that Podman would refuse."""
+
+import re
+import subprocess
+
+import pytest
+
+from picluster.core.model.containers import Container
+from picluster.services.containers.image import page_size_advice
+from picluster.services.containers.option_checks import KNOWN, doubts_of
+
+
+@pytest.mark.parametrize(
+    ("keys", "said"),
+    [
+        ({"options": ("--privilged",)}, "Perhaps you mean --privileged"),
+        ({"options": ("--restart", "always")}, "restarts the container itself"),
+        ({"options": ("--link=db",)}, "no links"),
+        ({"options": ("--init", "serve")}, '"serve" for the image'),
+        ({"options": ("--cap-add=NET_RAW", "NET_ADMIN")}, '"NET_ADMIN" for the image'),
+        ({"command": ("redis-server --save 60",)}, "each word in its own quotes"),
+    ],
+)
+def test_what_podman_would_refuse_is_named_once(keys, said):
+    [doubt] = doubts_of(Container("app", **keys))
+    assert said in ". ".join(doubt)
+
+
+def test_values_in_a_word_of_their_own_and_a_line_for_a_shell_are_accepted():
+    options = ("--user", "1000", "-e", "A=b c", "--oom-score-adj", "-500", "--entrypoint", '["sh", "-c"]', "--init")
+    assert not list(doubts_of(Container("app", ("ls -l",), options=options)))
+
+
+@pytest.mark.needs("podman")
+def test_all_options_of_the_real_podman_are_known():
+    told = subprocess.run(["podman", "run", "--help"], capture_output=True, text=True, check=True, timeout=100).stdout
+    names = set(re.findall(r"(?m)^ +(?:-\w, )?--([a-z0-9-]+)", told))
+    assert names - set(KNOWN) == {"help"}
+
+
+def test_a_program_that_aborts_on_the_pages_of_a_pi_5_gets_the_cure():
+    assert "kernel=kernel8.img" in page_size_advice(["<jemalloc>: Unsupported system page size", "Aborted"])[0]
+    assert page_size_advice(["Aborted"]) == []

@@ -1,0 +1,177 @@
+"""Versions and their data on cards that are loop devices with the real btrfs. Only systemd is played."""
+
+import fcntl
+import os
+import subprocess
+import sys
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+
+import pytest
+
+from picluster.errors import DataElsewhereError
+from picluster.provision.remote.commands import Commands
+from picluster.provision.remote.node import Node
+from picluster.provision.steps import Write, encoded
+from picluster.provision.versions import Version
+from picluster.services.updates.record import Phase, Update, UpdateVolume, step_texts
+from picluster.services.updates.system.data import Snapshots
+from picluster.services.updates.system.files import UpdateFiles
+from picluster.services.updates.system.program import finish
+from picluster.services.updates.system.updater import Updater
+from picluster.volumes.system.btrfs import VolumeFiles
+from picluster.volumes.system.data_versions import check_version, mark_of
+from tests.loops import MISSING
+from tests.volumes.system.test_btrfs import Pi
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.needs("btrfs", "mke2fs"),
+    pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}"),
+]
+OLD = Version(1, "old", "", ("diary",), ("diary",), ("diary 1 image",))
+NEW = replace(OLD, number=2, digest="new", update="first", parts=("diary 2 image",))
+PROGRAM, HOOK = "/etc/program", "/etc/systemd/system/diary.service.d/picluster.update.conf"
+CHANGING = {"fsync", "setxattr", "replace", "rename", "unlink", "fork_exec"}
+
+
+class Card(Pi):
+    """With the node's files on it."""
+
+    def __init__(self, directory, last, image=None, path=None):
+        super().__init__(directory, last, image)
+        self.volume = replace(self.volume, path=path or self.volume.path)
+        self.file = directory / self.volume.path / "file"
+        self.node = Node(str(self.place / "root"), Commands(os.environ["PATH"]))
+        self.stamps = self.node.state("stamps")
+        self.files = VolumeFiles(self.place, "pi1", stamps=self.stamps)
+        self.records = UpdateFiles(self.node, "diary")
+        self.updater = Updater(self.records, self.place, self.node.at("/run/picluster"))
+
+    def install(self, version):
+        """As `up` does without a trial."""
+        files = {self.stamps / "version-diary": version.written(), self.node.at(PROGRAM): version.digest}
+        files |= {self.node.at("/etc/passwd"): "root:x:0:0:::\n", self.node.at("/etc/group"): "root:x:0:\n"}
+        for file, text in files.items():
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(text)
+        subprocess.run(["sync", "--file-system", self.place], check=True)
+        return self
+
+    def check(self, *, is_open=False):
+        check_version(self.place / "diary", self.volume, is_open=is_open, stamps=self.stamps)
+
+    def start(self, turn):
+        """As the replicator and systemd do; returns the program that would run, and its data."""
+        self.files.prepare(self.volume)
+        self.check()
+        self.open(turn).check(is_open=True)
+        if self.node.at(HOOK).exists():
+            self.updater.prepare()
+        return self.node.text(PROGRAM), self.file.read_text() if self.file.exists() else ""
+
+    def stage(self):
+        steps = step_texts([encoded(Write(PROGRAM, b"new"))])
+        volumes = (UpdateVolume("diary", self.volume.path, snapshots=True),)
+        offer = Update("diary", "first", ("diary.service",), ("diary",), volumes, steps, version=NEW, version_before=OLD)
+        return self.records.stage(offer)
+
+    def update(self, *, succeeds=True):
+        update = self.stage()
+        with self.records.run_file("trial").open("w") as trial:
+            fcntl.flock(trial, fcntl.LOCK_EX)
+            self.records.note(replace(update, phase=Phase.TRIAL, proven_s=1.0))
+            self.updater.prepare()
+            self.check(is_open=True)
+            self.write(b"new")
+            if succeeds:
+                assert self.updater.commit() == ""
+        self.updater.prepare()
+
+
+@pytest.fixture
+def last(tmp_path, monkeypatch):
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin/systemctl").write_text("#!/bin/sh\necho ActiveState=inactive\n")
+    (tmp_path / "bin/systemctl").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path / 'bin'}:{os.environ['PATH']}")
+    with ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture
+def first(tmp_path, last):
+    card = Card(tmp_path, last).install(OLD)
+    card.start(1)
+    card.write(b"old")
+    return card
+
+
+@contextmanager
+def cut_at_each_step(image):
+    """Gives copies of the card from before each call that changes something, if the card has changed since the last."""
+    copies = {}
+
+    def look(_frame, event, function):
+        if event == "c_call" and function.__name__ in CHANGING and (changed_ns := image.stat().st_mtime_ns) not in copies:
+            copies[changed_ns] = image.with_name(f"cut-{len(copies)}")
+            subprocess.run(["cp", "--sparse=always", image, copies[changed_ns]], check=True)
+
+    sys.setprofile(look)
+    try:
+        yield copies.values()
+    finally:
+        sys.setprofile(None)
+
+
+@pytest.mark.parametrize(("succeeds", "outcomes"), [(True, ["old", "new"]), (False, ["old"])])
+def test_a_power_cut_at_each_step_leaves_one_version_with_its_data(first, tmp_path, succeeds, outcomes):
+    with cut_at_each_step(first.place.with_name("card")) as images:
+        first.update(succeeds=succeeds)
+    first.files.close(first.volume)
+    found = []
+    for image in images:
+        with ExitStack() as stack:
+            card = Card(tmp_path, stack, image, first.volume.path)
+            program, data = card.start(2)
+            assert program == data == Version.of_mark(mark_of(card.file.parent)).digest, image.name
+            assert card.start(2) == (program, data), "at the second start too"
+            found.append(program)
+        image.unlink()
+        card.place.with_name("card").unlink()
+    assert len(found) > 15
+    assert list(dict.fromkeys(found)) == outcomes
+    assert found == sorted(found, reverse=True), "a version that has stayed never goes"
+
+
+def test_a_node_that_has_missed_the_update_refuses_its_data_until_it_has_that_version(first, tmp_path, last):
+    absent = Card(tmp_path, last).install(OLD)
+    parent = first.send(absent, 1)
+    absent.check()
+    first.update()
+    first.send(absent, 1, parent)
+    with pytest.raises(DataElsewhereError, match="missed an update"):
+        absent.start(2)
+    assert not list((absent.place / "diary/kept").iterdir()), "its earlier copy may be weeks old"
+    assert absent.install(replace(NEW, number=9, update="")).start(2) == ("new", "new")
+
+
+def test_a_change_without_a_trial_marks_the_data_too(first, tmp_path, last):
+    absent = Card(tmp_path, last).install(OLD)
+    first.install(replace(NEW, update="")).check(is_open=True)
+    first.send(absent, 1)
+    with pytest.raises(DataElsewhereError):
+        absent.check()
+
+
+@pytest.mark.parametrize("is_told", [True, False])
+def test_a_successor_starts_the_new_version_and_has_the_earlier_data(first, tmp_path, last, is_told):
+    second = Card(tmp_path, last).install(OLD)
+    update, parent = second.stage(), first.send(second, 1)
+    first.update()
+    if is_told:
+        finish(second.records, "new", "first")
+    first.send(second, 1, parent)
+    assert second.start(2) == ("new", "new")
+    earlier = Snapshots(update.volumes[0], update, second.place).kept_as("another-name", OLD)
+    assert (earlier / "file").read_text() == "old"
