@@ -54,8 +54,8 @@ class Job:
                 self._view.show(self._state())
                 if slots := self._nodes.total_slots():
                     self._parallel.allow(slots + len(self._nodes.members))
-                elif not self._runs.done:
-                    why = self._nodes.why_nobody()
+                why = self._why_nobody()
+            why = why or self._why_nobody()  # all pieces can fail between two looks
         except KeyboardInterrupt:
             self._end()
             done = f"{self._runs.done} of {self._count} pieces are done"
@@ -66,6 +66,9 @@ class Job:
         if why:
             raise PiclusterError(f"no node can do this:\n{why}{advice(why)}")
         return self._conclude()
+
+    def _why_nobody(self) -> str:
+        return "" if self._runs.done else self._nodes.why_nobody()
 
     def _hand_on(self) -> bool:
         """Print what GNU parallel prints; returns False after its end."""
@@ -110,7 +113,7 @@ class Job:
             print(json.dumps(self._as_json(faster), indent=2))
         else:
             for failed in list(runs.failed.values()):
-                show_message(f"✗ {failed.command}\n  {failed.node}: {failed.reason}")
+                show_message(f"✗ {failed.command}\n  {failed.node}{failed.node and ': '}{failed.reason}")
             for path in dict.fromkeys(runs.overwritten):
                 show_message(f"! more than one piece has made {path}; the last one is kept")
             show_message(self._summary(faster))

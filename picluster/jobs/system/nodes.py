@@ -121,7 +121,8 @@ class Nodes:
                     if able:
                         self._somebody_s = time.monotonic()
                     elif all(member.tries for member in self.members.values()) and self._is_hopeless(not_on):
-                        raise NobodyError("no node can run it")
+                        causes = "; ".join(self.why_nobody().splitlines())
+                        raise NobodyError(f"no node can run it{causes and ': '}{causes}")
                     self._changed.wait(1.0)
             finally:
                 del self._waiting[number]

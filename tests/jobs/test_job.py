@@ -1,0 +1,37 @@
+"""One job with GNU parallel, on nodes that cannot be reached."""
+
+from argparse import Namespace
+
+import pytest
+
+from picluster.errors import PiclusterError
+from picluster.jobs.commands import spread_job
+from picluster.jobs.sources import Source, Task
+from picluster.jobs.system.nodes import NobodyError, Nodes
+from tests.needs import need
+
+
+@pytest.fixture
+def nodes():
+    def connect(_name, _hear):
+        raise PiclusterError("Permission denied")
+
+    made = Nodes(["pi1", "pi2"], "100%", connect)
+    made.settle()
+    yield made
+    made.close()
+
+
+def test_the_cause_is_named_although_all_pieces_fail_between_two_looks(nodes, tmp_path, monkeypatch):
+    need("parallel")
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    monkeypatch.setattr(spread_job, "LOOK_S", 60.0)
+    arguments = Namespace(again=False, timeout=None, verbose=False, json=True)
+    job = spread_job.Job(arguments, Task(str(tmp_path), ["echo"], [Source(("a",))], 1), nodes)
+    with pytest.raises(PiclusterError, match=r"pi1: Permission denied\npi2: Permission denied\n.*picluster up"):
+        job.run()
+
+
+def test_a_piece_that_no_node_takes_has_the_cause_of_each(nodes):
+    with pytest.raises(NobodyError, match="pi1: Permission denied; pi2: Permission denied"):
+        nodes.take(1, "a", not_on=(), rather_not_on=())
