@@ -3,6 +3,7 @@ inventory of a user beside them."""
 
 import json
 import os
+import shlex
 import shutil
 import signal
 import subprocess
@@ -23,6 +24,9 @@ class Cluster:
     def __init__(self, place, servers):
         self.desk, self.servers = place / "desk", servers
         self.desk.mkdir()
+        self.gate = servers["pi1"].place / "disk/gate"
+        self.at_gate = f"while test ! -e {shlex.quote(str(self.gate))}; do sleep 0.1; done"
+        """Part of a command: it waits until the test creates `gate`, however late the other nodes are connected."""
         self.environment = {
             **os.environ,
             "HOME": str(place),
@@ -62,6 +66,10 @@ class Cluster:
         server = self.servers[name]
         mount = ["mount", "-t", "tmpfs", "-o", f"size={size},mode=1777", "none", str(server.place / "disk")]
         subprocess.run(["nsenter", "--mount", f"--target={server._process.pid}", *mount], check=True)
+
+    def running(self, name):
+        """How many pieces this node has."""
+        return len([*self.servers[name].place.glob("disk/picluster-spread-*/*/*")])
 
     def left(self):
         """What is left of pieces on the nodes."""

@@ -181,17 +181,22 @@ def test_a_full_disk_gives_its_pieces_to_the_others(pis):
     pis.small_disk("pi1")
     for name in "abcdef":
         (pis.desk / name).write_bytes(bytes(200_000))
-    result = pis.result("-j1", "--", "sleep 0.3; wc -c {} > {}.size", ":::", *"abcdef")
-    assert [node["pieces"] > 0 for node in result["nodes"]] == [False, True, True]
+    process = pis.begin("--json", "-j1", "--", f"sleep 0.3; {pis.at_gate}; wc -c {{}} > {{}}.size", ":::", *"abcdef")
+    until(lambda: pis.running("pi2") and pis.running("pi3"), "both others have a piece")
+    pis.gate.touch()
+    output, errors = process.communicate(timeout=60)
+    assert process.returncode == 0, errors
+    assert [node["pieces"] > 0 for node in json.loads(output)["nodes"]] == [False, True, True]
     assert {(pis.desk / f"{name}.size").read_text() for name in "abcdef"} == {f"200000 {name}\n" for name in "abcdef"}
 
 
 def test_a_lost_node_gives_its_pieces_to_the_others(pis):
     names = [f"{number}" for number in range(12)]
     pis.files(**dict.fromkeys(names, "x"))
-    process = pis.begin("--json", "-j", "2", "--", "sleep 1; echo {} >> {}.out", ":::", *names)
-    until(lambda: [*pis.desk.glob("*.out")], "the first results are there")
+    process = pis.begin("--json", "-j2", "--", f"test {{}} = 0 || {pis.at_gate}; echo {{}} >> {{}}.out", ":::", *names)
+    until(lambda: (pis.desk / "0.out").exists() and pis.running("pi2") == 2, "a result is there, and pi2 is at work")
     pis.cut("pi2")
+    pis.gate.touch()
     output, errors = process.communicate(timeout=60)
     assert process.returncode == 0, errors
     assert json.loads(output)["began_again"] > 0
