@@ -53,6 +53,8 @@ UNIT = disk.UNIT
 SLOW_LINK = ("tbf", "rate", f"{SLOW_BYTES_PER_S}bps", "burst", "64kb", "latency", "20ms")
 """A queue as short as that of a switch (man 8 tc-tbf); tc's `bps` are bytes."""
 REBOOTING_S = 30.0
+FIRMWARE_S = 2.0
+"""A Pi that reboots is dark for so long. Without that it could be back within its lease, which no real board is."""
 STEP_S = 0.01
 
 
@@ -173,6 +175,9 @@ class MachineWorld(NamespaceWorld):
             ended.append(name)
             self.cut(name)
             if process.returncode == REBOOTS:
+                dark_until = time.monotonic() + FIRMWARE_S
+                while time.monotonic() < dark_until:
+                    self.client.pump(STEP_S)
                 self.plug(name)
         return ended
 
