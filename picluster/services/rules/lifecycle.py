@@ -182,6 +182,11 @@ class _HeldAddress:
         what, asked_ns, times = self.asked.get(service, (None, now_ns, 1))
         return now_ns - asked_ns + (times - 1) * AGAIN_NS if what is Stop else 0
 
+    def is_stop_queued(self, service: str, behind: Task, now_ns: int) -> bool:
+        """Whether it may be active only because systemd stops that other service first."""
+        what, asked_ns, _ = self.asked.get(service, (None, 0, 0))
+        return what is Stop and now_ns < asked_ns + behind.stop_s * 1_000_000_000 + GRACE_NS
+
     def in_vain(self, service: str, view: UnitView) -> bool:
         """Whether the service was started and does not run, or not for long."""
         if view.blocked:
@@ -425,7 +430,11 @@ def _start(held_address: _HeldAddress, now_ns: int, views: Mapping[str, UnitView
     other node takes it."""
     wanted = [task for task in held_address.tasks if not task.stopped]
     states = {task.name: views.get(task.name, GONE).state for task in wanted}
-    ready = [task for task in wanted if all(states.get(name, "active") == "active" for name in task.after)]
+
+    def runs_for(task: Task, name: str) -> bool:
+        return states[name] == "active" and not held_address.is_stop_queued(name, task, now_ns)
+
+    ready = [task for task in wanted if all(runs_for(task, name) for name in task.after if name in states)]
     due = [task for task in ready if held_address.is_start_due(task.name, views.get(task.name, GONE), now_ns)]
     return _ask(held_address, Start, due, now_ns)
 

@@ -28,6 +28,8 @@ class UnitState:
     result: str = ""
     status: str = ""
     can_reload: bool = False
+    restarts: int = 0
+    """How often systemd has started it again since its last start by request."""
 
     @property
     def is_active(self) -> bool:
@@ -50,8 +52,8 @@ class Trial:
     before: str
     """The invocation that has to end first; empty if the present one counts."""
     needs: Sequence[Trial] = ()
-    """Of the services in its `after`. It may end while it waits for them; any later crash counts, since a second start may
-    skip the migration that has failed."""
+    """Of the services in its `after`. It may end while it waits for those that do not tell when they are ready. Any other
+    crash counts, since a second start may skip the migration that has failed."""
     is_working: Callable[[float, float], bool] = lambda _waited_s, _limit_s: False
     """Asked when it is late: whether it gets as long again."""
     crashes_allowed: int = 0
@@ -63,8 +65,6 @@ class Trial:
     _has_ended: bool = False
     _began_s: float | None = None
     _active_s: float | None = None
-    _inactive_s: float = -math.inf
-    """The last look before its new run was active."""
     _extra_s: float = 0.0
     _silent_s: float | None = None
 
@@ -77,18 +77,18 @@ class Trial:
         return self.has_begun and self.answers_s is None and not self._has_ended
 
     @property
-    def _is_ready_when_active(self) -> bool:
-        """systemd starts other services at that moment, which lies before the look that notices it, and before its check."""
+    def is_ready_when_active(self) -> bool:
+        """Then other services are started only after that, whatever the order in which looks notice it."""
         container = self.service.container
         return container is not None and bool(container.oneshot or container.ready)
 
     def look(self, now_s: float, unit: UnitState) -> str:
         """Why it has failed; empty while it has not."""
         if not self._invocation and (unit.invocation in ("", self.before) or unit.sub == "condition"):
-            self._inactive_s = now_s
             return ""
         has_ended = unit.active in ("inactive", "failed", "deactivating") or unit.sub.startswith("auto-restart")
-        has_restarted = self._invocation not in ("", unit.invocation) and bool(unit.invocation)
+        has_missed_run = bool(self.before and unit.restarts) and not self._invocation
+        has_restarted = has_missed_run or (self._invocation not in ("", unit.invocation) and bool(unit.invocation))
         self._invocation, self.has_passed = unit.invocation or self._invocation, False
         if (has_ended or has_restarted) and not self._has_ended and not self._is_excused(now_s):
             if unit.result == "exec-condition":
@@ -98,15 +98,14 @@ class Trial:
             self._began_s, self._active_s, self.answers_s, self._silent_s = now_s, None, None, None
         self._has_ended = has_ended and not has_restarted
         if not unit.is_active:
-            self._inactive_s = now_s
             return self._lateness(now_s - self._began_s, self.service.start_s, "did not start within {} s")
         self._active_s = now_s if self._active_s is None else self._active_s
-        if self._is_ready_when_active:
-            self.ready_s = self._inactive_s
+        if self.is_ready_when_active:
+            self.ready_s = self._active_s
         return self._judge_answer(now_s, self._active_s, self.ask() if self.ask else "")
 
     def _is_excused(self, now_s: float) -> bool:
-        ready_s = max((need.ready_s for need in self.needs), default=-math.inf)
+        ready_s = max((need.ready_s for need in self.needs if not need.is_ready_when_active), default=-math.inf)
         if (now_s if self._began_s is None else self._began_s) < ready_s and now_s < ready_s + NOTICING_S:
             return True
         self.crashes_allowed -= 1
@@ -116,7 +115,7 @@ class Trial:
         service = self.service
         if not problem:
             self.answers_s, self._silent_s = now_s if self.answers_s is None else self.answers_s, None
-            if not self._is_ready_when_active:
+            if not self.is_ready_when_active:
                 self.ready_s = self.answers_s + (CHECKED_S if self.ask else UNCHECKED_S)
             self.has_passed = now_s >= self.answers_s + self.watch_s
             return ""

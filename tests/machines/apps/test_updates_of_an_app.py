@@ -1,4 +1,4 @@
-"""The real Miniflux gets versions that migrate its PostgreSQL: three that fail, and a slow one that is rolled back after a
+"""The real Miniflux gets versions that migrate its PostgreSQL: some that fail, and a slow one that is rolled back after a
 takeover."""
 
 import itertools
@@ -87,6 +87,11 @@ def test_an_app_and_its_schema_go_back_together(stage):
         assert schema(home, first) == before
         plan = json.loads(home.must("up", "--dry-run", "--json").output)["plan"]
         assert [node["changes"] for node in plan["nodes"]] == [[], [], []], "also the archive names the earlier image"
+
+        home.must("maintenance", "on")  # then the executor does not start them, in their order
+        code, said = update(home, news.BROKEN["hidden-migration"] + " # again", only=())
+        assert (code, "is back as it was" in said, schema(home, first)) == (1, True, before), said
+        home.must("maintenance", "off")
 
         code, said = update(home, news.version(1))
         assert (code, f"news-miniflux | {news.SLOW_LINE}" in said) == (0, True), said

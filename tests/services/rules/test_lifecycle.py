@@ -251,6 +251,20 @@ def test_a_restart_by_hand_is_no_failure_and_forgets_earlier_ones():
     assert tenancies.reports(10 * S, [HOME], views(database=UP, home=COMING))[0].state is ServiceState.STARTING
 
 
+def test_services_that_are_restarted_together_start_in_order():
+    tenancies = held(1000 * S, database=UP, home=UP)
+    assert tenancies.restart("database", S) + tenancies.restart("home", S) == [Stop(DATABASE), Stop(HOME)]
+    assert tenancies.tick(2 * S, BOTH, views(database=UP)) == [], "systemd has not begun to stop the database yet"
+    assert tenancies.tick(3 * S, BOTH, views()) == [Start(DATABASE)]
+    assert tenancies.tick(4 * S, BOTH, views(database=UP)) == [Start(HOME)]
+
+
+def test_a_stop_that_systemd_has_never_heard_holds_up_no_other_service_for_good():
+    tenancies = held(1000 * S, database=UP, home=UP)
+    tenancies.restart("database", 0)
+    assert tenancies.tick(HOME.stop_s * S + GRACE_NS, BOTH, views(database=UP)) == [Start(HOME)]
+
+
 def test_what_does_not_live_here_is_not_restarted():
     assert Tenancies().restart("home", 0) == []
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from picluster.core.model.services import Run, Service
 from picluster.errors import ProvisionError
 from picluster.provision.remote import apply
 from picluster.provision.steps import Restore, Stamp, Write, encoded
@@ -68,6 +69,15 @@ def test_an_interrupted_exchange_ends_as_one_whole_version(node, monkeypatch, st
     files.conclude(files.open(), side)
     assert version(node) == wanted
     assert (files.open(), node.at(HOOK).exists(), files.previous() is not None) == (None, False, side is Side.NEW)
+
+
+def test_systemd_keeps_the_order_of_services_during_their_trial(node):
+    files = UpdateFiles(node.node(), "home")
+    update = files.stage(replace(OFFER, units=("db.service", "home.service")))
+    database = Service("db", "db.service", Run.ONCE, "web")
+    files.add_hooks(update, [database, replace(database, name="home", unit="home.service", after=("db", "elsewhere"))])
+    assert node.at(HOOK).read_text().endswith("\n[Unit]\nAfter=db.service\n")
+    assert "After=" not in node.at(HOOK.replace("home", "db")).read_text()
 
 
 @pytest.mark.parametrize(("side", "wanted"), [(Side.OLD, OLD), (Side.NEW, NEW)])

@@ -67,6 +67,18 @@ def test_a_crash_counts_from_the_moment_at_which_systemd_found_the_database_read
     assert [trial.look(now_s, unit) for now_s, (trial, unit) in enumerate(looks)] == ["", "", "", "exited with code 3"]
 
 
+def test_a_crash_counts_although_the_database_was_last_seen_starting():
+    """Seconds may lie between the looks at two units."""
+    database = Trial(replace(HOME, container=Container("postgres", ready=("pg_isready",))), None, 0, "old")
+    assert outcome((1, NEW, "refused"), (1, FAILED, ""), (99, AGAIN, ""), needs=[database]) == ("exited with code 3", 1)
+
+
+def test_a_run_that_began_and_crashed_between_two_looks_counts():
+    assert outcome((2, OLD, ""), (99, replace(AGAIN, restarts=1), "")) == ("ended by itself", 2)
+    assert outcome((2, replace(OLD, restarts=4), ""), (99, NEW, "")) == ("passed", 12), "those of the old version do not"
+    assert outcome((2, OLD, ""), (99, replace(AGAIN, restarts=1), ""), needs=database(4)) == ("passed", 12)
+
+
 def test_a_migration_gets_more_time_as_long_as_it_is_at_work():
     assert outcome((80, NEW, "refused"), (99, NEW, ""), is_working=lambda _waited_s, _limit_s: True) == ("passed", 90)
     reason, at_s = outcome((999, NEW, "refused"), is_working=lambda waited_s, _limit_s: waited_s < 70)

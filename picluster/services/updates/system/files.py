@@ -14,14 +14,14 @@ import base64
 import fcntl
 import json
 import stat
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from picluster.core.model.serialization import Plain
-from picluster.core.model.services import drop_in_path
+from picluster.core.model.services import Service, drop_in_path
 from picluster.errors import ProvisionError
 from picluster.provision.remote.apply import DOES
 from picluster.provision.remote.manifest import private, synced
@@ -133,11 +133,14 @@ class UpdateFiles:
             self._apply([_stamp(self.name + OFFERED, offered)])
         return self.switch(update, Side.OLD)
 
-    def add_hooks(self, update: Update, *, is_patient: bool = False) -> None:
-        """`is_patient`: data is saved first, and a migration may take long; the trial has its own time limit."""
-        lines = ["[Service]", f"ExecCondition=+{' '.join(PROGRAM)} prepare {self.name}"]
-        text = "".join(f"{line}\n" for line in ([*lines, "TimeoutStartSec=infinity"] if is_patient else lines))
-        self._apply(_write(_hook_path(unit), text.encode(), 0o644, "root:root") for unit in update.units)
+    def add_hooks(self, update: Update, tried: Sequence[Service] = ()) -> None:
+        """Services that are `tried` get any time, since data is saved first and a migration may take long; the trial has its
+        own limit. systemd keeps their order also where the executor does not start them, as in maintenance."""
+        lines = {unit: ["[Service]", f"ExecCondition=+{' '.join(PROGRAM)} prepare {self.name}"] for unit in update.units}
+        for service in tried:
+            order = (f"After={other.unit}" for other in tried if other.name in service.after)
+            lines[service.unit] += ["TimeoutStartSec=infinity", "[Unit]", *order]
+        self._apply(_write(_hook_path(unit), "\n".join([*lines[unit], ""]).encode(), 0o644, "root:root") for unit in lines)
 
     def switch(self, update: Update, side: Side) -> Update:
         if update.side is side:

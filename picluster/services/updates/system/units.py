@@ -19,7 +19,7 @@ from picluster.services.updates.trial import Trial, UnitState
 
 __all__ = ["StartProgress", "follow", "journal_since", "state_of", "systemctl", "trials_of"]
 
-PROPERTIES = ("ActiveState", "SubState", "InvocationID", "Result", "ExecMainStatus", "CanReload")
+PROPERTIES = ("ActiveState", "SubState", "InvocationID", "Result", "ExecMainStatus", "CanReload", "NRestarts")
 LOOK_S = 0.5
 SYSTEMD_S = 120.0
 MARGIN_S = 60.0
@@ -36,8 +36,8 @@ def systemctl(*words: str) -> str:
 def state_of(unit: str) -> UnitState:
     lines = systemctl("show", f"--property={','.join(PROPERTIES)}", "--", unit).splitlines()
     found = dict(line.split("=", 1) for line in lines if "=" in line)
-    active, sub, invocation, result, status, reloads = (found.get(name, "") for name in PROPERTIES)
-    return UnitState(active, sub, invocation, result, status, reloads == "yes")
+    active, sub, invocation, result, status, reloads, restarts = (found.get(name, "") for name in PROPERTIES)
+    return UnitState(active, sub, invocation, result, status, reloads == "yes", int(restarts or 0))
 
 
 class StartProgress:

@@ -206,7 +206,7 @@ class Updater:
                 if reloads:
                     self._files.switch(update, Side.NEW)
                 else:
-                    self._files.add_hooks(update, is_patient=True)
+                    self._files.add_hooks(update, services)
             _hold(services, HOLD_S)
             systemctl("reload", *trials) if reloads else _restart(services)
             unit, reason = follow(trials, progress, partial(_interruption, services))
