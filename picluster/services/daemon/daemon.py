@@ -339,6 +339,7 @@ class Executor:
                 case Kill(task=task):
                     world.emit(f"kills {task.name}: its lease ends")
                     world.processes.kill(task.name)
+                    self._endings[task.name].excuse_kill(world.now_ns())
                 case Reset():
                     world.emit(f"resets this board: {effect.reason}")
                     world.reset(effect.reason)

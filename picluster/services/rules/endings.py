@@ -62,6 +62,7 @@ class Endings:
     _longest_ns: int = 0
     _stopping_ns: int | None = None
     _stopped_ns: int = 0
+    _excused_until_ns: int = 0
 
     def count(self, now_ns: int, restarts: int | None, *, has_run: bool = True) -> bool:
         """`restarts` is systemd's count of automatic restarts, if it is known. Returns whether there was a new one. That is
@@ -72,7 +73,7 @@ class Endings:
                 self._began_ns = now_ns  # systemd counts anew after a start by request
             return False
         run_ns, self._began_ns = now_ns - self._began_ns, now_ns
-        if not has_run:
+        if not has_run or now_ns < self._excused_until_ns:
             self.forget_crashes()
         elif run_ns >= LONG_RUN_NS or (self._crashes >= MOST_CRASHES and run_ns >= self._proof_ns):
             self._crashes, self._longest_ns = 1, 0
@@ -86,6 +87,10 @@ class Endings:
 
     def forget_crashes(self) -> None:
         self._crashes, self._longest_ns = 0, 0
+
+    def excuse_kill(self, now_ns: int) -> None:
+        """The executor has killed it. The restarts that systemd then makes are no crashes."""
+        self._excused_until_ns = now_ns + RESTART_NS
 
     def follow_stop(self, now_ns: int, state: str, kill_after_s: int) -> None:
         """`state` is the unit's ActiveState. A stop that reaches its time limit ends in `failed`."""

@@ -427,7 +427,7 @@ class Tenancies:
 
 def _start(held_address: _HeldAddress, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[Effect]:
     """Start each service as soon as those run that it comes after. One that fails is reported, and retried as long as no
-    other node takes it."""
+    other node takes it. systemd restarts services in any order: one that is too early would crash, so it is stopped."""
     wanted = [task for task in held_address.tasks if not task.stopped]
     states = {task.name: views.get(task.name, GONE).state for task in wanted}
 
@@ -436,7 +436,9 @@ def _start(held_address: _HeldAddress, now_ns: int, views: Mapping[str, UnitView
 
     ready = [task for task in wanted if all(runs_for(task, name) for name in task.after if name in states)]
     due = [task for task in ready if held_address.is_start_due(task.name, views.get(task.name, GONE), now_ns)]
-    return _ask(held_address, Start, due, now_ns)
+    starting = {name for name, state in states.items() if state == "activating"}
+    early = [task for task in wanted if task.name in starting and not starting.isdisjoint(task.after)]
+    return [*_ask(held_address, Stop, early, now_ns), *_ask(held_address, Start, due, now_ns)]
 
 
 def _end(held_address: _HeldAddress, running: Sequence[Task], now_ns: int) -> Iterable[Effect]:

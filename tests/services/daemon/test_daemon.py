@@ -63,14 +63,14 @@ class Board:
         agent = SimpleNamespace(requests=self._requests, say=self.said.append)
         permits, self.note, self.details = Permits(directory), "", {}
         self.opening, self.is_card_full = "", False
-        world = World(
+        self.world = World(
             *(lambda: self.now_ns, agent, self.systemd, processes, permits, lambda _: True, 1_024, pytest.fail, str),
             volume_note=lambda name: {"home": self.note, opening_note("home"): self.opening}.get(name, ""),
             is_card_full=lambda: self.is_card_full,
             own_note=lambda name: self.details.get("start note" if name == start_note("home") else "own note", ""),
             detail=lambda _unit, name: self.details.get(name, ""),
         )
-        self.executor = Executor(world)
+        self.executor = Executor(self.world)
 
     def _requests(self):
         waiting, self.waiting = self.waiting, []
@@ -375,6 +375,39 @@ def test_waiting_writes_are_released_only_when_all_their_programs_are_killed(tmp
     world = World(lambda: 10 * S, agent, Systemd(), processes, Permits(tmp_path), bool, 1_024, pytest.fail, str)
     Executor(replace(world, end_wait=done.append)).turn()
     assert done == released
+
+
+def test_kills_at_the_end_of_a_lease_are_no_crashes_although_systemd_tells_of_them_later(board):
+    """An executor that has hung kills until it hears of the renewal, and systemd restarts the service each time."""
+    board.holds(HOME, 1)
+    board.now_ns += 9 * S
+    killed, world = [], board.world
+    processes = SimpleNamespace(pids=world.processes.pids, kill=killed.append)
+    board.executor = Executor(replace(world, processes=processes))
+    board.details["NRestarts"] = "0"
+    board.hears(Guard((HOME,)))
+    assert killed
+    board.hears(Hold("home", board.now_ns + 9 * S, (HOME,)))
+    board.details["NRestarts"] = "3"
+    board.holds(HOME, 3)
+    assert board.report() == (ServiceState.RUNNING, "")
+    board.details["NRestarts"] = "6"
+    board.holds(HOME, 1)
+    assert board.report()[0] is ServiceState.FAILED, "later crashes count"
+
+
+@pytest.mark.parametrize(
+    ("database", "app", "waits"),
+    [("activating", "activating", True), ("activating", "active", False), ("", "activating", False)],
+)
+def test_an_app_that_systemd_restarts_beside_its_database_waits_for_that(board, database, app, waits):
+    """Or it would crash until its database answers, and cost the Pi its address."""
+    tasks = (replace(NAMES, once=True), replace(HOME, after=(NAMES.name,)))
+    board.hears(Hold("home", board.now_ns + 9 * S, tasks))
+    board.systemd.states = {NAMES.unit: database, HOME.unit: app}
+    assert board.hears() == [("stop", HOME.unit)] * waits
+    board.systemd.states[NAMES.unit] = "active"
+    assert board.hears() == [("start", HOME.unit)] * waits
 
 
 def test_a_restart_whose_stop_needs_sigkill_is_no_failure(board):
