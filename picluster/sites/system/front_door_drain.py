@@ -64,11 +64,11 @@ def drain(address: IPAddress, master: Path = MASTER, admin: Path = Path(SOCKET),
 
 
 def _is_here(address: IPAddress) -> bool:
-    with socket.socket(socket.AF_INET6 if address.version == 6 else socket.AF_INET) as trial:
-        try:
+    try:
+        with socket.socket(socket.AF_INET6 if address.version == 6 else socket.AF_INET) as trial:
             trial.bind((str(address), 0))
-        except OSError:
-            return False
+    except OSError:
+        return False
     return True
 
 

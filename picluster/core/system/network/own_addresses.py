@@ -68,11 +68,11 @@ def _usable(ip: ifaddr.IP) -> IPAddress | None:
     if isinstance(ip.ip, str) and not WINDOWS:
         return ipaddress.ip_address(ip.ip)
     host, *rest = (ip.ip,) if isinstance(ip.ip, str) else ip.ip
-    with socket.socket(socket.AF_INET6 if rest else socket.AF_INET, socket.SOCK_DGRAM) as trial:
-        try:
+    try:
+        with socket.socket(socket.AF_INET6 if rest else socket.AF_INET, socket.SOCK_DGRAM) as trial:
             trial.bind((host, 0, *rest))
-        except OSError:
-            return None
+    except OSError:  # a sandbox may list IPv6 addresses, and refuse such sockets
+        return None
     return ipaddress.ip_address(str(host))
 
 

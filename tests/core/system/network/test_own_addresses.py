@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import errno
 import ipaddress
+import socket
+from unittest.mock import patch
 
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.own_addresses import OwnInterface, own_interfaces
@@ -27,3 +30,19 @@ def test_a_link_local_address_is_meant_with_its_zone_and_without() -> None:
     until(lambda: own_interfaces([str(LINK_LOCAL)], []) == (first, second), "both interfaces run")
     assert own_interfaces([f"{LINK_LOCAL}%eth0"], []) == (first,)
     assert own_interfaces([f"{LINK_LOCAL}%eth1"], []) == (second,)
+
+
+@isolated
+def test_ipv4_addresses_are_found_where_ipv6_sockets_are_refused() -> None:
+    need_ipv6()
+    with Links() as links:
+        links.up("lo")
+    real = socket.socket
+
+    def only_others(family, *arguments):
+        if family == socket.AF_INET6:
+            raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
+        return real(family, *arguments)
+
+    with patch("socket.socket", only_others):
+        assert own_interfaces(["lo"], []) == (OwnInterface("lo", (ipaddress.ip_address("127.0.0.1"),)),)
