@@ -6,6 +6,7 @@ import threading
 import time
 from contextlib import suppress
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -152,9 +153,21 @@ class House:
         """The nodes that have told users of data that they have set aside."""
         self.running = set()
         """The services that have processes."""
+        self._processes = {}
         self.replicators = {name: self.replicator(name) for name in VOTERS}
 
     def replicator(self, name):
+        """The threads of the node's earlier one go on here, but reach no voter: a real process would have ended."""
+        process = self._processes[name] = object()
+
+        def if_alive(function):
+            def guarded(*arguments):
+                if self._processes[name] is not process:
+                    raise VolumeError("this process has ended")
+                return function(*arguments)
+
+            return guarded
+
         return Replicator(
             LocalNode(
                 name,
@@ -162,8 +175,8 @@ class House:
                 lambda: self.volumes,
                 Disks(diary=self.disks[name], album=self.albums[name]),
                 None,
-                self.records[name],
-                lambda to, request, pieces=(): self.call(name, to, request, pieces),
+                SimpleNamespace(read=self.records[name].read, write=if_alive(self.records[name].write)),
+                if_alive(lambda to, request, pieces=(): self.call(name, to, request, pieces)),
                 lambda volume: time.monotonic_ns() + 10**9 if self.holds(name, volume) else 0,
                 time.monotonic_ns,
                 lambda _text: None,
