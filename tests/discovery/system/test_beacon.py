@@ -381,6 +381,7 @@ def test_own_interfaces_are_those_with_a_carrier_and_without_what_is_left_out() 
 
 @isolated
 def test_ports_of_a_bridge_do_not_count_unless_they_are_named_or_have_an_address_of_their_own() -> None:
+    need_ipv6()  # at first the port has only its link-local address
     with switch_with("10.77.0.1/24") as (switch, _):
         switch.links.add_address("switch", "10.77.0.100/24")
 
