@@ -42,6 +42,7 @@ from picluster.lab.processes import start
 from tests.conftest import ROWS
 from tests.lab.stand_ins import filters_refused
 from tests.patience import PATIENCE_S
+from tests.scenarios.core_pauses import CorePauses
 from tests.support.isolation import reason_to_skip
 
 WHOLE_S = 180.0
@@ -52,8 +53,8 @@ AFTERMATH_S = 0.4
 """How long it is watched, after all is calm, whether two answer."""
 LOG_LINES = 40
 PAUSE_MS = 80.0
-"""Half a default lease. A machine that pauses for longer, as virtual ones do, may cost a holder its address, and rightly so.
-Then the address is handed back, and the table says so. Two nodes that answer at once are a failure all the same."""
+"""Half a default lease. A machine or a core that pauses for longer, as virtual ones do, may cost a holder its address, and
+rightly so. Then the address is handed back, and the table says so. Two nodes that answer at once are a failure anyway."""
 RIPPLE_NS = 300_000_000
 """So long after such a pause the client may still find the earlier holder."""
 AGENT_PRIORITY = 5
@@ -143,6 +144,7 @@ class Stage:
         self.world = world
         self.director = Director(world)
         self.ledger = world.client.ledger
+        self.cores = CorePauses()
         self.rows: list[Row] = []
         self.path: tuple[str, ...] = ()
         """Who has answered since the last action began, in their order."""
@@ -238,7 +240,7 @@ class Stage:
         self.rows.append((title, "", "moves", statistics.median(times), lost, self.ledger.double_ms))
 
     def _pause_ms(self, since_ns: int) -> float:
-        return self.ledger.longest_pause_ms(since_ns - RIPPLE_NS)
+        return max(self.ledger.longest_pause_ms(since_ns - RIPPLE_NS), self.cores.longest_ms(since_ns - RIPPLE_NS))
 
     def _undo_pause(self) -> None:
         """If a pause of this machine has moved the address, hand it back, as far as the scenario's faults allow."""
