@@ -1,7 +1,7 @@
 """Clients of a service that runs everywhere notice no planned work, however slowly it starts."""
 
-from tests.machines.services.test_dns import RESOLVER_MS
 from tests.machines.support import planned_work
+from tests.machines.support.dns_client import RESOLVER_MS
 from tests.machines.support.fresh import fresh
 
 

@@ -5,7 +5,7 @@ from functools import partial
 
 from picluster.lab.booted.hardware import Hardware
 from picluster.lab.booted.machines import CONTROLLER
-from tests.machines.services.test_dns import DNS, holding, knows
+from tests.machines.support.dns_client import DNS, holding, knows
 from tests.machines.support.fresh import fresh, new, put_cards_in
 from tests.machines.support.stage import machines
 

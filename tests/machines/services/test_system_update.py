@@ -4,7 +4,8 @@ import json
 import time
 
 from tests.household.clients import Broker
-from tests.machines.services.test_dns import DNS, RESOLVER_MS, Asker, system_update
+from tests.machines.services.test_dns import system_update
+from tests.machines.support.dns_client import DNS, RESOLVER_MS, Asker
 from tests.machines.support.fresh import fresh, new, put_cards_in
 from tests.machines.support.package_updates import ADD_SOURCE, publish
 

@@ -4,7 +4,7 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from tests.machines.services.test_dns import DNS, Asker
+from tests.machines.support.dns_client import DNS, Asker
 from tests.machines.support.fresh import FreshStage, new, put_cards_in
 from tests.machines.support.package_updates import ADD_SOURCE, publish
 from tests.machines.support.versions import newer

@@ -11,7 +11,7 @@ from picluster.errors import VolumeError
 from picluster.services.updates.record import Update, UpdateVolume
 from picluster.services.updates.system.data import CopiedFiles, Snapshots, version_for
 from tests.loops import MISSING
-from tests.volumes.system.test_btrfs import Pi
+from tests.volumes.system.pi import Pi
 
 UPDATE = Update("diary", "first", ("diary.service",), ("diary",))
 

@@ -22,7 +22,7 @@ from picluster.services.updates.system.updater import Updater
 from picluster.volumes.system.btrfs import VolumeFiles
 from picluster.volumes.system.data_versions import check_version, mark_of
 from tests.loops import MISSING
-from tests.volumes.system.test_btrfs import Pi
+from tests.volumes.system.pi import Pi
 
 pytestmark = [
     pytest.mark.slow,

@@ -22,7 +22,7 @@ from picluster.volumes.daemon.snapshot_copies import SnapshotCopies
 from picluster.volumes.daemon.snapshot_sender import Sender
 from picluster.volumes.rules.messages import OfferSnapshot, WriteRecord
 from picluster.volumes.rules.record import Record
-from tests.volumes.daemon.test_daemon import Disk, Records
+from tests.volumes.daemon.house import Disk, Records
 
 KEEP_S = 10
 FAULTS = ("power", "lost_votes", "failing_starts", "stalled_start", "stalled_start_of_0_3_0", "old_card", "rot", "accept")

@@ -8,7 +8,7 @@ import pytest
 
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.daemon import Replicator
-from tests.volumes.daemon.test_daemon import House, until
+from tests.volumes.daemon.house import House, until
 
 
 class WornHouse(House):

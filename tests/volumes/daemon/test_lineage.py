@@ -17,9 +17,9 @@ from picluster.volumes.rules.record import Record
 from picluster.volumes.system.record_file import RecordFile
 from picluster.volumes.system.volume_places import check_place
 from tests.support.notes import sentences
-from tests.volumes.daemon.test_daemon import VOTERS, by_wire, until
+from tests.volumes.daemon.house import VOTERS, by_wire, until
 from tests.volumes.system import test_btrfs
-from tests.volumes.system.test_btrfs import Pi
+from tests.volumes.system.pi import Pi
 
 pytestmark, last = test_btrfs.pytestmark, test_btrfs.last
 patiently = partial(until, most_s=90.0)

@@ -16,7 +16,7 @@ from picluster.volumes.daemon.daemon import Replicator
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.mirror import Mirror, mirror_of, mirror_port
 from tests.support.notes import sentences
-from tests.volumes.daemon.test_daemon import VOTERS, Records, until
+from tests.volumes.daemon.house import VOTERS, Records, until
 
 DIARY = Volume("diary", "/srv/diary", ("pi1", "pi2"), size_mb=150, mirrored=True)
 PROC = """version: 8.4.11 (api:1/proto:86-101)

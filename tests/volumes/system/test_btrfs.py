@@ -1,5 +1,4 @@
-"""What a copied volume has after a power cut, on real file systems. The card is a loop device: a copy of its file has what
-the kernel has written to it so far, and nothing of what was only in memory."""
+"""What a copied volume has after a power cut, on real file systems."""
 
 import itertools
 import os
@@ -11,69 +10,20 @@ from pathlib import Path
 
 import pytest
 
-from picluster.core.model.containers import Volume
 from picluster.errors import VolumeError
 from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.system import btrfs
 from picluster.volumes.system.btrfs import VolumeFiles
 from picluster.volumes.system.kept_data import KEPT_S, KeptData
 from tests.loops import MISSING, loop_device
-from tests.volumes.daemon.test_daemon import until
+from tests.volumes.daemon.house import until
+from tests.volumes.system.pi import DATA, Pi
 
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.needs("btrfs", "mke2fs"),
     pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}"),
 ]
-DATA = bytes(range(256)) * 1_000
-NUMBERS = itertools.count()
-
-
-class Pi:
-    """Its card, and its copy of a volume."""
-
-    def __init__(self, directory, last, image=None, kept=None, size="200M"):
-        self._directory, self._last = directory, last
-        home = directory / str(next(NUMBERS))
-        self.place, self._image = home / "place", home / "card"
-        self.place.mkdir(parents=True)
-        if image is None:
-            subprocess.run(["mke2fs", "-q", "-t", "ext4", self._image, size], check=True, capture_output=True)
-        else:
-            subprocess.run(["cp", "--sparse=always", image, self._image], check=True)
-        subprocess.run(["mount", "-o", "loop,commit=600", self._image, self.place], check=True)
-        last.callback(subprocess.run, ["umount", "--lazy", self.place], check=True)
-        self.volume = Volume("diary", str(home / "diary"), ("pi1", "pi2"), 4, 150)
-        self.file = Path(self.volume.path, "file")
-        self.files = VolumeFiles(self.place, "pi1", kept)
-        last.callback(lambda: self.files.release(self.volume))
-        last.callback(lambda: self.files.close(self.volume))
-
-    def move_path_to_card(self):
-        self.volume = replace(self.volume, path=str(self.place / "srv/diary"))
-        self.file = Path(self.volume.path, "file")
-        self.file.parent.mkdir(parents=True)  # as `up` does
-
-    def after_a_power_cut(self):
-        return Pi(self._directory, self._last, self._image)
-
-    def open(self, turn):
-        self.files.prepare(self.volume)
-        self.files.open(self.volume, turn)
-        return self
-
-    def write(self, data):
-        """As a program does that wants it kept."""
-        with self.file.open("wb") as file:
-            file.write(data)
-            file.flush()
-            os.fsync(file.fileno())
-
-    def send(self, to, turn, parent=None):
-        name = self.files.snapshot(self.volume, turn)
-        to.files.prepare(to.volume)
-        to.files.receive(to.volume, name, self.files.send(self.volume, name, parent))
-        return name
 
 
 @pytest.fixture

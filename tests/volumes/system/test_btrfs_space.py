@@ -10,7 +10,7 @@ import pytest
 
 from picluster.errors import VolumeError
 from tests.volumes.system import test_btrfs
-from tests.volumes.system.test_btrfs import DATA, Pi
+from tests.volumes.system.pi import DATA, Pi
 
 pytestmark, last, pis = test_btrfs.pytestmark, test_btrfs.last, test_btrfs.pis
 

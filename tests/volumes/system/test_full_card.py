@@ -11,7 +11,7 @@ import pytest
 from picluster.volumes.rules.record import Record
 from picluster.volumes.system.record_file import RecordFile
 from tests.volumes.system import test_btrfs
-from tests.volumes.system.test_btrfs import DATA, Pi
+from tests.volumes.system.pi import DATA, Pi
 
 pytestmark, last = test_btrfs.pytestmark, test_btrfs.last
 RECORD = Record(3, 1, "pi1", ("pi1", "pi2"))

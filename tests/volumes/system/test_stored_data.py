@@ -16,8 +16,8 @@ from picluster.volumes.system.start_lists import StartListFiles
 from picluster.volumes.system.storage_probe import StorageProbe
 from picluster.volumes.system.stored_data import CheckFile, StoredFiles
 from tests.loops import MISSING
-from tests.volumes.daemon.test_mirrors import until
-from tests.volumes.system.test_btrfs import Pi
+from tests.volumes.daemon.house import until
+from tests.volumes.system.pi import Pi
 
 pytestmark = [
     pytest.mark.slow,

@@ -1,0 +1,239 @@
+"""The replicators of three nodes in one process, with disks and records in memory."""
+
+import json
+import time
+from contextlib import suppress
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from picluster.core.model.containers import Volume
+from picluster.core.model.volume_space import Space
+from picluster.errors import VolumeError
+from picluster.volumes.daemon.daemon import Replicator
+from picluster.volumes.daemon.node import LocalNode
+from picluster.volumes.rules import messages
+from picluster.volumes.rules.lineage import Lineage
+from picluster.volumes.rules.record import Record
+from picluster.volumes.rules.snapshots import next_name, sorted_names, turn_of
+from tests.support.notes import sentences
+
+VOTERS = ("pi1", "pi2", "pi3")
+DIARY = Volume("diary", "/srv/diary", ("pi1", "pi2"), copy_s=1, size_mb=150)
+ALBUM = replace(DIARY, name="album")
+
+
+class Disk:
+    """What `picluster.volumes.system.btrfs` does, with lists."""
+
+    def __init__(self):
+        self.live, self.live_turn, self.kept, self.copies = None, 0, [], {}
+        self.mounted, self.used_percent, self.noted = False, 0, Lineage()
+
+    def prepare(self, _volume):
+        pass
+
+    grow = release = tidy = prepare
+
+    def size_mb(self, _volume):
+        return 150
+
+    def space(self, _volume):
+        return Space(self.used_percent * 1_500_000, (100 - self.used_percent) * 1_500_000)
+
+    def is_mounted(self, _volume):
+        return self.mounted
+
+    def drop_live(self, _volume):
+        self.live, self.live_turn = None, 0
+
+    def turn(self, volume):
+        return max([self.live_turn, *map(turn_of, self.snapshots(volume))])
+
+    def position(self, volume):
+        names = self.snapshots(volume)
+        is_live = self.live_turn and self.live_turn == self.turn(volume)
+        return next_name(names, self.live_turn) if is_live else "".join(names[-1:])
+
+    def lineage(self, _volume):
+        return self.noted
+
+    def note_lineage(self, _volume, lineage):
+        self.noted = lineage
+
+    def snapshots(self, _volume):
+        return sorted_names(list(self.copies))
+
+    def open(self, volume, turn):
+        names = self.snapshots(volume)
+        if names and turn_of(names[-1]) > self.live_turn:
+            self.set_aside(volume)
+            self.live = list(self.copies[names[-1]])
+        self.live, self.live_turn, self.mounted = self.live or [], turn, True
+        return "data"
+
+    def close(self, _volume):
+        self.mounted = False
+
+    def has_more_than(self, _volume, name):
+        return self.live is not None and self.live != self.copies.get(name)
+
+    def set_aside(self, _volume):
+        if self.live is not None:
+            self.kept.append(self.live)
+            self.live, self.live_turn = None, 0
+            return "kept"
+        return ""
+
+    def keep_snapshot(self, _volume, name):
+        self.kept.append(self.copies[name])
+        return "kept"
+
+    def begin_empty(self, _volume, lineage):
+        self.live, self.live_turn, self.noted = [], lineage.replaces_turn, lineage
+
+    def snapshot(self, volume, turn):
+        names = self.snapshots(volume)
+        if not (names and turn_of(names[-1]) == turn and self.copies[names[-1]] == self.live):
+            self.copies[next_name(names, turn)] = list(self.live)
+        return self.snapshots(volume)[-1]
+
+    def send(self, _volume, name, parent):
+        assert parent is None or parent in self.copies
+        yield repr(self.copies[name]).encode()
+
+    def size(self, _volume, name, _parent):
+        return 2 * len(repr(self.copies[name]))
+
+    def receive(self, _volume, name, pieces):
+        self.copies[name] = eval(b"".join(pieces))  # noqa: S307  a list that this test wrote
+
+    def delete(self, _volume, names):
+        for name in names:
+            self.copies.pop(name, None)
+
+
+class Disks:
+    """A disk for each volume."""
+
+    def __init__(self, **by_volume):
+        self.by_volume = by_volume
+
+    def __getattr__(self, method):
+        return lambda volume, *arguments: getattr(self.by_volume[volume.name], method)(volume, *arguments)
+
+
+class Records:
+    def __init__(self):
+        self.known = {}
+
+    def read(self, volume):
+        return self.known.get(volume, Record())
+
+    def write(self, volume, record):
+        self.known[volume] = max(record, self.read(volume))
+
+
+class House:
+    def __init__(self, diary=DIARY):
+        self.volumes = {"diary": diary, "album": ALBUM}
+        self.albums, self.album_holder = {name: Disk() for name in VOTERS}, ""
+        self.uses = {}
+        self.other_notes, self.warnings = {}, []
+        self.refusing = set()
+        """The nodes that take no snapshots, though they vote."""
+        self.disks = {name: Disk() for name in VOTERS}
+        self.records = {name: Records() for name in VOTERS}
+        self.notes, self.up, self.holder = {}, set(VOTERS), ""
+        self.kept, self.last_seconds = [], []
+        """The nodes that have told users of data that they have set aside."""
+        self.running = set()
+        """The services that have processes."""
+        self._processes = {}
+        self.replicators = {name: self.replicator(name) for name in VOTERS}
+
+    def replicator(self, name):
+        """The threads of the node's earlier one go on here, but reach no voter: a real process would have ended."""
+        process = self._processes[name] = object()
+
+        def if_alive(function):
+            def guarded(*arguments):
+                if self._processes[name] is not process:
+                    raise VolumeError("this process has ended")
+                return function(*arguments)
+
+            return guarded
+
+        return Replicator(
+            LocalNode(
+                name,
+                lambda: VOTERS,
+                lambda: self.volumes,
+                Disks(diary=self.disks[name], album=self.albums[name]),
+                None,
+                SimpleNamespace(read=self.records[name].read, write=if_alive(self.records[name].write)),
+                if_alive(lambda to, request, pieces=(): self.call(name, to, request, pieces)),
+                lambda volume: time.monotonic_ns() + 10**9 if self.holds(name, volume) else 0,
+                time.monotonic_ns,
+                lambda _text: None,
+                lambda note, text: (
+                    self.notes.update({name: sentences(text)})
+                    if note == "diary"
+                    else self.other_notes.update({(name, note): sentences(text)})
+                ),
+                lambda _volume: None,
+                pytest.fail,
+                lambda _volume: self.running,
+                lambda _volume, _place: self.kept.append(name),
+                self.warnings.append,
+                lambda volume, *use: self.uses.update({volume: use}),
+                report_last_seconds=lambda _volume, _place: self.last_seconds.append(name),
+            )
+        )
+
+    def holds(self, name, volume):
+        return name in self.up and name == (self.holder if volume == "diary" else self.album_holder)
+
+    def call(self, sender, to, request, pieces):
+        is_vote = isinstance(request, messages.ReadRecord | messages.WriteRecord)
+        if not {sender, to} <= self.up or (to in self.refusing and not is_vote):
+            raise VolumeError(f"{to} does not answer")
+        answer = self.replicators[to].answer(messages.read_request(by_wire(request)), iter(pieces))
+        return messages.read_answer(request, by_wire(answer))
+
+    def stop(self, name):
+        """As the executor does: it keeps the lease while the last changes are sent."""
+        self.replicators[name].close("diary")
+        until(lambda: not self.other_notes.get((name, "diary.closing")))
+
+    def cut(self, name):
+        """Its power goes, and its lease ends."""
+        self.up.discard(name)
+        self.holder = "" if self.holder == name else self.holder
+        with suppress(VolumeError):
+            self.replicators[name].close("diary")
+
+    def boot(self, name):
+        self.replicators[name] = self.replicator(name)
+        self.up.add(name)
+
+    def start(self, name):
+        self.holder = name
+        self.replicators[name].open("diary")
+        return self.disks[name].live
+
+    def until_current(self, *names):
+        """Until a majority has it, as after a power cut only that counts."""
+        until(lambda: sum(set(one.read("diary").current) == set(names) for one in self.records.values()) >= 2)
+
+
+def by_wire(message):
+    return json.loads(json.dumps(messages.encode(message)))
+
+
+def until(condition, most_s=15.0):
+    deadline = time.monotonic() + most_s
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.01)
