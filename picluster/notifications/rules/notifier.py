@@ -26,6 +26,7 @@ from picluster.notifications.rules.outages import Outages, no_agent, told_protec
 from picluster.notifications.rules.peers import SETTLING_S, Peers
 from picluster.notifications.rules.reports import Report, Visibility
 from picluster.notifications.rules.sender_choice import Attempt, Outbox
+from picluster.notifications.rules.withdrawals import Withdrawals
 from picluster.notifications.rules.wording import one_line, sentences
 from picluster.notifications.settings import Kind, Settings
 from picluster.sites.acme.settings import SERVICE as RENEWING_SERVICE
@@ -48,7 +49,7 @@ INCIDENTS = {
     EventKind.STORAGE_FAILED: (Topic.STORAGE, "The storage of {} has failed", Severity.BAD, ""),
 }
 """Events that are told at once, and have no end. Their subject is a service or else this node."""
-POWER, MAJORITY = Topic.POWER.key(), Topic.MAJORITY.key()
+POWER = Topic.POWER.key()
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,8 +85,7 @@ class Notifier:
         self._has_agent = False
         self._majority_since_s: float | None = None
         self._looked_s = start.now_s
-        self._written_alone: dict[str, float] = {}
-        """The messages that it wrote without a majority, and when."""
+        self._withdrawals = Withdrawals(start.node, self._receivers, self.ledger)
 
     @property
     def memory(self) -> Memory:
@@ -103,6 +103,8 @@ class Notifier:
         else:
             insight = Visibility.STEADY if majority_s >= STEADY_S else Visibility.NEW
         digest, recipient = self.ledger.digest, self.peers.heard(now_s).get(to)
+        # Another node would send what this one is about to withdraw.
+        held_back = self._withdrawals.awaits_peers(self.ledger) and not self.peers.is_settled(now_s)
         return Report(
             self._start.node,
             self._start.run,
@@ -113,7 +115,7 @@ class Notifier:
             self._untold_cut,
             turns=tuple(outbox.turn for outbox in self.outboxes.values() if self._may_send(outbox)),
             digest=digest,
-            ledger=self.ledger if recipient is not None and recipient.digest != digest else None,
+            ledger=self.ledger if recipient is not None and recipient.digest != digest and not held_back else None,
         )
 
     def hear(self, report: Report, now_s: float) -> None:
@@ -123,7 +125,8 @@ class Notifier:
             self.ledger = self.ledger.merged(report.ledger)
         if not self._has_crashed(report) and report.running_s > now_s - self._start.now_s:
             self._untold_cut = None
-        self._withdraw([name for name, at_s in self._written_alone.items() if report.majority_s > now_s - at_s])
+        under_way = [message.id for outbox in self.outboxes.values() for message in outbox.under_way]
+        self.ledger = self._withdrawals.apply(self.ledger, now_s - report.majority_s, under_way)
 
     def look(self, snapshot: ClusterSnapshot | None, now_s: float, wall_s: float) -> None:
         """`snapshot` is None if the agent does not answer."""
@@ -136,6 +139,7 @@ class Notifier:
             self._majority_since_s = None
         elif self._majority_since_s is None:
             self._majority_since_s = now_s
+            self.peers.unsettle(now_s)  # the agent hears its peers sooner than this notifier does
         alerts = [no_agent(self._start.node)] if snapshot is None else self._alerts(snapshot, now_s, wall_s)
         self._timers.observe(alerts, now_s, told={entry.key for entry in self.ledger.entries if entry.is_open})
         self.leading = self.peers.leads(self.report(now_s), now_s)
@@ -220,7 +224,7 @@ class Notifier:
             announcer.announce()
         if not moment.has_majority:
             new = {message.id for message in announcer.ledger.messages} - {message.id for message in self.ledger.messages}
-            self._written_alone |= dict.fromkeys(new, moment.now_s)
+            self._withdrawals.written_alone(new, moment.now_s)
         self.ledger = announcer.ledger
 
     def _is_gone(self, key: str) -> bool:
@@ -240,11 +244,3 @@ class Notifier:
             *(expiry.site for expiry in self._settings.certificates),
         }
         return bool(subject) and subject not in names
-
-    def _withdraw(self, names: list[str]) -> None:
-        """Other nodes had a majority when it wrote these messages: it was only cut off, and they have told that."""
-        for name in names:
-            del self._written_alone[name]
-            message = next((message for message in self.ledger.messages if message.id == name), None)
-            if message is not None and message.waiting == tuple(sorted(self._receivers)):
-                self.ledger = self.ledger.delivered((name,), self._receivers).with_entries([Entry(MAJORITY)])

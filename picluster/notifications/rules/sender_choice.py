@@ -55,6 +55,7 @@ class Outbox:
         """Why the last attempt failed."""
         self.attempts = 0
         """How many have ended."""
+        self.under_way: tuple[Message, ...] = ()
         self._retry_s = FIRST_RETRY_S
         self._next_s = 0.0
         self._reached = self._forced = False
@@ -78,11 +79,12 @@ class Outbox:
             attempt = Attempt(self.receiver, Action.CONNECT)
         else:
             attempt = Attempt(self.receiver, Action.SEND, tuple(waiting if len(waiting) > MOST_SINGLE else waiting[:1]))
-        self.turn, self._forced = replace(self.turn, busy=True), False
+        self.turn, self.under_way, self._forced = replace(self.turn, busy=True), attempt.messages, False
         return attempt
 
     def finish(self, attempt: Attempt, error: str, others: Mapping[str, Turn], now_s: float) -> None:
         self.turn, self._reached = replace(self.turn, busy=False), attempt.action is Action.CONNECT and not error
+        self.under_way = ()
         if self._reached:
             self._next_s = now_s + REJOIN_S
             return

@@ -69,6 +69,66 @@ def test_a_node_that_returns_does_not_repeat_a_message_under_way():
     assert house.titles == ["pi1 is down", "pi1 is back"]
 
 
+def cut_off(name):
+    """Until it has failed to tell that it has no majority."""
+    house = House()
+    house.pis[name].cable = False
+    house.run(30)
+    assert [message.minority for message in house.pis[name].notifier.ledger.waiting_for(PHONE.id)] == [True]
+    return house, house.pis[name]
+
+
+def test_a_node_whose_agent_rejoins_before_its_notifier_withdraws_its_message():
+    house, pi = cut_off("pi3")
+    pi.notifier.outboxes[PHONE.id].hurry()
+    pi.cable, house.loss = True, 1.0
+    house.run(2)
+    house.loss = 0.0
+    house.run(90)
+    assert house.titles == ["pi3 is down", "pi3 is back"]
+
+
+@pytest.mark.parametrize("arrives", [True, False])
+def test_a_message_that_was_under_way_at_the_return_has_its_end(arrives):
+    house, pi = cut_off("pi3")
+    pi.notifier.outboxes[PHONE.id].hurry()
+    pi.cable, house.loss, house.answer_s = True, 1.0, 10
+    while not pi.attempts:
+        house.run(2)
+    pi.internet, house.loss = arrives, 0.0
+    house.run(150)
+    alone = ["No majority, pi3 cannot reach pi1 and pi2", "The cluster has a majority again"]
+    assert sorted(house.titles) == sorted(["pi3 is down", "pi3 is back", *alone])
+
+
+@pytest.mark.parametrize("end", [House.cut, House.shut_down])
+def test_a_node_that_boots_after_it_was_cut_off_withdraws_its_message(end):
+    house, pi = cut_off("pi3")
+    end(house, "pi3")
+    house.run(10)
+    pi.cable = True
+    house.plug("pi3")
+    house.run(90)
+    assert house.titles == ["pi3 is down", "pi3 is back"]
+
+
+def test_a_node_that_boots_withdraws_nothing_that_was_true():
+    house = House()
+    for pi in house.pis.values():
+        pi.cable = pi.internet = False
+    house.run(30)
+    house.cut("pi3")
+    for pi in house.pis.values():
+        pi.cable = True
+    house.run(200)
+    house.plug("pi3")
+    house.run(60)
+    set_internet(house, works=True)
+    house.run(90)
+    assert house.titles[0].startswith("No majority")
+    assert house.titles[1] == "The cluster has a majority again"
+
+
 def test_one_node_pings_every_minute_as_long_as_there_is_a_majority():
     house = House(receivers=(PHONE, WATCHDOG))
     house.run(300)
@@ -83,7 +143,7 @@ def test_one_node_pings_every_minute_as_long_as_there_is_a_majority():
     assert house.pings == before
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", [0, 1, 2, 33, 135])
 def test_seeded_faults_satisfy_the_judge_of_the_household(seed):
     check_seed(seed)
 
@@ -99,6 +159,8 @@ def check_seed(seed):
             (house.shut_down if kind == "reboot" else house.cut)(*names)
         house.run(random.uniform(2, 60))
         faults += [Fault(kind, names, start_s, house.now_s)] * (kind != "reboot")
+        if kind == "cable" and random.random() < 0.5:  # its owner pulls the plug as well
+            house.cut(pi.name)
         pi.cable, pi.frozen = True, False
         for name in random.sample(names, len(names)):
             if not house.pis[name].powered:
