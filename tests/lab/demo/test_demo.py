@@ -31,6 +31,7 @@ from picluster.lab.namespaces import NamespaceWorld
 from picluster.lab.processes import started
 from tests.lab.stand_ins import filters_refused
 from tests.patience import until
+from tests.scenarios.stage import WHOLE_S
 from tests.support.isolation import isolated, reason_to_skip
 
 pytestmark = pytest.mark.slow
@@ -138,7 +139,7 @@ def test_ctrl_c_ends_it_quietly(place: Path, mode: str) -> None:
 def test_the_script_ends_well_and_no_two_nodes_ever_answer(tmp_path: Path, mode: str) -> None:
     logs, picture = tmp_path / "logs", tmp_path / "dashboard.svg"
     command = demo("--json", "--mode", mode, "--keep-logs", str(logs), "--picture", str(picture))
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False, stdin=subprocess.DEVNULL)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=WHOLE_S, check=False, stdin=subprocess.DEVNULL)
     assert done.returncode == 0, done.stdout + done.stderr
     result = json.loads(done.stdout)
     assert (result["ok"], result["mode"], result["nodes"], result["failures"]) == (True, mode, 3, [])
@@ -183,7 +184,7 @@ def assert_drawn(picture: Path, mode: str, cut: dict[str, Any]) -> None:
 def test_the_animation_shows_the_service_before_and_after_the_takeover(tmp_path):
     picture = tmp_path / "pulled-plug.svg"
     command = demo("--animation", str(picture))
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False, stdin=subprocess.DEVNULL)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=WHOLE_S, check=False, stdin=subprocess.DEVNULL)
     assert done.returncode == 0, done.stdout + done.stderr
     drawn = picture.read_text(encoding="utf-8")
     [(unplugged, successor)] = re.findall(r"(pi\d) loses its power, and (pi\d) takes over", drawn)
