@@ -14,8 +14,6 @@ from pathlib import Path
 
 from picluster.lab.processes import kill, started
 
-__all__ = ["KINDS", "burning"]
-
 MEMORY_BYTES = 128 << 20
 WRITTEN_BYTES = 1 << 20
 """At once, and on the disk for good before the next."""

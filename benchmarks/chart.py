@@ -8,12 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from benchmarks.drawing import LogarithmicScale, bar, framed, in_seconds, text
+from benchmarks.drawing import LogarithmicScale, bar, framed, in_seconds
 from benchmarks.figures import Summary
 from benchmarks.results import Results
 from benchmarks.systems import SYSTEMS, System
-
-__all__ = ["chart"]
+from picluster.monitoring.history.svg_frame import text
 
 TITLE = "Power cut of the holder: how long the address is dark; and how long two nodes answer at once"
 HEAD, ROW, FOOT = 64, 30, 52

@@ -7,9 +7,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from picluster.monitoring.history import svg_frame
-from picluster.monitoring.history.svg_frame import WIDTH, text
-
-__all__ = ["BAR", "WIDTH", "LogarithmicScale", "bar", "framed", "in_seconds", "text"]
+from picluster.monitoring.history.svg_frame import text
 
 BAR = 12
 """How thick a bar is."""

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-__all__ = ["FULL", "QUICK", "Effort"]
-
 
 @dataclass(frozen=True, slots=True)
 class Effort:

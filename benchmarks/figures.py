@@ -7,8 +7,6 @@ import statistics
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-__all__ = ["Column", "Figures", "Summary", "ratio_in_words", "summarised"]
-
 Figures = Mapping[str, Sequence[float]]
 """Samples by the figure's name: one for each time that something was done, or a single one."""
 

@@ -16,8 +16,6 @@ from benchmarks.scenarios import SCENARIOS, scenario
 from benchmarks.systems import SYSTEMS, System, system
 from benchmarks.verdicts import Gauge, Goal
 
-__all__ = ["GOALS"]
-
 
 def _goals() -> Iterator[Goal]:
     """In the order in which they are told."""

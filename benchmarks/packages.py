@@ -16,8 +16,6 @@ from pathlib import Path
 from benchmarks.systems import System
 from picluster.errors import LabError
 
-__all__ = ["commands", "install", "missing", "playable", "versions", "why_not"]
-
 WITH_A_UNIT = ("keepalived", "corosync", "pacemaker")
 """Packages that have a systemd unit, of the same name."""
 

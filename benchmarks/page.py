@@ -8,8 +8,6 @@ from collections.abc import Iterator, Sequence
 from benchmarks.results import Results
 from benchmarks.verdicts import Verdict
 
-__all__ = ["judged", "page", "wrapped"]
-
 WIDTH = 120
 
 

@@ -11,8 +11,6 @@ from benchmarks.scenarios import SCENARIOS, Scenario
 from benchmarks.systems import SYSTEMS, System
 from picluster.errors import LabError
 
-__all__ = ["Part", "plan"]
-
 IN_A_HURRY = ("picluster-wired", "keepalived-0.1s", "picluster-sprint", "keepalived-0.01s")
 
 

@@ -12,8 +12,6 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-__all__ = ["cpu_ns", "descendants", "resident_bytes", "sent_packets"]
-
 TICK_NS = 1_000_000_000 // os.sysconf("SC_CLK_TCK")
 PARENT, CHILDREN_USER, CHILDREN_SYSTEM = 1, 13, 14
 """Fields of /proc/PID/stat, counted from the process's state."""

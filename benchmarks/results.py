@@ -10,8 +10,6 @@ from pathlib import Path
 from benchmarks.figures import Figures, Summary, summarised
 from picluster.errors import LabError
 
-__all__ = ["Finding", "Results", "load"]
-
 
 @dataclass(frozen=True, slots=True)
 class Finding:

@@ -27,8 +27,6 @@ from picluster.errors import PiclusterError
 from picluster.lab.backend import memory_place
 from picluster.lab.demo import report as demo_report
 
-__all__ = ["Manner", "run"]
-
 LONGEST_S = 300.0
 """For one scenario, a load of any length aside; what takes longer hangs."""
 

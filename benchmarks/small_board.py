@@ -13,8 +13,6 @@ from pathlib import Path
 
 from picluster.errors import LabError
 
-__all__ = ["CORE_SHARE", "SmallBoard"]
-
 CORE_SHARE = 1 / 8
 """Of a core of a server or a desktop, about what a Pi Zero 2 has."""
 QUOTA_US = 1_000

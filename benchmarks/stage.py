@@ -17,8 +17,6 @@ from benchmarks.systems.machines import Machines
 from picluster.errors import LabError
 from picluster.lab.processes import ClientFeed, kill
 
-__all__ = ["SECOND_CLIENT", "Seen", "Stage", "changes"]
-
 START_S = 60.0
 PATIENCE_S = 30.0
 """An outage that lasts longer counts as one of this length."""

@@ -12,8 +12,6 @@ from benchmarks.scenarios import SCENARIOS, Scenario
 from benchmarks.systems import SYSTEMS, System, system
 from benchmarks.verdicts import verdicts
 
-__all__ = ["table"]
-
 TITLE = 29
 CELL = 20
 BRACKETS = "A figure in brackets is the ratio to the system that is named under its table."

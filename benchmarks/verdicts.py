@@ -13,8 +13,6 @@ from typing import Protocol
 from benchmarks.figures import Column, ratio_in_words
 from benchmarks.results import Results
 
-__all__ = ["Gauge", "Goal", "Named", "Verdict", "verdict", "verdicts"]
-
 
 class Named(Protocol):
     """What is measured, or what happens to it."""

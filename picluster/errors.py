@@ -20,31 +20,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-__all__ = [
-    "AccessError",
-    "CertificateError",
-    "ControlError",
-    "DamagedRepositoryError",
-    "DataElsewhereError",
-    "DataLostError",
-    "DataMisplacedError",
-    "ImageError",
-    "IncompleteVersionError",
-    "InventoryError",
-    "KernelError",
-    "LabError",
-    "Mistake",
-    "PiclusterError",
-    "PinError",
-    "PowerError",
-    "ProvisionError",
-    "TransitionError",
-    "TrustError",
-    "VolumeError",
-    "VolumeWaitsError",
-    "WireError",
-]
-
 
 class PiclusterError(Exception):
     """The root: catching it catches every error that picluster raises on purpose, and no bug."""

@@ -21,8 +21,6 @@ from functools import cache
 from importlib.machinery import PathFinder
 from typing import TypeVar
 
-__all__ = ["FEATURES", "parts"]
-
 FEATURES: tuple[str, ...] = (
     "picluster.services",
     "picluster.volumes",

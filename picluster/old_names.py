@@ -15,8 +15,6 @@ from types import CodeType, ModuleType
 
 from picluster.moved_modules import MOVED
 
-__all__ = ["spec_of"]
-
 
 def spec_of(name: str) -> ModuleSpec | None:
     """How to import the module of this old name; None if no module had it."""

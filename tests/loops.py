@@ -8,8 +8,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-__all__ = ["CARD_SIZE", "MISSING", "loop_device", "small_file_system", "write_lsblk"]
-
 CARD_SIZE = 4_000_000_000
 """Bytes of the smallest card that may be written; as a file with holes it takes nothing."""
 

@@ -156,6 +156,12 @@ def test_every_module_teaches_and_no_function_gets_too_long(path: Path) -> None:
             assert (node.end_lineno or 0) - node.lineno < LONGEST_FUNCTION, f"{place(path)}: {node.name}"
 
 
+def test_only_packages_list_their_names() -> None:
+    """Those lists are public. In a module, the underscore already says what is private."""
+    listing = [path for path in MODULES if re.search(r"^__all__\b", path.read_text(encoding="utf-8"), re.MULTILINE)]
+    assert [place(path) for path in listing if path.name != "__init__.py"] == []
+
+
 def loaded_by(*modules: str) -> set[str]:
     """All modules that the command line loads with these."""
     program = f"import picluster.cli.main, {', '.join(modules)}, sys; print(*sys.modules)"

@@ -20,8 +20,6 @@ from picluster.core.model.sighting import DiscoveredAgent
 from picluster.core.ports import EVERYTHING, Observation
 from picluster.lab.simulation.timeline import NEVER_NS, Timeline
 
-__all__ = ["Board", "Spent"]
-
 EARS, BEACON = 1, 2
 """Descriptors that stand for the agent's socket and for mDNS."""
 UPTIME_NS = 3_600_000_000_000

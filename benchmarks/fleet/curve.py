@@ -10,8 +10,6 @@ from benchmarks.drawing import framed
 from benchmarks.fleet.survey import Cost, Survey
 from benchmarks.fleet.world import Kind
 
-__all__ = ["picture", "table"]
-
 HEAD = (
     "What one node costs a second, in calm. In brackets: the ratio to the same kind of node in the smallest fleet with as\n"
     "many voters. Processor time is this machine's, in the calmest of some rounds, without that of system calls."

@@ -11,8 +11,6 @@ from dataclasses import asdict, dataclass
 from benchmarks.fleet.board import Spent
 from benchmarks.fleet.world import Fleet, Kind
 
-__all__ = ["NODES", "VOTERS", "Cost", "Survey", "survey", "surveyed"]
-
 NODES = (3, 5, 7, 10, 20, 50, 100)
 VOTERS = (3, 5, 7)
 SHORTEST_NS = 4_000_000_000

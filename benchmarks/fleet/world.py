@@ -16,8 +16,6 @@ from picluster.inventory import load
 from picluster.lab.simulation.network import Network, NetworkFaults
 from picluster.lab.simulation.timeline import Timeline
 
-__all__ = ["Fleet", "Kind", "inventory"]
-
 SWITCH = NetworkFaults(shortest_ns=100_000, spread_ns=300_000)
 ADDRESSES = {"dns": "pi1", "web": "pi2"}
 """Who is to hold each, so that fleets can be compared."""

@@ -10,8 +10,6 @@ from pathlib import Path
 from benchmarks import processes
 from tests.household.home import Home, pause
 
-__all__ = ["command_s", "daemons"]
-
 UNITS = ("picluster", "picluster-companion", "picluster-executor", "picluster-volumes")
 SETTLING_S, IDLE_S = 15.0, 45.0
 """The measurement spans whole rounds of copying, and begins when the start of the service has been recorded."""

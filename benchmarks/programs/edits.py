@@ -9,8 +9,6 @@ import time
 from tests.household.home import Home
 from tests.machines.apps.miniflux import COMPOSE, PASSWORD
 
-__all__ = ["add_app", "podman_restart_s", "up_s"]
-
 APP, ADDRESS, SERVICE = "news", "10.77.0.65", "news-miniflux"
 RUNS = 3
 BY_HAND = "by-hand"

@@ -16,8 +16,6 @@ from picluster.errors import LabError
 from tests.household import clients
 from tests.household.home import SERVICES, Home, pause, successor_in, until
 
-__all__ = ["Program", "Takeover", "power_cut", "warm_start_s"]
-
 PATIENCE_S = 180.0
 STEP_S = 0.05
 """Between two attempts of the client, and the longest wait for its connection."""

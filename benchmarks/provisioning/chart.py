@@ -7,12 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from benchmarks.drawing import bar, framed, in_seconds, text
+from benchmarks.drawing import bar, framed, in_seconds
 from benchmarks.provisioning.contestants import CONTESTANTS, Contestant
 from benchmarks.provisioning.phases import AGAIN, FRESH, WALL, Round, rounds
 from benchmarks.results import Results
-
-__all__ = ["chart"]
+from picluster.monitoring.history.svg_frame import text
 
 HEAD, ROW, FOOT = 60, 30, 36
 LABELS = 16

@@ -23,8 +23,6 @@ from picluster import __version__
 from picluster.errors import LabError
 from picluster.lab.booted.machines import machines_refused
 
-__all__ = ["Contest", "merged"]
-
 
 class Contest:
     def __init__(

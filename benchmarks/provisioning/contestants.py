@@ -20,8 +20,6 @@ from pathlib import Path
 from benchmarks.provisioning.hosts import KNOWN_HOSTS, Host
 from picluster.provision.trust.known_hosts import KnownHosts
 
-__all__ = ["CONTESTANTS", "Contestant", "command_of", "contestant", "install", "is_installed", "versions"]
-
 PEERS = Path(__file__).parent / "peers"
 ANSIBLE_SETTINGS = """[defaults]
 inventory = hosts.yml

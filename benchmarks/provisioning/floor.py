@@ -22,8 +22,6 @@ from pathlib import Path
 from benchmarks.provisioning.hosts import Host, hosts_from
 from benchmarks.provisioning.values import values_of
 
-__all__ = ["NOTHING", "main"]
-
 PEERS = Path(__file__).parent / "peers"
 CHECK = "sh -s"
 APPLY = "sh -c 'set -e; cd $(mktemp -d); tar -x; sh apply.sh; cd /; rm -r \"$OLDPWD\"'"

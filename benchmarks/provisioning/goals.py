@@ -8,8 +8,6 @@ from benchmarks.provisioning.contestants import contestant
 from benchmarks.provisioning.phases import FRESH, PHASES, WALL, Round
 from benchmarks.verdicts import Goal
 
-__all__ = ["GOALS"]
-
 NODES = 10
 
 

@@ -11,8 +11,6 @@ import json
 from dataclasses import dataclass, field
 from pathlib import Path
 
-__all__ = ["KNOWN_HOSTS", "Host", "hosts_from"]
-
 KNOWN_HOSTS = "known_hosts"
 """In the job's directory: the hosts' keys by the names of the nodes, by which picluster knows them."""
 

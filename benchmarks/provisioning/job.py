@@ -25,8 +25,6 @@ from picluster.provision.software import wheel_archive
 from picluster.provision.software.wheels import PLAIN_TAG
 from picluster.provision.steps import Blob
 
-__all__ = ["PACKAGES", "STEPS", "write_job"]
-
 STEPS = {
     "hostname": "the running kernel's host name and /etc/hostname",
     "hosts": "the line 127.0.1.1 in /etc/hosts",

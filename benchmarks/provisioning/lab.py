@@ -22,8 +22,6 @@ from picluster.lab.booted.fresh_pis import FreshWorld, run_fresh
 from picluster.lab.booted.stock_system import Card
 from picluster.lab.cluster_files import Stack
 
-__all__ = ["measured_in_lab"]
-
 Say = Callable[[str], None]
 
 

@@ -13,8 +13,6 @@ from dataclasses import dataclass
 
 from benchmarks.figures import Column, Summary
 
-__all__ = ["AGAIN", "COLUMNS", "CONTROLLER", "FRESH", "NODES", "PHASES", "WALL", "Phase", "Round", "rounds"]
-
 
 @dataclass(frozen=True, slots=True)
 class Phase:

@@ -35,8 +35,6 @@ from picluster.provision.ssh.login import Credentials
 from picluster.provision.ssh.shell import connect
 from picluster.provision.ssh.user_config import Configuration, Target
 
-__all__ = ["JobNodes", "Onlooker", "main"]
-
 WHO = "the benchmark"
 
 Resources = Callable[[str], Sequence[Resource]]

@@ -19,8 +19,6 @@ from picluster.provision.restarts import Effect, Service
 from picluster.provision.settings import HostName, Packages, Software, Sysctl, TimeZone, User
 from picluster.provision.steps import Blob, ChangeUnit
 
-__all__ = ["Recipe"]
-
 HOME = "/opt/ballast"
 CONFIGURATION = "/etc/ballast"
 UNIT = "ballast.service"

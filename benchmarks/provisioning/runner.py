@@ -21,8 +21,6 @@ from benchmarks.provisioning.job import write_job
 from benchmarks.provisioning.phases import CONTROLLER, FRESH, NODES, PHASES, WALL, Phase, Round
 from benchmarks.results import Finding
 
-__all__ = ["measure"]
-
 LONGEST_S = 900
 QUICK_S = 5.0
 """What takes less is done several times."""

@@ -15,8 +15,6 @@ from benchmarks.provisioning.phases import COLUMNS, WALL, Round, rounds
 from benchmarks.results import Finding, Results
 from benchmarks.verdicts import verdicts
 
-__all__ = ["table"]
-
 TITLE, FIGURE, RATIO = 28, 13, 13
 COMPARED = {"paramiko": "/ floor", "openssh": "/ lean floor", "pyinfra": "/ pyinfra", "ansible": "/ ansible"}
 """By whose wall clock everybody's is divided, and the heading of that."""

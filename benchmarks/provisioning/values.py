@@ -10,8 +10,6 @@ from typing import Any
 from benchmarks.provisioning.hosts import Host
 from picluster.provision.remote.node import STATE
 
-__all__ = ["values_of", "variables_of"]
-
 
 def variables_of(directory: Path) -> dict[str, Any]:
     """All names and values that are the same for every node."""

@@ -7,7 +7,21 @@ from dataclasses import dataclass, field
 
 from benchmarks.effort import Effort
 from benchmarks.figures import Column, Figures
-from benchmarks.scenarios import calm, cost, cut, flapping, freeze, load, loss, partition, service, standby, stop
+from benchmarks.scenarios import (
+    calm,
+    cost,
+    cut,
+    flapping,
+    freeze,
+    load,
+    loss,
+    moves,
+    partition,
+    service,
+    standby,
+    stop,
+    unasked,
+)
 from benchmarks.stage import Stage
 
 __all__ = ["SCENARIOS", "Scenario", "scenario"]
@@ -23,13 +37,13 @@ class Scenario:
 
 
 SCENARIOS = (
-    Scenario("cut", "power cut of the holder: how long the address is dark", cut.COLUMNS, cut.play),
-    Scenario("stop", "the holder's daemon is stopped on purpose", stop.COLUMNS, stop.play),
-    Scenario("standby", "the holder is told to go on standby", standby.COLUMNS, standby.play),
+    Scenario("cut", "power cut of the holder: how long the address is dark", moves.COLUMNS, cut.play),
+    Scenario("stop", "the holder's daemon is stopped on purpose", moves.COLUMNS, stop.play),
+    Scenario("standby", "the holder is told to go on standby", moves.COLUMNS, standby.play),
     Scenario("partition", "partition, a client on each side, and its end", partition.COLUMNS, partition.play),
     Scenario("freeze", "the holder's daemon is frozen, and its kernel goes on", freeze.COLUMNS, freeze.play),
     Scenario("loss", "20 % of what the nodes send each other is lost", loss.COLUMNS, loss.play),
-    Scenario("load", "every core is busy, and so are memory and disk", load.COLUMNS, load.play),
+    Scenario("load", "every core is busy, and so are memory and disk", unasked.COLUMNS, load.play),
     Scenario("flapping", "the holder is cut off every half second", flapping.COLUMNS, flapping.play),
     Scenario(
         "service", "power cut of the node on which a service runs that may not run twice", service.COLUMNS, service.play

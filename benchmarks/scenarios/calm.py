@@ -12,8 +12,6 @@ from benchmarks.scenarios import unasked
 from benchmarks.small_board import CORE_SHARE
 from benchmarks.stage import Stage
 
-__all__ = ["COLUMNS", "play"]
-
 COLUMNS = (*unasked.COLUMNS, Column("board_percent", "of its processor", unit="%", digits=1))
 
 

@@ -10,10 +10,8 @@ from __future__ import annotations
 from benchmarks.burners import burning
 from benchmarks.effort import Effort
 from benchmarks.figures import Figures
-from benchmarks.scenarios.unasked import COLUMNS, Unasked
+from benchmarks.scenarios.unasked import Unasked
 from benchmarks.stage import Stage
-
-__all__ = ["COLUMNS", "play"]
 
 
 def play(stage: Stage, effort: Effort) -> Figures:

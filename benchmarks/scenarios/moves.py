@@ -7,8 +7,6 @@ from collections.abc import Callable
 from benchmarks.figures import Column, Figures, Summary
 from benchmarks.stage import Stage
 
-__all__ = ["COLUMNS", "moved"]
-
 COLUMNS = (
     Column("outage_ms", "median", summary=Summary.MEDIAN, compared=True),
     Column("outage_ms", "worst", compared=True),

@@ -11,8 +11,6 @@ from benchmarks.stage import Stage
 from picluster.errors import LabError
 from picluster.lab import sample_service
 
-__all__ = ["COLUMNS", "play"]
-
 COLUMNS = (
     Column("away_ms", "median", summary=Summary.MEDIAN, compared=True),
     Column("away_ms", "worst", compared=True),

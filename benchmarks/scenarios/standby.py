@@ -6,10 +6,8 @@ from functools import partial
 
 from benchmarks.effort import Effort
 from benchmarks.figures import Figures
-from benchmarks.scenarios.moves import COLUMNS, moved
+from benchmarks.scenarios.moves import moved
 from benchmarks.stage import Stage
-
-__all__ = ["COLUMNS", "play"]
 
 
 def play(stage: Stage, effort: Effort) -> Figures:

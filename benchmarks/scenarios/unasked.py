@@ -7,8 +7,6 @@ import time
 from benchmarks.figures import Column, Figures
 from benchmarks.stage import Stage, changes
 
-__all__ = ["COLUMNS", "Unasked"]
-
 COLUMNS = (
     Column("moves", "moves", unit=""),
     Column("outage_ms", "longest dark"),

@@ -13,8 +13,6 @@ from pathlib import Path
 from benchmarks.systems.machines import WEB, Machines
 from picluster.lab.processes import start
 
-__all__ = ["KeepalivedMachines", "configuration"]
-
 DEFAULT_ADVERT_S = 1.0
 HIGHEST_PRIORITY = 254
 STEP = 20

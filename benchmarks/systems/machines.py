@@ -19,8 +19,6 @@ from picluster.errors import LabError
 from picluster.lab.cluster_files import DIARY, FLOATING, Stack
 from picluster.lab.namespaces import NamespaceWorld
 
-__all__ = ["WEB", "Machines", "OneAddress"]
-
 WEB = FLOATING["web"]
 
 

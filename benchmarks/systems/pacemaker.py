@@ -24,8 +24,6 @@ from picluster.errors import LabError
 from picluster.lab.cluster_files import Stack
 from picluster.lab.processes import environment, start
 
-__all__ = ["PacemakerMachines", "corosync_conf"]
-
 ENDING_S = 30.0
 """Pacemaker moves its resources away before it ends."""
 

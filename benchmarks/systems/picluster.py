@@ -10,8 +10,6 @@ from benchmarks.systems.machines import Machines
 from picluster.agent.requests import Activate, Standby
 from picluster.agent.system.control import ask
 
-__all__ = ["PiclusterMachines", "SmallPiclusterMachines"]
-
 ANSWER_S = 5.0
 
 

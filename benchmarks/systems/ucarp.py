@@ -7,8 +7,6 @@ import subprocess
 from benchmarks.systems.machines import WEB, Machines
 from picluster.lab.processes import start
 
-__all__ = ["UcarpMachines"]
-
 SKEW = 20
 """Between two Pis, in 256ths of a second, so that one of them is always first."""
 

@@ -34,8 +34,6 @@ from picluster.failover.effects import (
 )
 from picluster.failover.member import Member
 
-__all__ = ["EffectRunner"]
-
 QUESTIONS_KEPT = 64
 SPARE_NS = 50_000_000
 """With less of its lease left, an address is let go of at once."""

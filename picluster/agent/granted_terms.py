@@ -9,8 +9,6 @@ from picluster.core.model.inventory import Configuration
 from picluster.core.ports import BootRecord
 from picluster.failover.voter import Remembered, quarantine_ns
 
-__all__ = ["Terms"]
-
 
 class Terms:
     """Addresses with a lease of their own have a term of their own; all others share one, under the empty name."""

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-__all__ = ["TOLD_AT_ONCE", "HeartbeatSchedule"]
-
 HURRY_NS = 20_000_000
 """How soon everybody hears what is urgent. Not at once: a hand-over takes a few milliseconds, in which those who take part
 in it, and those who vote on it, are to have nothing else to read."""

@@ -23,8 +23,6 @@ from picluster.errors import KernelError
 from picluster.failover.effects import Effect, Emit
 from picluster.failover.member import Member
 
-__all__ = ["Place", "Placement", "choose"]
-
 LOOK_NS = 10_000_000_000
 """Interval of checks without a reported change, since new addresses are not reported."""
 

@@ -35,8 +35,6 @@ from picluster.failover.ballot import NEVER_NS
 from picluster.failover.member import Member
 from picluster.failover.tuning.measurement import Histogram, Measurement, Path
 
-__all__ = ["LatencyProbe", "Listener", "Surveyor", "Task", "task_of"]
-
 LONGEST_GAP_NS = 100 * NS_PER_MS
 SHORTEST_PERIOD_NS = 80 * NS_PER_MS
 """Time from one pair of rounds to the next: at most 25 questions a second to each voter."""

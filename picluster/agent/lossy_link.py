@@ -22,8 +22,6 @@ from picluster.core.units import NS_PER_S
 from picluster.failover.membership.peer_link import silent_after_ns
 from picluster.failover.membership.replay_window import LOSS_SPAN
 
-__all__ = ["LossyLink"]
-
 LOSSY_PERCENT, CLEAN_PERCENT = 10, 2
 """Far enough apart that equal loss on all paths does not look like both by chance."""
 PATIENCE_HEARTBEATS, LEAST_PATIENCE_NS = 50, 15 * NS_PER_S

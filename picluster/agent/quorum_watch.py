@@ -7,8 +7,6 @@ from collections.abc import Collection
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import Configuration
 
-__all__ = ["QuorumWatch"]
-
 
 class QuorumWatch:
     def __init__(self) -> None:

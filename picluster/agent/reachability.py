@@ -25,8 +25,6 @@ from picluster.core.ports import AddressKeeper
 from picluster.core.units import NS_PER_S
 from picluster.errors import KernelError
 
-__all__ = ["Reachability"]
-
 PAUSE_NS = 4 * NS_PER_S
 """Time between an answered request and the next one."""
 PATIENCE_NS = NS_PER_S

@@ -9,8 +9,6 @@ from picluster.failover.ballot import NEVER_NS
 from picluster.failover.effects import Effect
 from picluster.failover.member import Member
 
-__all__ = ["Silence"]
-
 MISSED_HEARTBEATS = 2.5
 """Two heartbeats in a row are missing, and the second is overdue."""
 AGAIN_NS = 100_000_000

@@ -15,8 +15,6 @@ from picluster.monitoring.doctor.checks import Check, Checks
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding, good, hint, warning
 
-__all__ = ["PART"]
-
 REHEARSAL_S = 90 * 86_400
 
 

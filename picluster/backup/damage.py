@@ -14,8 +14,6 @@ from picluster.backup.job import Job, JobDependencies
 from picluster.backup.versions import DAMAGED, PlaceRecord, Version
 from picluster.errors import BackupError, DamagedRepositoryError
 
-__all__ = ["SHARES", "Damage"]
-
 SHARES = 28
 """One is read each night."""
 GENTLY = "--limit-download=8192"

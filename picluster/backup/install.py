@@ -31,8 +31,6 @@ from picluster.provision.restarts import Retired, Service
 from picluster.provision.settings import User
 from picluster.provision.steps import SMALL_BYTES
 
-__all__ = ["PAPER_FILES", "PART"]
-
 SYSUSERS = "/etc/sysusers.d/picluster-backup.conf"
 ACCOUNT_LINE = f'u {ACCOUNT} {REPOSITORY} "picluster backups" {HOME}\n'
 """If there is a repository from before, the account gets the user ID that its files belong to (man 5 sysusers.d)."""

@@ -14,8 +14,6 @@ from picluster.inventory.section import Section
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.volumes.inventory import is_path
 
-__all__ = ["KINDS", "PART", "read_backup"]
-
 KINDS = ("rest", "sftp", "s3", "b2", "azure", "gs", "swift", "rclone")
 """The repositories of restic that are no directories (man 1 restic, --repo)."""
 CLOCK = re.compile(r"([01]\d|2[0-3]):[0-5]\d")

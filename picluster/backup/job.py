@@ -36,8 +36,6 @@ from picluster.core.model.containers import Volume
 from picluster.core.model.services import Run, Service
 from picluster.errors import BackupError, FilesVanishedError, IncompleteVersionError, NoRepositoryError
 
-__all__ = ["Data", "Job", "JobDependencies", "Restic", "Result"]
-
 PAUSE_S = 10
 """A service may be paused for so long; its checks tolerate more."""
 Message = Mapping[str, Any]

@@ -11,8 +11,6 @@ from typing import Protocol, TypeVar
 from picluster.backup.versions import ALSO, Record, Version
 from picluster.errors import BackupError, NoRepositoryError
 
-__all__ = ["noting_versions"]
-
 Listed = TypeVar("Listed", bound=Mapping[str, tuple[Version, ...]])
 
 

@@ -7,8 +7,6 @@ import hashlib
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
-__all__ = ["paper_key"]
-
 
 def paper_key(line: str) -> tuple[str, str]:
     """The private file's text, and the public line. The line has 250 random bits, so one hash is enough."""

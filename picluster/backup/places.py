@@ -8,27 +8,6 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.inventory.groups import group_of
 
-__all__ = [
-    "ACCOUNT",
-    "AUTHORIZED_KEYS",
-    "CACHE",
-    "CLUSTER_FILES",
-    "ENVIRONMENT",
-    "FETCHED",
-    "HOME",
-    "KEY",
-    "KNOWN_HOSTS",
-    "MOST_PARTS",
-    "PASSWORD",
-    "REPOSITORY",
-    "SERVICE",
-    "SPARE",
-    "TIMER",
-    "backed_up",
-    "parts_of",
-    "with_all_data",
-]
-
 FILES = "/etc/picluster/backup"
 PASSWORD, KEY, KNOWN_HOSTS, ENVIRONMENT = (f"{FILES}/{name}" for name in ("password", "key", "known_hosts", "environment"))
 CLUSTER_FILES = f"{FILES}/cluster.enc"

@@ -15,8 +15,6 @@ from picluster.core.model.backup import Backup
 from picluster.core.model.inventory import Inventory
 from picluster.errors import BackupError, DamagedRepositoryError, NoRepositoryError, RepositoryBusyError
 
-__all__ = ["ANSWER_S", "FOLDER", "TAG", "Repository", "error_of", "forgetting", "repository_of", "variables"]
-
 TAG = "picluster"
 """All versions have it, since others may use the same repository."""
 FOLDER = "picluster"

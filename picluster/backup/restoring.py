@@ -17,8 +17,6 @@ from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.services import Service
 from picluster.errors import BackupError, DoesNotFitError
 
-__all__ = ["Plan", "Restoring", "targets_of"]
-
 BLOCK = 4_096
 ROOM_SHARE = 0.9
 """Of the free space, what a version may take beside the data; the file system and the service need some too."""

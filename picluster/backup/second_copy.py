@@ -11,8 +11,6 @@ from urllib.parse import urlsplit
 from picluster.core.model.containers import Container, Mount, Port, health_file, is_within
 from picluster.core.model.services import Check, CheckKind, Run, Service
 
-__all__ = ["NAME", "UNIT", "container_copy", "inner_check", "limits", "unit_copy"]
-
 NAME = "picluster-rehearsal"
 UNIT = f"{NAME}.service"
 DIRECTORIES = ("RuntimeDirectory", "StateDirectory", "CacheDirectory", "LogsDirectory", "ConfigurationDirectory")

@@ -28,8 +28,6 @@ from picluster.provision.secrets import KeyMaker, Secrets
 from picluster.provision.steps import SMALL_BYTES
 from picluster.provision.trust.known_hosts import KnownHosts
 
-__all__ = ["Makers", "backup_material"]
-
 PRIVATE, PRIVATE_DIRECTORY = 0o600, 0o700
 NOT_COPIED = frozenset({"backed-up", ".gitignore", "known_hosts", "known_hosts.old", "lock", "history.jsonl"})
 """Files that change all the time, and that nobody misses (docs/guides/nodes.md)."""

@@ -18,28 +18,6 @@ from picluster.backup.repository import TAG, UNDO_DAYS
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.errors import BackupError
 
-__all__ = [
-    "AHEAD_S",
-    "ALSO",
-    "DAMAGED",
-    "INCOMPLETE",
-    "NUMBER",
-    "Content",
-    "PlaceRecord",
-    "Record",
-    "Version",
-    "chosen",
-    "compared",
-    "content_pattern",
-    "late_count",
-    "name_of",
-    "newest_record",
-    "ordered",
-    "protected",
-    "read_records",
-    "read_versions",
-]
-
 
 @dataclass(frozen=True, slots=True)
 class Content:

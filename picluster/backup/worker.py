@@ -16,8 +16,6 @@ from picluster.backup.places import backed_up
 from picluster.core.model.backup import SHARED_RECORDS
 from picluster.errors import ControlError
 
-__all__ = ["PART", "report_backups"]
-
 PERIOD_S = 10.0
 
 

@@ -12,8 +12,6 @@ from picluster.cards.cloud_init import cloud_init_files
 from picluster.cards.first_boot_kind import LOOKED_AT, Mechanism
 from picluster.cards.first_run import first_run_files
 
-__all__ = ["NEEDED", "boot_files"]
-
 NEEDED = LOOKED_AT
 """Files of the boot partition to read beforehand, if they exist: to detect the mechanism, and to edit them."""
 

@@ -10,8 +10,6 @@ from functools import cache
 from picluster.cards.recipe import Recipe, parse_recipe
 from picluster.core.portable.bundled import bundled
 
-__all__ = ["recipes", "template"]
-
 SHELF = bundled("images")
 
 

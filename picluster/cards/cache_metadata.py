@@ -13,8 +13,6 @@ from typing import Any
 
 from picluster.cards.catalogue import DIGEST, Release
 
-__all__ = ["Kept"]
-
 
 @dataclass(frozen=True, slots=True)
 class Kept:

@@ -14,8 +14,6 @@ from dataclasses import dataclass, field
 from picluster.core.model.inventory import Inventory, IPAddress, Node
 from picluster.errors import ImageError
 
-__all__ = ["WIRED", "BootFile", "Card", "KeyPair", "StaticAddress", "Wifi", "card_for"]
-
 WIRED = "eth0"
 """The Ethernet interface in Raspberry Pi OS and in Ubuntu for the Pi."""
 

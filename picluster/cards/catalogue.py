@@ -26,8 +26,6 @@ from urllib.parse import unquote, urlsplit
 from picluster.cards.recipe import Recipe
 from picluster.errors import ImageError
 
-__all__ = ["LARGEST_LIST", "Catalogue", "Get", "Release", "check_address", "file_name", "is_plain", "newest", "read_list"]
-
 LARGEST_LIST = 16_000_000
 """Bytes of a list; the official one has some hundred thousand bytes."""
 LARGEST_FILE = 1 << 36

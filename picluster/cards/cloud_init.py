@@ -22,8 +22,6 @@ from picluster.cards.kernel_command_line import MEMORY_WORDS, country_word, with
 from picluster.cards.network_manager import WIFI_PROFILE, wifi_profile
 from picluster.errors import ImageError
 
-__all__ = ["cloud_init_files"]
-
 NETWORK_CONFIG = "network-config"
 HEADER = "#cloud-config\n"
 KEEP_KEYS = ["systemctl", "mask", "--runtime", "regenerate_ssh_host_keys.service"]

@@ -17,8 +17,6 @@ from collections.abc import Mapping
 
 from picluster.errors import ImageError
 
-__all__ = ["LOOKED_AT", "Mechanism", "detect", "seen"]
-
 COMMAND_LINE, USER_DATA, META_DATA = "cmdline.txt", "user-data", "meta-data"
 ISSUE = "issue.txt"
 """The image's build: `Raspberry Pi reference 2026-06-18`."""

@@ -19,8 +19,6 @@ from picluster.cards.kernel_command_line import MEMORY_WORDS, country_word, with
 from picluster.cards.network_manager import wifi_profile, wired_profile
 from picluster.errors import ImageError
 
-__all__ = ["first_run_files"]
-
 SCRIPT = "firstrun.sh"
 SSH_FLAG = "ssh"
 """An empty file of that name enables sshd, even if the script fails (raspberrypi-sys-mods, sshswitch)."""

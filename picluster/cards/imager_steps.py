@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-__all__ = ["imager_steps"]
-
 DOWNLOAD = "https://www.raspberrypi.com/software/"
 
 

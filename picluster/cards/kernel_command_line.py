@@ -10,8 +10,6 @@ from collections.abc import Sequence
 
 from picluster.errors import ImageError
 
-__all__ = ["MEMORY_WORDS", "country_word", "with_words"]
-
 MEMORY_WORDS = ("cgroup_enable=memory", "cgroup_memory=1")
 """`picluster up` needs these words as well, and would have to reboot to add them (`picluster.provision.system`)."""
 COUNTRY = "cfg80211.ieee80211_regdom="

@@ -17,8 +17,6 @@ from collections.abc import Mapping
 from picluster.cards.card import WIRED, Card, StaticAddress, Wifi
 from picluster.errors import ImageError
 
-__all__ = ["WIFI_PROFILE", "wifi_profile", "wired_profile"]
-
 WIFI_PROFILE = "/etc/NetworkManager/system-connections/picluster-wifi.nmconnection"
 PLAIN = re.compile(r"[A-Za-z][A-Za-z0-9_-]*")
 ESCAPES = {"s": " ", "n": "\n", "t": "\t", "r": "\r", "\\": "\\"}

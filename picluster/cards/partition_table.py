@@ -13,8 +13,6 @@ from dataclasses import dataclass
 
 from picluster.errors import ImageError
 
-__all__ = ["SECTOR", "BootPartition", "boot_partition"]
-
 SECTOR = 512
 """Bytes; the table counts in sectors."""
 TABLE = 446

@@ -8,8 +8,6 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-__all__ = ["Doubt", "doubt"]
-
 LABEL = re.compile(
     r"\s*(?P<label>(?:wifi-sec\.|wpa[-_])?(?:psk|passphrase|password|key))\s*[=:]\s*(?P<rest>\S.*)", re.IGNORECASE
 )

@@ -24,8 +24,6 @@ from typing import Any
 from picluster.cards.first_boot_kind import Mechanism, detect, seen
 from picluster.errors import ImageError
 
-__all__ = ["BOARDS", "LIST", "Recipe", "parse_recipe"]
-
 LIST = "https://downloads.raspberrypi.com/os_list_imagingutility_v4.json"
 """The official list of images, which Raspberry Pi Imager uses."""
 BOARDS: Mapping[str, str] = {

@@ -21,8 +21,6 @@ from typing import Any
 from picluster.core.model.readable_sizes import size as words_of
 from picluster.errors import ImageError
 
-__all__ = ["COLUMNS", "LARGEST", "SMALLEST", "Disk", "Part", "chosen_disk", "disks"]
-
 COLUMNS = (
     *("NAME", "PATH", "KNAME", "MAJ:MIN", "TYPE", "SUBSYSTEMS", "TRAN", "RO", "RM", "SIZE"),
     *("FSTYPE", "LABEL", "UUID", "VENDOR", "MODEL", "SERIAL", "MOUNTPOINTS"),

@@ -16,8 +16,6 @@ from pathlib import Path
 from picluster.errors import PiclusterError
 from picluster.provision.nodes.privileges import INSPECTED, NOT_ENOUGH
 
-__all__ = ["is_allowed", "main"]
-
 NAME = r"[a-z0-9][a-z0-9/-]*"
 ALLOWED = re.compile(
     rf"backup(?: {NAME})* --list(?: --also)? --here --json"

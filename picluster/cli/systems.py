@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from picluster.core.portable.host import NAME
 
-__all__ = ["LIMITED", "NODE_LIBRARIES", "refusal"]
-
 LINUX, UNIX = ("Linux",), ("Linux", "macOS")
 ON_NODES = "`picluster up` installs it on the Pis"
 LIMITED = {

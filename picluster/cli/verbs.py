@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-__all__ = ["ANOTHER_WORD", "EVERYDAY", "GROUPS", "VERBS", "module_of", "only_looks"]
-
 VERBS = {
     "demo": "run virtual Pis on this machine: pull a plug, and watch the address move",
     "lab": "run virtual Pis that boot, and stay up between commands (root)",

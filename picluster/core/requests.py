@@ -29,8 +29,6 @@ from typing import Any, ClassVar, Literal, dataclass_transform, get_args, get_or
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.errors import PiclusterError
 
-__all__ = ["Answer", "Request", "answer_to", "as_line", "read_fields", "read_request"]
-
 Answer = Mapping[str, Any]
 LARGEST_INT = 1 << 31
 

@@ -11,8 +11,6 @@ import re
 from picluster.core.model.encoding import decode
 from picluster.errors import PiclusterError
 
-__all__ = ["lines_of", "password_in", "value_of", "variables_in"]
-
 LINE_END = re.compile(r"\r\n?|\n")
 QUOTED = re.compile(r"""(?:"(.*?)"|'(.*?)'|[\u201c\u201e](.*?)[\u201c\u201d])(?:\s+#.*)?""")
 """Word processors, and TextEdit, turn quotes into typographic ones."""

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import enum
 
-__all__ = ["Order"]
-
 
 class Order(enum.Enum):
     STOP = "stop"

@@ -1,7 +1,5 @@
 """Units of time and size. Sizes are decimal, as on the label of a card."""
 
-__all__ = ["DAY_S", "MEGABYTE", "NS_PER_MS", "NS_PER_S", "US_PER_S"]
-
 NS_PER_MS = 1_000_000
 NS_PER_S = 1_000_000_000
 US_PER_S = 1_000_000

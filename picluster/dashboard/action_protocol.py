@@ -7,8 +7,6 @@ from typing import Protocol
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.dashboard.panels.footer import Key
 
-__all__ = ["Onlooker", "Operator"]
-
 
 class Operator(Protocol):
     def turn(self) -> None:

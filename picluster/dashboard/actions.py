@@ -19,8 +19,6 @@ from picluster.core.texts.workloads import Workload, workloads
 from picluster.dashboard.navigation import row_key
 from picluster.dashboard.panels.footer import Key
 
-__all__ = ["Begin", "ChildCommand", "ClusterActions"]
-
 Words = tuple[str, ...]
 """A verb and its arguments."""
 TOLD_S = 8.0

@@ -11,8 +11,6 @@ import time
 from collections.abc import Callable
 from typing import TextIO
 
-__all__ = ["Recording"]
-
 
 class Recording:
     """Writes each event at once, so that the recording survives any end of the program."""

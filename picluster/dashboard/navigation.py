@@ -9,8 +9,6 @@ import enum
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-__all__ = ["Navigation", "Page", "row_key"]
-
 
 class Page(enum.Enum):
     OVERVIEW = "overview"

@@ -218,6 +218,3 @@ class Dashboard:
 def render(snapshot: ClusterSnapshot, view: View | None = None) -> RenderableType:
     """The dashboard for `Console.print`: a pure function of the snapshot and the view."""
     return Dashboard(snapshot, view or View())
-
-
-__all__ = ["Dashboard", "View", "lines", "natural_height", "render", "selectable"]

@@ -7,8 +7,6 @@ from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.services import told_place
 from picluster.dashboard.summary_sentence import sentence
 
-__all__ = ["summary"]
-
 
 def summary(snapshot: ClusterSnapshot) -> str:
     """One line for the whole, then one for each floating address, each node, each service and each further problem."""

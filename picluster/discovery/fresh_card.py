@@ -18,8 +18,6 @@ from dataclasses import dataclass
 
 from picluster.discovery.records import LONGEST_TEXT, decode_text, encode_text
 
-__all__ = ["FRESH_KIND", "FreshCard", "printable", "read_card", "serial_of"]
-
 FRESH_KIND = "_picluster-fresh._tcp"
 TEXT_VERSION = "1"
 

@@ -15,8 +15,6 @@ from picluster.failover.effects import AskGateway, Send
 from picluster.failover.lease_term import Term
 from picluster.failover.previous_holder import PreviousHolder
 
-__all__ = ["Claims"]
-
 
 class Claims:
     """Those for one address. `receive_own_vote` gets the answer of this node's own voter, which needs no datagram."""

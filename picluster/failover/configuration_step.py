@@ -10,8 +10,6 @@ from picluster.core.model.inventory import Configuration
 from picluster.errors import TransitionError
 from picluster.failover.ballot import GATEWAY
 
-__all__ = ["RECOVERY_LEAP", "check_step", "recovered_epoch", "supersedes"]
-
 RECOVERY_LEAP = 100
 LATEST_RECOVERY_S = 4_000_000_000
 """An epoch has 32 bits, whatever a wrong clock says."""

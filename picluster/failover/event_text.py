@@ -7,19 +7,6 @@ from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.messages import Cause
 from picluster.core.units import NS_PER_MS
 
-__all__ = [
-    "conflict",
-    "given_up",
-    "in_use",
-    "leaving",
-    "majority_lost",
-    "other_term",
-    "released",
-    "restored",
-    "stayed",
-    "taken",
-]
-
 
 def taken(floating: FloatingAddress, previous: str, cause: Cause, outage_ns: int) -> Event:
     """`previous` is the previous holder; empty where there was none."""

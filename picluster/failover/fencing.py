@@ -21,8 +21,6 @@ from picluster.core.model.messages import Dead, FencingMessage, Refusal, Refusal
 from picluster.failover.effects import Effect, Emit, Send
 from picluster.failover.voter import Holder
 
-__all__ = ["FencedNode", "Fencing"]
-
 FRESH_NS = 1_000_000_000
 """How long a voter's `Unheard` counts. The voter repeats it while the node is silent."""
 SURE_NS = 200_000_000

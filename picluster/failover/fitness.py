@@ -13,8 +13,6 @@ from collections.abc import Collection, Mapping
 
 from picluster.core.conditions.notes import unable_note
 
-__all__ = ["Fitness"]
-
 
 class Fitness:
     """Of one node. Each entry has its reason."""

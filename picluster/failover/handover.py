@@ -18,8 +18,6 @@ from dataclasses import dataclass
 from picluster.core.model.inventory import Configuration
 from picluster.core.model.messages import Cause
 
-__all__ = ["PATIENCE_NS", "Handover", "decide_alone"]
-
 PATIENCE_NS = 20_000_000
 """How long the holder waits for the claim. It answers for the address until then."""
 

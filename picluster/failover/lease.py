@@ -18,8 +18,6 @@ from picluster.failover.previous_holder import PreviousHolder
 from picluster.failover.renewal_schedule import OTHERS_EVERY, committee
 from picluster.failover.retry_limits import CONFLICT_PAUSE_NS
 
-__all__ = ["Lease"]
-
 
 class Lease:
     """The lease of one address. All but `begin` and `held` is called only while this node holds it."""

@@ -13,8 +13,6 @@ from picluster.core.model.inventory import Configuration
 from picluster.core.model.timing import LONGEST_LEASE_MS, STOPPING_MS
 from picluster.core.units import NS_PER_MS
 
-__all__ = ["LONGEST_NS", "Term", "longest_lease_ms"]
-
 LONGEST_NS = 2_000_000_000
 """No lease of an address without such a service is lengthened beyond this."""
 MOST = 8

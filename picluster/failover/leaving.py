@@ -31,8 +31,6 @@ from picluster.failover.release_schedule import Releases
 from picluster.failover.retry_limits import BARRED_NS, UNFIT_NS
 from picluster.failover.voter import Holder
 
-__all__ = ["LONGEST_COPY_NS", "LONGEST_END_NS", "Leaving"]
-
 LONGEST_END_NS = 10_000_000_000
 """How long a planned handover waits for requests under way, even if nobody says that they have ended."""
 LONGEST_COPY_NS = 240_000_000_000

@@ -9,8 +9,6 @@ from __future__ import annotations
 from picluster.core.model.messages import Cause
 from picluster.failover.voter import Holder
 
-__all__ = ["PreviousHolder"]
-
 
 class PreviousHolder:
     """The previous holder, as this node knows it. Times are of this node's clock (ns)."""

@@ -13,8 +13,6 @@ from picluster.core.model.services import Service
 from picluster.errors import Mistake
 from picluster.inventory.groups import group_of
 
-__all__ = ["LONGEST_NAME", "App", "DataFolder", "apps_of", "data_service", "part_name", "services_named"]
-
 LONGEST_NAME = 32
 
 

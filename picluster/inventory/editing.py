@@ -20,8 +20,6 @@ from picluster.inventory.toml.positions import KeyLines, KeyPath
 from picluster.inventory.toml.syntax import parse, plain
 from picluster.inventory.value_reader import spelled_out, suggestion
 
-__all__ = ["with_board", "with_copy", "with_node", "with_recovery", "with_timers", "with_voters", "without_node"]
-
 FAILOVER = "failover"
 VOTERS: KeyPath = ("quorum", "voters")
 EPOCH: KeyPath = ("cluster", "epoch")

@@ -10,8 +10,6 @@ from picluster.core.model.serialization import plain
 from picluster.features import parts
 from picluster.inventory.section import Section
 
-__all__ = ["exported"]
-
 
 def exported(inventory: Inventory) -> str:
     """`interface` of an address is always a name, as in 0.1.0. Where each node finds its own interface, `finds_interface` is

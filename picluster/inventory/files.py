@@ -14,8 +14,6 @@ from picluster.errors import InventoryError, Mistake
 from picluster.inventory import load
 from picluster.inventory.loader import load_for_nodes
 
-__all__ = ["read_document", "read_file", "read_for_nodes", "read_inventory", "tolerating_mistakes", "unreadable"]
-
 Loaded = TypeVar("Loaded")
 _WARN: ContextVar[Callable[[InventoryError], None] | None] = ContextVar("warn", default=None)
 

@@ -12,8 +12,6 @@ from dataclasses import dataclass
 from picluster.core.model.containers import Volume
 from picluster.core.model.services import Run, Service
 
-__all__ = ["Group", "group_of", "groups_of", "in_order"]
-
 
 @dataclass(frozen=True, slots=True)
 class Group:

@@ -15,8 +15,6 @@ from picluster.inventory.loader import load
 from picluster.inventory.toml.syntax import plain
 from picluster.inventory.value_reader import Findings, quoted
 
-__all__ = ["misplaced"]
-
 COUNTRIES = """
 AD AE AF AG AI AL AM AO AQ AR AS AT AU AW AX AZ BA BB BD BE BF BG BH BI BJ BL BM BN BO BQ BR BS BT BV BW BY BZ CA CC CD
 CF CG CH CI CK CL CM CN CO CR CU CV CW CX CY CZ DE DJ DK DM DO DZ EC EE EG EH ER ES ET FI FJ FK FM FO FR GA GB GD GE GF

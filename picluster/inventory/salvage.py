@@ -8,8 +8,6 @@ from collections.abc import Sequence
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.loader import load
 
-__all__ = ["salvaged"]
-
 HEADER = re.compile(r"\s*\[")
 NEEDED = re.compile(r"\s*\[\s*(cluster|network|quorum|failover|addresses|nodes|access)\b")
 """The sections by which nodes are found and believed."""

@@ -11,8 +11,6 @@ from picluster.errors import Mistake
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import Schema, Table
 
-__all__ = ["Expansion", "Section"]
-
 
 @dataclass(frozen=True, slots=True)
 class Expansion:

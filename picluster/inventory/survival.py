@@ -9,8 +9,6 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Run, Service
 from picluster.inventory.apps import apps_of
 
-__all__ = ["homes_of", "keeps_no_data", "program_of", "survival_lines", "survives", "told_survival"]
-
 DATABASES = ("postgres", "postgis", "pgvector", "timescaledb", "mariadb", "mysql", "mongo", "influxdb", "couchdb")
 """Names of images."""
 

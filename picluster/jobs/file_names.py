@@ -11,8 +11,6 @@ import re
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
 
-__all__ = ["local_path", "may_be_written", "name_in_folder", "named_files", "program"]
-
 OUTSIDE = ".outside"
 PROGRAM = re.compile(r"[A-Za-z0-9][\w.+-]*", re.ASCII)
 

@@ -9,8 +9,6 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-__all__ = ["CONNECTING", "HOT_C", "TOO_HOT_C", "asked_for", "slots"]
-
 CONNECTING = "connecting"
 """Why a node that has not answered yet gets nothing."""
 HOT_C, TOO_HOT_C = 80.0, 85.0

@@ -6,8 +6,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import reduce
 
-__all__ = ["Source", "Task", "split_words", "total"]
-
 MARKS = (":::", ":::+", "::::", "::::+")
 
 

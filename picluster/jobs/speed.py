@@ -9,9 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-__all__ = ["Share", "speed_up"]
-
-
 ENOUGH_S = 1.0
 
 

@@ -25,8 +25,6 @@ from picluster.lab.cluster_files import Stack
 from picluster.lab.loopback import LoopbackWorld
 from picluster.lab.world import World
 
-__all__ = ["Choice", "Mode", "choose", "run_lab"]
-
 MEMORY_PLACES = ("/dev/shm", "/run", "/mnt", "/srv", "/var/tmp", "/tmp")  # noqa: S108  nothing is written to the real ones
 """Every Linux has one of these directories. A file system in memory is mounted on the first one that has no needed files."""
 

@@ -20,8 +20,6 @@ from pathlib import Path
 
 from picluster.lab.processes import environment
 
-__all__ = ["CleanupWatchdog", "main"]
-
 TRIES = 3
 LONGEST_PLACE, SHORT_PLACE = 60, "/tmp"  # noqa: S108  mkdtemp makes a directory of its own in there
 """The path of a Unix socket may have about a hundred bytes (man 7 unix)."""

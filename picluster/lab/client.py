@@ -35,8 +35,6 @@ from picluster.lab.client_log import (
 )
 from picluster.lab.frames import arp_question, arp_speaker, broadcast_request
 
-__all__ = ["main"]
-
 MOST_LATE_NS = 20 * PERIOD_NS
 REPORT_EVERY = 20
 """Requests between two writes to the standard output."""

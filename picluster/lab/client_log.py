@@ -17,19 +17,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
-__all__ = [
-    "ANSWERED",
-    "ARP_ANSWERED",
-    "AUDIT_ANSWERED",
-    "PERIOD_NS",
-    "RATE",
-    "RECORD",
-    "SENT",
-    "ClientLog",
-    "Outage",
-    "record",
-]
-
 RATE = 1_000
 """Requests a second."""
 PERIOD_NS = 1_000_000_000 // RATE

@@ -13,8 +13,6 @@ from pathlib import Path
 
 from picluster.errors import LabError
 
-__all__ = ["FEWEST_PIS", "FLOATING", "MOST_PIS", "SERVICE_PORT", "Stack", "VirtualPi", "write_files"]
-
 FEWEST_PIS, MOST_PIS = 3, 10
 SERVICE_PORT = 7777
 """UDP port of the service behind the floating address."""

@@ -21,8 +21,6 @@ from picluster.lab.processes import environment
 from picluster.services.daemon.daemon import Executor, World
 from picluster.services.daemon.start_permits import HUNDREDTH_NS, Permits
 
-__all__ = ["main"]
-
 ENOUGH_MB = 1 << 20
 
 

@@ -13,8 +13,6 @@ from __future__ import annotations
 import ipaddress
 import struct
 
-__all__ = ["arp_question", "arp_speaker", "broadcast_request"]
-
 ETHERNET_BROADCAST = b"\xff" * 6
 TYPE_IPV4, TYPE_ARP = b"\x08\x00", b"\x08\x06"
 ARP = struct.Struct("!HHBBH6s4s6s4s")

@@ -29,8 +29,6 @@ from picluster.core.system.realtime import take_priority
 from picluster.core.units import NS_PER_MS
 from picluster.lab.processes import started
 
-__all__ = ["Flaws", "is_agents", "main", "stand_in"]
-
 # linux/if_packet.h, linux/if_ether.h
 SOL_PACKET, PACKET_VNET_HDR, PACKET_IGNORE_OUTGOING = 263, 15, 23
 ETH_P_ALL = 0x0003

@@ -22,8 +22,6 @@ from picluster.lab.cluster_files import Stack, write_files
 from picluster.lab.processes import ClientFeed, kill, start, started
 from picluster.lab.world import CLIENT, Fault, World
 
-__all__ = ["LoopbackWorld"]
-
 HOST = "127.0.0.1"
 RELAY = "relay"
 RELAY_DEAD = "the relay between the Pis has died, so nothing can be cut or lost. Start the demo again"

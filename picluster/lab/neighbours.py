@@ -15,8 +15,6 @@ import struct
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.core.system.network.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_REPLACE, Netlink, attribute, attributes
 
-__all__ = ["Belief", "NeighbourTable"]
-
 NETLINK_ROUTE = 0
 RTM_NEWNEIGH, RTM_GETNEIGH = 28, 30
 NDA_DST, NDA_LLADDR = 1, 2

@@ -14,8 +14,6 @@ import picluster
 from picluster.errors import LabError
 from picluster.lab.client_log import RECORD, ClientLog
 
-__all__ = ["ClientFeed", "environment", "kill", "start", "started"]
-
 READY_S = 60.0
 """How long a program may take to print `ready`, in seconds: this can be long on a busy machine. If the program ends, that is
 noticed at once."""

@@ -24,8 +24,6 @@ from dataclasses import dataclass
 
 from picluster.failover.system.relay_udp import HOST, LONGEST_FRAME, PORT
 
-__all__ = ["Rules", "main"]
-
 RECEIVE_BUFFER_BYTES = 1024 * 1024
 """Enough for a burst of ten Pis, so that frames are only lost on purpose."""
 

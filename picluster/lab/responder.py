@@ -16,8 +16,6 @@ import sys
 from collections.abc import Sequence
 from contextlib import suppress
 
-__all__ = ["main"]
-
 IP_FREEBIND, IPV6_FREEBIND = 15, 78
 """linux/in.h and in6.h; Python's socket module does not name them."""
 REQUEST_BYTES = 8

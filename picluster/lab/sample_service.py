@@ -15,8 +15,6 @@ import time
 from itertools import pairwise
 from pathlib import Path
 
-__all__ = ["Runs", "main", "read"]
-
 EVERY_S = 0.01
 FRESH_NS = 200_000_000
 """A run without a line for so long has ended."""

@@ -27,8 +27,6 @@ from picluster.core.system.network.nftables import (
     rule,
 )
 
-__all__ = ["Switch"]
-
 BRIDGE = "switch"
 ADDRESSES = ("10.77.0.1/24", "fd77::1/64")
 """The switch's own addresses, as on a managed switch: the dashboard runs there."""

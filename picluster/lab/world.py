@@ -29,8 +29,6 @@ from picluster.inventory.files import read_inventory
 from picluster.lab.cluster_files import Stack, agent_command
 from picluster.lab.processes import ClientFeed, kill, start, started
 
-__all__ = ["Fault", "World"]
-
 CLIENT = "client"
 ANSWER_S = 1.0
 """How long an agent may take to answer a question."""

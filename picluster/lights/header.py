@@ -10,8 +10,6 @@ from dataclasses import dataclass
 
 from picluster.lights.boards import Wiring
 
-__all__ = ["GROUNDS", "PHYSICAL", "Wire", "drawing", "wires_of"]
-
 PHYSICAL: Mapping[int, int] = {
     2: 3,
     3: 5,

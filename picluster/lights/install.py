@@ -13,8 +13,6 @@ from picluster.provision.resources import Absent, Dependency, Resource, TextFile
 from picluster.provision.restarts import Service
 from picluster.provision.udev import ruled
 
-__all__ = ["PART"]
-
 BUTTON_UNITS = ("picluster-shutdown.service", "picluster-shutdown.path")
 PINS_DROP_IN = f"{UNITS}/{UNIT}.d/pins.conf"
 PINS_TEXT = "[Service]\nSupplementaryGroups=gpio\n"

@@ -12,8 +12,6 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.secret_files import value_of
 from picluster.inventory.apps import apps_of
 
-__all__ = ["HIDDEN", "redacted"]
-
 HIDDEN = "[secret]"
 SETTING = re.compile(r"""([\w.-]+)["']?\s*[=:]\s*(.+?),?$""")
 SECRET_NAME = re.compile(r"pass|pwd|secret|token|key|auth|cred|salt", re.IGNORECASE)

@@ -15,8 +15,6 @@ from picluster.provision.resources import Absent, Directory, Resource, TextFile,
 from picluster.provision.restarts import Retired, Service
 from picluster.provision.settings import User
 
-__all__ = ["PART"]
-
 USER = "picluster-notifier"
 SYSUSERS = "/etc/sysusers.d/picluster-notifier.conf"
 

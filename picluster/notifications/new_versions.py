@@ -10,8 +10,6 @@ from picluster.notifications.rules.ledger import Entry, Ledger, Message
 from picluster.notifications.rules.wording import one_line
 from picluster.notifications.settings import Kind, Settings
 
-__all__ = ["ATTEMPT_S", "is_due", "with_versions"]
-
 KEY = "versions"
 WEEK_S = 7 * 86_400
 ATTEMPT_S = 3_600.0

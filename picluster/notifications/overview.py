@@ -11,8 +11,6 @@ from picluster.notifications.rules.reports import PORT_STEP
 from picluster.notifications.settings import Kind, Receiver, Settings
 from picluster.notifications.status import Status
 
-__all__ = ["Overview", "overview"]
-
 
 @dataclass(frozen=True, slots=True)
 class Row:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-__all__ = ["RUN", "SECRET", "SETTINGS", "STATE", "UNIT"]
-
 SECRET = "notify.json"  # noqa: S105  a file's name
 """Among the cluster's secrets."""
 SETTINGS = "/etc/picluster/notify.json"

@@ -15,8 +15,6 @@ from picluster.notifications.rules.ledger import Message
 from picluster.notifications.rules.sender_choice import combined
 from picluster.notifications.settings import Kind, Receiver
 
-__all__ = ["Request", "as_sent", "request_for"]
-
 LATE_S = 120.0
 """A message that is sent later than this says when it was written."""
 NTFY = {Severity.INFO: (3, "white_check_mark"), Severity.WARNING: (3, "warning"), Severity.BAD: (4, "rotating_light")}

@@ -12,8 +12,6 @@ from urllib.parse import urlsplit
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.errors import PiclusterError
 
-__all__ = ["Expiry", "Kind", "Receiver", "Settings", "check_receiver", "read_settings", "settings_text"]
-
 FORMAT = 1
 TOPIC = re.compile(r"[-_A-Za-z0-9]{1,64}")
 VISIBLE_ASCII = re.compile(r"[!-~]*")

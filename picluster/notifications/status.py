@@ -8,8 +8,6 @@ from dataclasses import dataclass
 from picluster.notifications.rules.notifier import Notifier
 from picluster.notifications.settings import Kind
 
-__all__ = ["ReceiverStatus", "Status", "status_of"]
-
 
 @dataclass(frozen=True, slots=True)
 class ReceiverStatus:

@@ -10,8 +10,6 @@ from picluster.core.model.power import Plug
 from picluster.inventory.section import Section
 from picluster.inventory.value_reader import Table
 
-__all__ = ["PART", "with_fencing"]
-
 WIRELESS = "wl"
 """How names of wireless interfaces begin (man 7 systemd.net-naming-scheme)."""
 

@@ -21,8 +21,6 @@ from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 from picluster.services.control import change
 
-__all__ = ["await_copies", "last_copies_made", "stop_running"]
-
 COPY_S = 600.0
 AGENT_S = 30.0
 """How long an agent may need after its node has booted."""

@@ -23,8 +23,6 @@ from picluster.core.secret_files import password_in
 from picluster.errors import PiclusterError, PowerError
 from picluster.provision.nodes.pool import MOST_AT_ONCE, Outcome
 
-__all__ = ["Darkness", "Outlet", "Pace", "cycle", "on_each", "read_secret", "switch", "together"]
-
 Value = TypeVar("Value")
 
 AGAIN_S = 2.0

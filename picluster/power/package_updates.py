@@ -11,8 +11,6 @@ from picluster.errors import ProvisionError
 from picluster.provision.nodes.node_client import WORDLESS, refuse
 from picluster.provision.nodes.shell import Shell
 
-__all__ = ["Package", "Updates", "ask_updates"]
-
 
 @dataclass(frozen=True, slots=True)
 class Package:

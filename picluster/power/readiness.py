@@ -10,8 +10,6 @@ from picluster.core.model.services import Service, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.services import told_refusal
 
-__all__ = ["bound_to", "problems", "unchecked", "why_needed"]
-
 
 def problems(cluster: ClusterSnapshot) -> dict[str, str]:
     """What an update waits for. A key names the thing, and stays the same while its condition changes."""

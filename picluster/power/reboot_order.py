@@ -16,8 +16,6 @@ from picluster.power.reboots import BETWEEN_CALLS_S, boot_id, reboot, request_re
 from picluster.provision.nodes.pool import NodePool, Outcome
 from picluster.provision.nodes.shell import Shell
 
-__all__ = ["reboot_all", "reboot_rolling", "shut_down", "why_not_dark"]
-
 DOWN_S = 120.0
 """How long a node may take to shut down: systemd gives a service that does not end 90 s."""
 

@@ -13,8 +13,6 @@ from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.shell import Shell
 
-__all__ = ["boot_id", "reboot", "request_reboot"]
-
 BOOT_S = 300.0
 """How long a node may take to boot: half a minute, and minutes where it checks its file system."""
 BETWEEN_CALLS_S = 1.0

@@ -29,8 +29,6 @@ from picluster.provision.nodes.pool import Outcome
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.remote.marks import STANDBY_MARK
 
-__all__ = ["Survey", "SystemUpdate", "Turn"]
-
 RECOVERY_S = 600.0
 """How long services may take to answer again. The time begins anew whenever a copy makes progress."""
 FAILED_S = 20

@@ -23,7 +23,6 @@ from picluster.errors import ControlError, PiclusterError, PowerError
 if TYPE_CHECKING:
     from picluster.power.system.plugs import Shelly, Tasmota
 
-__all__ = ["PART", "PLUGS", "Fencing", "Outlet", "outlet"]
 
 PLUGS = "plugs.json"
 """Beside the agent's configuration: the passwords of the plugs that this node may switch off, by the name of the secret."""

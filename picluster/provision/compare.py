@@ -20,8 +20,6 @@ from picluster.provision.plan import Change, NodePlan
 from picluster.provision.resources import Resource
 from picluster.provision.restarts import Effect, Handler, Service
 
-__all__ = ["compare", "question"]
-
 PENDING = ""
 """The value of a stamp whose restart or other effect is still due."""
 

@@ -13,20 +13,6 @@ from dataclasses import dataclass, field, fields
 
 from picluster.errors import ProvisionError
 
-__all__ = [
-    "AgentFact",
-    "DiskFact",
-    "Facts",
-    "FileFact",
-    "InterfaceFact",
-    "Question",
-    "UnitFact",
-    "covers",
-    "merged",
-    "missing",
-    "read_facts",
-]
-
 
 @dataclass(frozen=True, slots=True)
 class Question:

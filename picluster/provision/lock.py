@@ -18,8 +18,6 @@ from picluster.core.portable.descriptors import lock
 from picluster.core.units import DAY_S
 from picluster.errors import ProvisionError
 
-__all__ = ["busy", "locked"]
-
 
 @contextmanager
 def locked(path: Path, who: str, doing: str) -> Iterator[None]:

@@ -9,8 +9,6 @@ from picluster.core.model.inventory import Inventory
 from picluster.provision.node_context import NodeContext
 from picluster.provision.resources import Dependency, Resource
 
-__all__ = ["AgentFiles", "Needs"]
-
 
 def _nothing(*_: object) -> tuple[()]:
     return ()

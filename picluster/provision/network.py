@@ -13,8 +13,6 @@ from picluster.provision.restarts import Effect
 from picluster.provision.settings import Sysctl
 from picluster.provision.steps import ChangeUnit, Run
 
-__all__ = ["packages", "resources"]
-
 PART = "network"
 SYSCTLS = {
     # Only the interface that has an address answers ARP for it, and not another one in the same network.

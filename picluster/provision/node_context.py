@@ -14,21 +14,6 @@ from picluster.core.model.services import Service
 from picluster.provision.facts import Facts, Question
 from picluster.provision.steps import Blob
 
-__all__ = [
-    "COMMAND_LINE",
-    "LOOKED_AT",
-    "Account",
-    "BackupMaterial",
-    "Material",
-    "NodeContext",
-    "NodeImage",
-    "Source",
-    "counts_memory",
-    "is_board",
-    "services_of",
-    "text_of",
-]
-
 Supply = TypeVar("Supply")
 
 COMMAND_LINE = "/boot/firmware/cmdline.txt"

@@ -8,8 +8,6 @@ from dataclasses import asdict, dataclass, replace
 from picluster.provision.steps import Step
 from picluster.provision.versions import VersionChange
 
-__all__ = ["Change", "NodePlan", "Plan", "Refusal"]
-
 
 @dataclass(frozen=True, slots=True)
 class Change:

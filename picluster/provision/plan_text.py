@@ -22,8 +22,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from picluster.provision.plan import Change, Plan
 
-__all__ = ["told"]
-
 WIDEST = 48
 """Columns for the setting; a longer one moves its reason to the right."""
 APPS = "services"

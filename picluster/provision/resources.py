@@ -23,8 +23,6 @@ from picluster.provision import steps
 from picluster.provision.facts import Facts, FileFact, Question
 from picluster.provision.plan import Change
 
-__all__ = ["Absent", "Dependency", "Directory", "Line", "Link", "Resource", "TextFile", "Words", "difference", "ours"]
-
 PLAIN = 0o644
 ROOT = "root:root"
 HEADING = "# Written by picluster, which will write it again. docs/provisioning.md says what for.\n"

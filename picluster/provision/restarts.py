@@ -23,8 +23,6 @@ from picluster.provision.plan import Change
 from picluster.provision.resources import Dependency, Resource
 from picluster.provision.steps import Step
 
-__all__ = ["RUNNING", "Effect", "Handler", "Retired", "Service", "digest_of", "is_due"]
-
 AT_BOOT = frozenset({"enabled", "static", "alias", "indirect", "generated"})
 """States of systemctl(1) is-enabled for units that need no enabling."""
 RUNNING = frozenset({"active", "activating", "reloading"})

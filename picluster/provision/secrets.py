@@ -20,11 +20,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from picluster.core.model.encoding import Document, decode
-from picluster.core.portable.permissions import OPEN_TO_OTHERS, make_private_directory, require_private
+from picluster.core.portable.permissions import make_private_directory, require_private
 from picluster.errors import PiclusterError
 from picluster.provision.trust.host_key import HostKey
-
-__all__ = ["OPEN_TO_OTHERS", "KeyMaker", "Secrets", "make_secrets", "open_secrets", "place_of"]
 
 KeyMaker = Callable[[str], tuple[str, str]]
 """Makes a key pair with a comment: the private file's text, and the public line."""

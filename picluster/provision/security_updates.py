@@ -7,8 +7,6 @@ from __future__ import annotations
 
 from picluster.core.model.vitals import SECURITY_UPDATES
 
-__all__ = ["APT_DROP_IN", "apt_settings"]
-
 APT_DROP_IN = "/etc/apt/apt.conf.d/15picluster"
 """Before 20auto-upgrades, so that the owner's choice there wins."""
 COUNT = (

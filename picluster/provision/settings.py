@@ -16,8 +16,6 @@ from picluster.provision.resources import Line, difference
 from picluster.provision.software import wheels
 from picluster.provision.steps import Blob, Step
 
-__all__ = ["Clock", "HostName", "Locale", "Members", "OldSoftware", "Packages", "Software", "Sysctl", "TimeZone", "User"]
-
 CLOCK_ERROR_S = 60.0
 """A larger error is corrected at once, since certificates and package lists would be refused. A smaller one is left to the
 node's own synchronisation, which does not jump."""

@@ -12,30 +12,6 @@ from dataclasses import dataclass, field, fields
 from functools import cached_property
 from typing import Any, ClassVar, cast
 
-__all__ = [
-    "SMALL_BYTES",
-    "Blob",
-    "ChangeUnit",
-    "FormatDisk",
-    "InstallPackages",
-    "LoadImage",
-    "MakeDirectory",
-    "MakeEnvironment",
-    "MakeLink",
-    "RefreshUnit",
-    "Remove",
-    "RemoveImages",
-    "Restore",
-    "Run",
-    "SetHostName",
-    "SetSysctl",
-    "Stamp",
-    "Step",
-    "StoredBlob",
-    "Write",
-    "encoded",
-]
-
 SMALL_BYTES = 64 * 1024
 """Content up to this size is sent within the step; more must be a blob."""
 

@@ -15,8 +15,6 @@ from picluster.provision.security_updates import APT_DROP_IN, apt_settings
 from picluster.provision.settings import Locale, Sysctl, TimeZone
 from picluster.provision.steps import ChangeUnit, Run
 
-__all__ = ["packages", "resources"]
-
 PART = "system"
 TIMESYNCD = "systemd-timesyncd"
 WATCHDOG_DROP_IN = "/etc/systemd/system.conf.d/99-picluster.conf"

@@ -9,8 +9,6 @@ from picluster.provision.resources import Dependency, Resource
 from picluster.provision.restarts import Effect
 from picluster.provision.steps import Run
 
-__all__ = ["ruled"]
-
 
 def ruled(context: NodeContext, part: str, what: str, rule: Dependency, *matches: str) -> Iterator[Resource]:
     """The rule, also applied to existing devices. `matches` selects them, as arguments of `udevadm trigger`."""

@@ -7,8 +7,6 @@ from dataclasses import dataclass
 
 from picluster.core.model.serialization import plain, rebuilt
 
-__all__ = ["OFFERED", "STAMPS", "Version", "VersionChange", "stamp_name"]
-
 STAMPS = "/var/lib/picluster/stamps"
 OFFERED = ".next"
 """Ends the names under which a node keeps a version, and its images, until their trial has ended."""

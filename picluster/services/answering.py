@@ -21,8 +21,6 @@ from picluster.provision.nodes.privileges import READS_JOURNAL, run_with_rights
 from picluster.provision.nodes.shell import Shell
 from picluster.services.program_log import SEARCHED_LINES, program_lines
 
-__all__ = ["Silent", "last_lines", "until_all_answer"]
-
 ABSENT_S = 30.0
 """How long a service may start nowhere: its address has to find a node, and the copies of its data are checked."""
 JOINING_S = 10.0

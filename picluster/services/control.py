@@ -14,8 +14,6 @@ from picluster.core.model.snapshot import ClusterSnapshot, ServiceNodeView, Serv
 from picluster.core.texts.services import told_state
 from picluster.errors import ControlError, PiclusterError
 
-__all__ = ["broken", "change", "places", "view_of"]
-
 REQUESTS: Mapping[str, Callable[[str], Mapping[str, str]]] = {
     "stop": StopService,
     "start": StartService,

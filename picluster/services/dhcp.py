@@ -15,8 +15,6 @@ from picluster.core.model.services import Run, Service
 from picluster.inventory.value_reader import Table, quoted
 from picluster.services.name_records import answers_names, is_pihole, with_dnsmasq_file
 
-__all__ = ["proposed_range", "range_in", "with_dhcp"]
-
 KEY = "dhcp_range"
 SETTINGS = "/etc/dhcp-service/inventory.conf"
 STATIC_LEASES = "/var/lib/pihole-static-leases"

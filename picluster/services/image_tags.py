@@ -9,8 +9,6 @@ from picluster.inventory.survival import program_of
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.positions import KeyPath
 
-__all__ = ["retagged", "retagged_section", "version_of", "with_version"]
-
 IMAGE = re.compile(r"""(?m)^[^#\n]*?\bimage["']?[ \t]*:[ \t]*["']?((?:\$\{[^}\n]*\}|[^\s"',}])+)""")
 KEY = re.compile(r"""(\bimage["']?[ \t]*=[ \t]*["'])([^"']+)""")
 VARIABLE = re.compile(r"\$\{(\w+)(?::?-([^}]*)|:?\?[^}]*)?\}|\$(\w+)")

@@ -16,8 +16,6 @@ from picluster.errors import ImageError
 from picluster.inventory.survival import DATABASES, program_of
 from picluster.services.containers.image import Reference
 
-__all__ = ["NewerTags", "is_database", "is_other_major", "newer_tags", "version_in", "waiting_versions"]
-
 NUMBER = re.compile(r"[0-9]+")
 FIRST_YEAR = 2000
 TWO_NUMBERS = ("mariadb", "mysql", "mongo")

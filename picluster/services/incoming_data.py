@@ -8,8 +8,6 @@ from __future__ import annotations
 import shlex
 from collections.abc import Sequence
 
-__all__ = ["discarding", "free_space", "swapping", "unpacking"]
-
 INCOMING = ".incoming"
 
 

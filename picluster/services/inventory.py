@@ -23,8 +23,6 @@ from picluster.services.name_records import with_node_names
 from picluster.services.placement_checks import check_places
 from picluster.volumes.inventory import read_volumes
 
-__all__ = ["PART", "read_services", "with_leases"]
-
 UNIT = re.compile(r"[A-Za-z0-9:_.\\-]+(?:@[A-Za-z0-9:_.\\-]*)?\.service")
 """Names of systemd's units (man 5 systemd.unit)."""
 OUR_UNITS = re.compile(r"picluster.*")

@@ -9,8 +9,6 @@ from picluster.core.model.services import Run, Service
 from picluster.inventory.value_reader import Table
 from picluster.services.containers.option_checks import doubts_of
 
-__all__ = ["warn_of_services"]
-
 SSH = 22
 
 

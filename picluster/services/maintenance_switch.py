@@ -8,8 +8,6 @@ from picluster.agent.clients.agents import Agents
 from picluster.agent.requests import Maintenance
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 
-__all__ = ["maintain"]
-
 PATIENCE_S = 10.0
 """Agents send each change to each other at once, and repeat it every 1.5 seconds."""
 

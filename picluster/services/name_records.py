@@ -14,8 +14,6 @@ from picluster.core.model.inventory import Node
 from picluster.core.model.services import Service
 from picluster.inventory.value_reader import Table, quoted
 
-__all__ = ["answers_names", "is_pihole", "with_dnsmasq_file", "with_node_names"]
-
 DNSMASQ = "dnsmasq.service"
 PI_HOLE = re.compile(r"(?:docker\.io/|ghcr\.io/)?pi-?hole/pihole(?:[:@].*)?")
 READS_FILES = "FTLCONF_misc_etc_dnsmasq_d"

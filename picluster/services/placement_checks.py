@@ -8,8 +8,6 @@ from picluster.core.model.containers import Port
 from picluster.core.model.services import Run, Service
 from picluster.inventory.value_reader import Table
 
-__all__ = ["check_places"]
-
 
 def check_places(sections: Mapping[str, Table], candidates: Mapping[Service, Sequence[str]]) -> None:
     """`candidates` are the nodes of each service, without regard to its data."""

@@ -7,8 +7,6 @@ from collections.abc import Sequence
 
 from picluster.services.containers.image import page_size_advice
 
-__all__ = ["SEARCHED_LINES", "program_lines"]
-
 SEARCHED_LINES = 10_000
 """While a container is not ready, Podman logs two lines a second, for up to an hour, after the program's last words."""
 LINES = 8

@@ -25,8 +25,6 @@ from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Answer, Shell
 from picluster.services.control import change, view_of
 
-__all__ = ["MOST_BYTES", "VolumeFile", "VolumeFiles", "locate"]
-
 MOST_BYTES = 512 * 1024
 
 

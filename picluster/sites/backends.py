@@ -9,8 +9,6 @@ from picluster.core.model.inventory import Inventory, IPAddress, Node
 from picluster.core.model.services import Run, Service
 from picluster.sites.settings import Site
 
-__all__ = ["Server", "agent_port", "candidates", "host_name", "servers"]
-
 
 @dataclass(frozen=True, slots=True)
 class Server:

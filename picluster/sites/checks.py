@@ -9,8 +9,6 @@ from picluster.monitoring.doctor.evidence import Evidence
 from picluster.monitoring.doctor.findings import Finding, good, warning
 from picluster.sites.names import NamesSeen
 
-__all__ = ["PART"]
-
 OWN_DNS = "In your router, set your own DNS service as the only DNS server; devices use it after they reconnect"
 
 

@@ -9,8 +9,6 @@ from picluster.core.system.network.name_lookup import addresses_of
 from picluster.monitoring.doctor.evidence import Gatherer, Keeping
 from picluster.sites.names import NamesSeen, names_seen
 
-__all__ = ["PART"]
-
 
 def gather(_path: Path, inventory: Inventory, _secrets: Keeping) -> NamesSeen | None:
     return names_seen(inventory, addresses_of)

@@ -14,8 +14,6 @@ from picluster.sites import pihole_page
 from picluster.sites.backends import Server, servers
 from picluster.sites.settings import HTTP_PORTS, Site, Sites
 
-__all__ = ["CERTIFICATES", "CONFIGURATION", "HANDED_OUT", "NAMES_PORT", "OVERVIEW", "configuration", "unit_settings"]
-
 CONFIGURATION = "/etc/haproxy/haproxy.cfg"
 CERTIFICATES = "/etc/haproxy/sites"
 """The directory with a file for each site: private key, certificate and chain."""

@@ -23,8 +23,6 @@ from picluster.sites.pihole_page import with_page_rules
 from picluster.sites.settings import FRONT_DOOR, HTTP_PORTS, Site, Sites
 from picluster.sites.vpn.service import vpn_service, with_vpn_rules
 
-__all__ = ["PART"]
-
 EXAMPLE = "photos.home"
 UNIT = "haproxy.service"
 DNS_PORT, HIGHEST_PORT = 53, 65_535

@@ -10,8 +10,6 @@ from collections.abc import Callable
 
 from picluster.core.model.inventory import IPAddress
 
-__all__ = ["answer"]
-
 HEADER = struct.Struct("!6H")
 A, AAAA, INTERNET = 1, 28, 1
 RESPONSE, NO_SUCH_NAME = 0x8480, 3

@@ -9,8 +9,6 @@ from picluster.core.model.inventory import Inventory, IPAddress
 from picluster.services.name_records import with_dnsmasq_file
 from picluster.sites.settings import Sites
 
-__all__ = ["NamesSeen", "names_seen", "names_to_enter", "with_names"]
-
 
 @dataclass(frozen=True, slots=True)
 class NamesSeen:

@@ -11,8 +11,6 @@ from html import escape
 from picluster.core.model.inventory import IPAddress
 from picluster.sites.settings import Site, Sites
 
-__all__ = ["overview"]
-
 STYLE = (
     "body{font:1.1rem/1.5 system-ui,sans-serif;max-width:34rem;margin:0 auto;padding:1rem;color-scheme:light dark}"
     "ul{list-style:none;padding:0}li{padding:.6rem 0;border-bottom:1px solid #8885}a{font-size:1.3rem}"

@@ -12,8 +12,6 @@ from picluster.core.model.inventory import Inventory, IPAddress
 from picluster.core.model.services import Service
 from picluster.sites.settings import HTTP_PORTS, Sites
 
-__all__ = ["NAME", "pages", "with_page_rules"]
-
 NAME = "pi.hole"
 HTTP = HTTP_PORTS[0]
 RULES = "/etc/pihole-page.nft"

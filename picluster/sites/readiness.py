@@ -9,8 +9,6 @@ from __future__ import annotations
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 
-__all__ = ["LEAVING", "READY", "readiness"]
-
 READY = "ready up"
 """`ready` ends what the next two began."""
 BUSY = "drain"

@@ -6,8 +6,6 @@ from dataclasses import dataclass
 
 from picluster.sites.acme.settings import Domain
 
-__all__ = ["FRONT_DOOR", "HTTP_PORTS", "Site", "Sites"]
-
 FRONT_DOOR = "front-door"
 """The name of the service."""
 HTTP_PORTS = (80, 443)

@@ -19,8 +19,6 @@ from picluster.sites.name_answers import answer
 from picluster.sites.readiness import LEAVING, READY, readiness
 from picluster.sites.settings import Sites
 
-__all__ = ["PART"]
-
 HERE, LOOPBACK = ip_address("127.0.0.1"), ip_network("127.0.0.0/8")
 
 

@@ -9,8 +9,6 @@ from picluster.core.model.containers import Volume, mirror_number
 from picluster.inventory.section import Section
 from picluster.inventory.value_reader import Table, quoted, suggestion
 
-__all__ = ["PART", "is_path", "read_volumes"]
-
 PLACE = "/srv"
 HERE, EVERY_WRITE = "here", "every write"
 SPAN = re.compile(r"(\d{1,5}) ?(s|min|h)")

@@ -7,8 +7,6 @@ from collections.abc import Mapping
 from benchmarks.figures import Figures
 from benchmarks.results import Finding, Results
 
-__all__ = ["Found", "made_up"]
-
 Found = Mapping[tuple[str, str], Figures]
 """By system and scenario."""
 

@@ -28,8 +28,6 @@ from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.steps import Blob
 from tests.controller.shells import Exchanging, Heard
 
-__all__ = ["KEY", "Agents", "Machine", "written"]
-
 OWN, TEXT, KEY_FILE = (f"/etc/picluster/{name}" for name in ("agent.toml", "cluster.toml", "cluster.key"))
 KEY = f"{'1' * 64}\n".encode()
 

@@ -23,8 +23,6 @@ from picluster.provision.nodes.shell import Answer
 from picluster.provision.steps import Blob
 from tests.provision.remote.stage import Pretended, Session
 
-__all__ = ["Answering", "ChildShell", "Hanging", "Heard", "Program", "Status", "inventory_of", "nodes_of"]
-
 
 def nodes_of(*names: str) -> tuple[Node, ...]:
     return tuple(Node(name) for name in names)

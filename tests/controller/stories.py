@@ -9,8 +9,6 @@ from picluster.core.model.events import Event, EventKind, Severity
 from picluster.monitoring.history.events import Told
 from picluster.monitoring.history.holders import Span, State
 
-__all__ = ["NODES", "SECOND", "Stack"]
-
 NODES = ("pi1", "pi2", "pi3")
 SECOND = 1_000_000
 """In microseconds, as everywhere here."""

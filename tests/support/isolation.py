@@ -11,8 +11,6 @@ import pytest
 
 from picluster.core.system.network.namespaces import run_isolated, why_not
 
-__all__ = ["isolated", "reason_to_skip", "unprivileged"]
-
 NOBODY = 65_534
 LEFT_OUT = 77
 

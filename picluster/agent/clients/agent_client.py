@@ -16,8 +16,6 @@ from picluster.errors import ControlError
 from picluster.provision.nodes.privileges import COMMANDS_AGENT, NOT_ENOUGH
 from picluster.provision.nodes.shell import Shell
 
-__all__ = ["ask_agent", "ask_status"]
-
 RELAY = """import json, socket, sys
 print(flush=True)
 for request in sys.stdin.buffer:

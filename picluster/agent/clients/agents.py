@@ -15,8 +15,6 @@ from picluster.core.model.status import AgentStatus, read_status
 from picluster.core.texts.services import told_refusal, told_state
 from picluster.errors import ControlError
 
-__all__ = ["CHANGE_S", "FAILED_S", "NOTICE_S", "Agents", "Condition", "Send", "held_by", "holder_of"]
-
 Send = Callable[[str | None, Mapping[str, str]], Mapping[str, Any]]
 """Sends a request to the agent of a node, or with None to any agent, and returns the answer. Raises ControlError."""
 Condition = Callable[[ClusterSnapshot], object]

@@ -35,8 +35,6 @@ from picluster.provision.nodes.pool import NodePool, Outcome, Task
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.shell import Shell
 
-__all__ = ["AGENTS_S", "ANSWER_S", "Cluster", "in_order", "silent_s"]
-
 Value = TypeVar("Value")
 
 ANSWER_S = 60.0

@@ -12,8 +12,6 @@ from dataclasses import dataclass
 from picluster.core.model.inventory import Configuration, Inventory
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 
-__all__ = ["Account", "ClusterHealth", "account_of", "judge", "sees_all_well", "spared"]
-
 NOT_HEARD = frozenset({NodeState.STARTING, NodeState.LEFT, NodeState.SILENT})
 
 

@@ -14,8 +14,6 @@ from picluster.provision.commands.chosen_nodes import chosen, opened
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import Session, session
 
-__all__ = ["HAND_OVER_S", "agent_of", "ask_in", "ask_there"]
-
 HAND_OVER_S = 60.0
 """How long a node may be silent while it hands over its addresses."""
 

@@ -30,8 +30,6 @@ from picluster.core.model.vitals import Vitals
 from picluster.core.units import DAY_S
 from picluster.errors import PiclusterError
 
-__all__ = ["KEPT", "MOST_A_DAY", "History", "due_s"]
-
 VERSION = 1
 KEPT = frozenset(
     {

@@ -7,8 +7,6 @@ from dataclasses import dataclass
 
 from picluster.core.model.executor_messages import DataSent, SendData
 
-__all__ = ["DataHandovers"]
-
 SILENT_NS = 15_000_000_000
 """A replicator that has not answered for so long is not waited for."""
 

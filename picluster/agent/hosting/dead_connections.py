@@ -20,8 +20,6 @@ from picluster.failover.ballot import NEVER_NS
 from picluster.failover.member import Member
 from picluster.failover.wire.connected import MOST_CLIENTS
 
-__all__ = ["LOOK_NS", "REPEAT_NS", "DeadConnections"]
-
 LOOK_NS = 2 * NS_PER_S
 """How often a holder looks for new connections."""
 REPEAT_NS = 10 * NS_PER_S

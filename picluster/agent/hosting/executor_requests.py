@@ -6,8 +6,6 @@ from collections.abc import Callable, Sequence
 
 from picluster.core.model.executor_messages import Extend, Hold, Leave, Request, Task
 
-__all__ = ["Requests"]
-
 
 class Requests:
     """The requests of one agent. It keeps track of which answers are still expected: a late answer does not apply to

@@ -11,8 +11,6 @@ from picluster.core.model.messages import DataReport, DataReports
 from picluster.core.model.services import Service
 from picluster.core.units import NS_PER_S
 
-__all__ = ["LocalData"]
-
 VOLUME_KEPT_NS = 15 * NS_PER_S
 """The replicator reports every few seconds while a volume is in use."""
 BACKUP_KEPT_NS = 120 * NS_PER_S

@@ -14,8 +14,6 @@ from dataclasses import replace
 from picluster.core.model.services import MaintenanceOrder
 from picluster.core.units import NS_PER_S
 
-__all__ = ["Maintenance"]
-
 EVERYWHERE = ""
 
 

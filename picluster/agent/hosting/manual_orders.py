@@ -10,8 +10,6 @@ from collections.abc import Iterable, Iterator
 
 from picluster.core.model.services import ServiceOrder
 
-__all__ = ["Orders"]
-
 
 class Orders:
     """The latest order for each service that this node knows."""

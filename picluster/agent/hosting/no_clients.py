@@ -7,8 +7,6 @@ from collections.abc import Collection, Mapping
 from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.messages import TcpClient
 
-__all__ = ["NoClients"]
-
 
 class NoClients:
     def connected(self, addresses: Collection[FloatingAddress]) -> Mapping[str, Collection[TcpClient]]:

@@ -15,8 +15,6 @@ from picluster.core.conditions.reasons import Code, Reason, reason
 from picluster.core.model.services import Service, ServiceReport, ServiceState
 from picluster.core.units import NS_PER_S
 
-__all__ = ["STEADY_S", "Readiness"]
-
 STEADY_S = 3
 """How long a service without a check or a port has to stay up."""
 SILENT_CHECKS, SILENT_S = 3, 15

@@ -23,8 +23,6 @@ from picluster.core.ports import BootRecord, Executor
 from picluster.core.texts.maintenance import told_change
 from picluster.failover.leaving import LONGEST_COPY_NS, LONGEST_END_NS
 
-__all__ = ["LocalServices"]
-
 REMIND_NS = 2_000_000_000
 SLOW_STOP_S = 5
 """How much longer than its `stop_s` a service that leaves the inventory is waited for."""

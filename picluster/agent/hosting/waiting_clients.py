@@ -8,8 +8,6 @@ from picluster.agent.interface_choice import Placement
 from picluster.core.ports import TcpClients
 from picluster.core.units import NS_PER_S
 
-__all__ = ["LONGEST_WAIT_NS", "WaitingClients"]
-
 LONGEST_WAIT_NS = 20 * NS_PER_S
 """Windows gives up a connection attempt after 21 s. A program that starts for longer may show its progress meanwhile."""
 

@@ -18,8 +18,6 @@ from picluster.provision.resources import Absent, Link, Resource, TextFile, ours
 from picluster.provision.restarts import Service
 from picluster.provision.settings import Members, OldSoftware, Software, User
 
-__all__ = ["configuration_digest", "resources"]
-
 PART = "agent"
 USER = "picluster"
 PROGRAM = "picluster"

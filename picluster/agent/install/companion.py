@@ -16,8 +16,6 @@ from picluster.provision.resources import Absent, Dependency, Directory, Resourc
 from picluster.provision.restarts import Service
 from picluster.provision.udev import ruled
 
-__all__ = ["resources"]
-
 PART = "agent"
 USER = "picluster"
 UNITS = "/etc/systemd/system"

@@ -11,8 +11,6 @@ from picluster.provision.node_context import NodeContext
 from picluster.provision.nodes.privileges import INSPECT
 from picluster.provision.resources import HEADING, Resource, TextFile
 
-__all__ = ["RULES", "resources"]
-
 RULES = "/etc/sudoers.d/020_picluster"
 SCRIPT = '#!/bin/sh\n{heading}cd / && exec {home}/bin/python3 -I -m picluster.cli.inspection "$@"\n'
 """A rule for Python itself would also match a link to it, beside which anybody can put an environment of their own."""

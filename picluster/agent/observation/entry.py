@@ -18,8 +18,6 @@ from picluster.discovery.system.beacon import ZeroconfBeacon
 from picluster.failover.system.datagrams import UdpDatagrams
 from picluster.failover.wire import Keyring
 
-__all__ = ["open_beacon", "open_datagrams", "open_observer"]
-
 
 def open_observer(inventory: Inventory, keyring: Keyring, hosts: Sequence[str] = (), switch: int | None = None) -> Observer:
     """An observer with a random name. `hosts` are this machine's addresses to listen on and to announce; empty: all.

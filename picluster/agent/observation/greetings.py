@@ -8,8 +8,6 @@ from __future__ import annotations
 
 from picluster.agent.messenger import Messenger
 
-__all__ = ["Greetings"]
-
 
 class Greetings:
     def __init__(self, messenger: Messenger) -> None:

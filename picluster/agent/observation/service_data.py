@@ -10,8 +10,6 @@ from picluster.core.model.messages import DataReport
 from picluster.core.model.services import Service
 from picluster.core.model.snapshot import BackupState, DataView
 
-__all__ = ["data_view"]
-
 
 def data_view(
     inventory: Inventory,

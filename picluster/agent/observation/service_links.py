@@ -6,8 +6,6 @@ import re
 
 from picluster.core.model.services import CheckKind, Service
 
-__all__ = ["link_of"]
-
 WEB_PORTS = {80: "http", 8080: "http", 8000: "http", 3000: "http", 443: "https", 8443: "https"}
 """Ports that usually speak HTTP."""
 LOCAL_URL = re.compile(r"(https?)://(?:localhost|127\.0\.0\.1|\[::1\])(?::(\d+))?(?:/|$)")

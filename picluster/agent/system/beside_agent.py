@@ -14,8 +14,6 @@ from picluster.core.signal_orders import Order
 from picluster.core.system.daemon import Daemon
 from picluster.core.system.file_changes import watching_files
 
-__all__ = ["client_of", "read_settled", "reloading"]
-
 
 def client_of(place: Place) -> AgentClient:
     return AgentClient(partial(ask, place.run_dir), partial(follow, place.run_dir, timeout_s=QUIET_S))

@@ -26,8 +26,6 @@ from picluster.core.system.network import nftables
 from picluster.core.system.network.netlink import Netlink, attribute
 from picluster.core.system.network.nftables import NFPROTO_INET, equal, load, meta
 
-__all__ = ["ConnectionQueues"]
-
 TABLE, CHAIN, PRIORITY, NF_INET_PRE_ROUTING = "picluster-waiting", "incoming", -450, 0
 FIRST_NUMBER, MOST_TAKEN = 7654, 8
 """Of queues. Another program may have taken some."""

@@ -19,8 +19,6 @@ from picluster.core.system.network.nftables import GENERIC, NETLINK_NETFILTER, n
 from picluster.failover.system.nat_rules import is_tracking
 from picluster.failover.system.tcp_reset import NETLINK_SOCK_DIAG, SEARCH, TCPDIAG_GETSOCK, local_address_filter
 
-__all__ = ["ConnectionTables"]
-
 READING_NS = 4_000_000
 """Processor time for the entries of one table, from its first one."""
 TCP_ESTABLISHED = 1

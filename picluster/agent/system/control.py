@@ -14,7 +14,6 @@ from picluster.errors import ControlError
 if TYPE_CHECKING:
     from picluster.core.model.status import AgentStatus
 
-__all__ = ["SOCKET_NAME", "ControlSocket", "ask", "follow", "local_status"]
 
 SOCKET_NAME = "agent.sock"
 ANSWER_S = 5.0

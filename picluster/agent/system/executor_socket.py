@@ -24,7 +24,6 @@ from picluster.errors import KernelError
 if TYPE_CHECKING:  # the executor does not need netlink
     from picluster.agent.system.service_gate import ServiceGate
 
-__all__ = ["AGENT_SOCKET", "EXECUTOR_SOCKET", "REPLICATOR_SOCKET", "AgentEnd", "ExecutorEnd", "is_agent"]
 
 EXECUTOR_SOCKET = Path("/run/picluster-executor/socket")
 REPLICATOR_SOCKET = Path("/run/picluster-volumes/agent.sock")

@@ -14,8 +14,6 @@ from pathlib import Path
 
 from picluster.core.system.files import force_names
 
-__all__ = ["HistoryFile"]
-
 NAME = "history.jsonl"
 PREVIOUS_NAME = "history.1.jsonl"
 FOR_GROUP = 0o640

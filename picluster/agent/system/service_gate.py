@@ -44,8 +44,6 @@ from picluster.core.units import NS_PER_MS
 from picluster.errors import KernelError
 from picluster.failover.system.gate import PRIORITY, TIME, Moment, tick_ns
 
-__all__ = ["ServiceGate"]
-
 TABLE = "picluster-services"
 NF_INET_LOCAL_OUT = 3
 

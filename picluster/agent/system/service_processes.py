@@ -15,8 +15,6 @@ from pathlib import Path
 from picluster.core.model.services import slice_of
 from picluster.core.system.small_files import read_small
 
-__all__ = ["ServiceProcesses"]
-
 ROOTS = (Path("/sys/fs/cgroup"), Path("/sys/fs/cgroup/unified"), Path("/sys/fs/cgroup/systemd"))
 """Where systemd has its groups: with version 2 alone, or with both versions."""
 PARENT = "picluster.slice"

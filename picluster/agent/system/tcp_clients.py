@@ -18,8 +18,6 @@ from picluster.agent.system.connection_tables import ConnectionTables
 from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.messages import TcpClient
 
-__all__ = ["KernelClients"]
-
 TCP = struct.Struct(">HH8xBBHH2x")
 """Without options: ports, length in words, flags, window, checksum."""
 IPV4, IPV6 = struct.Struct(">B7xBB2x4s4s"), struct.Struct(">B3xHBB16s16s")

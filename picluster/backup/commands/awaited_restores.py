@@ -10,8 +10,6 @@ from pathlib import Path
 
 from picluster.core.system.files import create_file, renew_file
 
-__all__ = ["AwaitedRestores"]
-
 
 class AwaitedRestores:
     """Pairs of service and node, a line each. Every method raises OSError."""

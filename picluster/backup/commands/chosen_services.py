@@ -11,8 +11,6 @@ from picluster.errors import BackupError
 from picluster.inventory.apps import data_service
 from picluster.inventory.value_reader import suggestion
 
-__all__ = ["current", "known_services"]
-
 
 def current(inventory: Inventory, names: Sequence[str]) -> list[str]:
     """Those of the names whose services are backed up today. The repository may have versions of the others."""

@@ -21,7 +21,6 @@ from picluster.inventory.commands.inventory_option import add_inventory_option
 if TYPE_CHECKING:  # nodes have no SSH library
     from picluster.backup.commands.over_ssh import Answers, Cluster
 
-__all__ = ["add_choice", "exact", "found_version", "told_version", "version_there", "versions_in"]
 
 WHOLE_DAY = re.compile(r"today|yesterday|\d{4}-\d\d-\d\d")
 WHOLE_MINUTE = re.compile(r"(\d{4}-\d\d-\d\d[ t])?\d?\d:\d\d")

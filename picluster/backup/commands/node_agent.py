@@ -18,19 +18,6 @@ from picluster.errors import BackupError, ControlError, VolumeError
 from picluster.volumes.requests import CloseVolume, GetVolumes, OpenVolume, StartEmpty
 from picluster.volumes.system.replicator_socket import ask_replicator, read_note
 
-__all__ = [
-    "Agent",
-    "can_open",
-    "check_copies",
-    "closed",
-    "is_off",
-    "knows_a_backup",
-    "opened",
-    "start_empty",
-    "state_of",
-    "told_address",
-]
-
 
 class Agent(Agents):
     """The cluster as the agent of this node knows it."""

@@ -38,8 +38,6 @@ from picluster.services.containers.container_mounts import paths_without_volume
 from picluster.services.containers.install import unit_path
 from picluster.volumes.system.service_leases import lease_end_ns
 
-__all__ = ["Here", "answer", "here", "known_services", "say"]
-
 TELL_S = 2.0
 
 

@@ -24,8 +24,6 @@ from picluster.provision.commands.ssh_session import Session, session
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.run_command import run_everywhere
 
-__all__ = ["Answers", "Listening", "cluster"]
-
 RUN = ("systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--property=Nice=10", "--property=IOSchedulingClass=idle")
 PROGRAM = "/opt/picluster/bin/picluster"
 Answers = Mapping[str, Mapping[str, Any]]

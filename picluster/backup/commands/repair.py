@@ -18,7 +18,6 @@ from picluster.errors import BackupError
 if TYPE_CHECKING:  # nodes have no SSH library
     from picluster.backup.commands.over_ssh import Cluster
 
-__all__ = ["repair"]
 
 Answer = Mapping[str, Any]
 

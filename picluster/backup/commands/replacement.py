@@ -16,8 +16,6 @@ from picluster.core.texts.services import told_place
 from picluster.errors import BackupError, PiclusterError
 from picluster.services.control import change, view_of
 
-__all__ = ["Replacement"]
-
 
 class Replacement:
     """The caller has locked the volumes. Every method raises PiclusterError."""

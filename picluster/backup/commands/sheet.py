@@ -11,8 +11,6 @@ from picluster.errors import BackupError
 from picluster.inventory.files import read_inventory
 from picluster.provision.secrets import open_secrets
 
-__all__ = ["sheet"]
-
 
 def sheet(path: Path) -> Iterator[str]:
     """Raises PiclusterError."""

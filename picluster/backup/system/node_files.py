@@ -16,8 +16,6 @@ from picluster.core.model.backup import RECORDS, SHARED_RECORDS
 from picluster.core.model.serialization import plain
 from picluster.errors import BackupError
 
-__all__ = ["Records", "check_disk", "cluster_files", "credentials"]
-
 
 class Records:
     """One file for all services and places."""

@@ -18,8 +18,6 @@ from cryptography.hazmat.primitives.padding import PKCS7
 
 from picluster.errors import BackupError
 
-__all__ = ["decrypted", "encrypted", "new_password"]
-
 LETTERS = "abcdefghijkmnpqrstuvwxyz23456789"
 """32 of them, without those that look alike."""
 GROUPS, LENGTH = 5, 5

@@ -11,8 +11,6 @@ from contextlib import ExitStack, contextmanager
 
 from picluster.errors import BackupError
 
-__all__ = ["PORT_STEP", "alone", "answers"]
-
 ANSWER_S = 5.0
 PORT_STEP = 3
 """The notifier has that port for UDP."""

@@ -24,8 +24,6 @@ from picluster.backup.system import sparse_files
 from picluster.core.portable.processes import Process, capture, start
 from picluster.errors import BackupError, FilesVanishedError, IncompleteVersionError, NoRepositoryError, RepositoryBusyError
 
-__all__ = ["Restic"]
-
 Heard = Callable[[Mapping[str, Any]], None]
 MOVED = 'while [ "$1" != -- ]; do mount --bind "$1" "$2" || exit 1; shift 2; done; shift; exec "$@"'
 """Shows restic other directories at the usual paths, in a mount namespace of its own (man 1 unshare)."""

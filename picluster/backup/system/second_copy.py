@@ -26,8 +26,6 @@ from picluster.services.containers.install import unit_text
 from picluster.services.system.health_checks import problem_of
 from picluster.services.updates.system.units import StartProgress, follow, journal_since, state_of, trials_of
 
-__all__ = ["SecondCopy", "free_memory", "image_number", "lack_of_memory", "networks"]
-
 UNITS = Path("/run/systemd/system")
 LOCK = Path("/run/picluster-second-copy.lock")
 SCRATCH = Path("/run", NAME)

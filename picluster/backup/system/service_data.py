@@ -28,8 +28,6 @@ from picluster.core.system.programs import run
 from picluster.errors import BackupError
 from picluster.volumes.system.btrfs import PLACE
 
-__all__ = ["ServiceData"]
-
 SNAPSHOT = "backup"
 DUMP_S = 3_600.0
 ROOM_S = 180.0

@@ -9,8 +9,6 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import IO
 
-__all__ = ["measure", "write"]
-
 BLOCK = 4_096
 ZEROS = bytes(BLOCK)
 LEAST_HOLES = 16 * BLOCK

@@ -24,8 +24,6 @@ from picluster.services.updates.record import Rehearser, Result, Update, Verdict
 from picluster.services.updates.system.files import RUN
 from picluster.volumes.system.btrfs import PLACE
 
-__all__ = ["PART", "rehearse"]
-
 SCRATCH = Path(RUN, "rehearsal")
 WATCH_S = 5
 

@@ -47,8 +47,6 @@ from picluster.provision.commands.console import LogWatcher, Quiet, watcher_for
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.secrets import Secrets, open_secrets
 
-__all__ = ["CARD_ACTIONS", "CardAction"]
-
 EACH_PERCENT = 10
 """Without a terminal, progress is printed in such steps."""
 

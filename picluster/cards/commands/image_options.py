@@ -30,8 +30,6 @@ from picluster.core.model.readable_sizes import duration, rate, size
 from picluster.core.system.sudo_user import hand_over
 from picluster.errors import ImageError
 
-__all__ = ["DEFAULT_IMAGE", "Chosen", "add_image", "add_list", "choose", "fetching", "image_for", "meant", "watched"]
-
 DEFAULT_IMAGE = "trixie-arm64"
 REPORT_S = 10.0
 """The time between two lines of progress without a terminal."""

@@ -13,8 +13,6 @@ from picluster.core.console.live_lines import MovingLines
 from picluster.core.console.palette import FILLING, QUIET, STRONG
 from picluster.core.model.readable_sizes import duration, rate, size
 
-__all__ = ["TransferView", "line"]
-
 BAR_CELLS = 12
 WORDS_CELLS = 38
 """The width of share, rate and remaining time."""

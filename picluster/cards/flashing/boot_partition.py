@@ -14,8 +14,6 @@ from picluster.cards.first_boot_kind import Mechanism
 from picluster.cards.flashing.ports import BootPartitionFiles
 from picluster.errors import ImageError
 
-__all__ = ["Confirm", "customise", "differences", "wanted_files"]
-
 Confirm = Callable[[Mapping[str, bytes]], Mechanism]
 """From files of the boot partition to its mechanism: `picluster.cards.first_boot_kind.detect`, or a recipe's `confirm`."""
 

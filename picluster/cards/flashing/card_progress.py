@@ -6,8 +6,6 @@ import enum
 from collections import deque
 from dataclasses import dataclass
 
-__all__ = ["CardState", "Pace", "Stage"]
-
 WINDOW_S = 10.0
 """Seconds for the average rate: a card pauses now and then for its internal housekeeping."""
 

@@ -27,8 +27,6 @@ from picluster.cards.partition_table import BootPartition
 from picluster.core.model.readable_sizes import size as words_of
 from picluster.errors import ImageError
 
-__all__ = ["CardWriter", "Content", "Job", "StoppedError"]
-
 HEAD = 1 << 20
 """Bytes at the beginning that are written last; fewer where the boot partition begins earlier."""
 WAIT_S = 0.2

@@ -26,8 +26,6 @@ from picluster.cards.recipe import LIST, Recipe
 from picluster.core.model.readable_sizes import size as in_words
 from picluster.errors import ImageError
 
-__all__ = ["Cache", "Fetch", "Fetched", "Part", "Servers", "content_digest"]
-
 PIECE = 1 << 20
 SPARE = 1 << 26
 """Bytes that must stay free after the download."""

@@ -8,8 +8,6 @@ from dataclasses import dataclass
 
 from picluster.cards.flashing.card_progress import Pace
 
-__all__ = ["Emit", "Gauge", "Progress"]
-
 
 @dataclass(frozen=True, slots=True)
 class Progress:

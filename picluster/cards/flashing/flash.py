@@ -24,8 +24,6 @@ from picluster.cards.flashing.stream import BLOCK, Blocks, Digests, fill
 from picluster.cards.partition_table import SECTOR, boot_partition
 from picluster.errors import PiclusterError
 
-__all__ = ["Interrupted", "OnProgress", "Outcome", "flash"]
-
 OnProgress = Callable[[Sequence[CardState]], None]
 """Receives the progress of all cards, several times a second."""
 TICK_S = 0.2

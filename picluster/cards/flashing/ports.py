@@ -9,8 +9,6 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Protocol
 
-__all__ = ["BootPartitionFiles", "OpenPartition", "Target"]
-
 
 class Target(Protocol):
     """A card that is opened exclusively, or an image file that has no name yet. Each place is written once, except for the

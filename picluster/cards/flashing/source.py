@@ -10,8 +10,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO, Protocol
 
-__all__ = ["Container", "Examine", "Image", "Source"]
-
 
 class Source(Protocol):
     @property

@@ -16,8 +16,6 @@ from typing import BinaryIO
 
 from picluster.errors import ImageError
 
-__all__ = ["BLOCK", "Block", "Blocks", "Digests", "block_digest", "fill", "padded", "page_memory"]
-
 BLOCK = 1 << 22
 """Bytes: the size that a card's controller erases at once, so nothing is erased twice."""
 HELD = 12

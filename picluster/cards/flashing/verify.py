@@ -14,8 +14,6 @@ from picluster.cards.first_boot_kind import META_DATA
 from picluster.cards.flashing.boot_partition import Confirm, differences, wanted_files
 from picluster.cards.flashing.ports import BootPartitionFiles
 
-__all__ = ["verify"]
-
 INSTANCE = re.compile(rf"^instance-id: *[\"']?({INSTANCE_ID.pattern})[\"']?\s*$", re.MULTILINE)
 
 

@@ -31,8 +31,6 @@ from picluster.core.model.readable_sizes import size as words_of
 from picluster.core.portable.processes import capture
 from picluster.errors import ImageError
 
-__all__ = ["BlockDevice", "device_path", "first_sector", "look", "spoken"]
-
 # linux/fs.h
 BLKRRPART = 0x125F
 BLKFLSBUF = 0x1261

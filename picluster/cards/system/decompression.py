@@ -32,7 +32,6 @@ from picluster.errors import ImageError
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
-__all__ = ["Container", "examine"]
 
 PIECE = 1 << 18
 """Bytes that are read and decoded at once."""

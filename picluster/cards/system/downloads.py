@@ -28,8 +28,6 @@ from picluster.cards.catalogue import check_address, is_plain
 from picluster.core.texts.amounts import duration
 from picluster.errors import ImageError
 
-__all__ = ["Part", "RefusedError", "Web"]
-
 PATIENCE_S = 20.0
 """Seconds with fewer than `FEWEST` bytes after which the connection counts as broken."""
 FEWEST = 4096

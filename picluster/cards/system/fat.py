@@ -23,8 +23,6 @@ from typing import BinaryIO
 from picluster.core.portable.descriptors import open_file
 from picluster.errors import ImageError
 
-__all__ = ["BootFat"]
-
 BOOT_SECTOR = struct.Struct("<11xHBHBHHxH8xII4xIH")
 """Bytes per sector, sectors per cluster, reserved sectors, tables, root entries, sectors (16 bits), sectors per table (16
 bits), sectors; for FAT32: sectors per table, the root's cluster, the sector of FSInfo."""

@@ -29,8 +29,6 @@ from picluster.core.system.files import force_names
 from picluster.core.system.sudo_user import home
 from picluster.errors import ImageError
 
-__all__ = ["ImageCache", "PartFile", "cache_directory"]
-
 PRIVATE = 0o700
 READABLE = 0o644
 RECORD, PART, WRONG = ".json", ".part", ".wrong"

@@ -13,8 +13,6 @@ from pathlib import Path
 from picluster.core.portable.descriptors import open_file, read_at, write_at
 from picluster.errors import ImageError
 
-__all__ = ["ImageFile", "first_sector_of"]
-
 PRIVATE = 0o600
 GRAIN = 1 << 16
 """Bytes: the size of the pieces in which zeros are left out."""

@@ -21,8 +21,6 @@ from pathlib import Path
 from picluster.core.portable.descriptors import read_at
 from picluster.errors import ImageError
 
-__all__ = ["FETCH_AGAIN", "Format", "content_size", "image_in_zip", "recognise"]
-
 FETCH_AGAIN = "Download it again, or use another file"
 SECTOR = 512
 DISK_MARK = b"\x55\xaa"

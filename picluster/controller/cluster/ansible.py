@@ -17,8 +17,6 @@ from typing import Any
 
 from picluster.core.model.inventory import Inventory, Role
 
-__all__ = ["Way", "groups_of", "listing", "variables"]
-
 
 @dataclass(frozen=True, slots=True)
 class Way:

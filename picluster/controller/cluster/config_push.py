@@ -42,8 +42,6 @@ from picluster.provision.resources import Resource, TextFile
 from picluster.provision.restarts import RUNNING, Service
 from picluster.volumes.install import replicator
 
-__all__ = ["Arrival", "Dispatch", "Electorate", "PushedFiles", "electorate", "stop_agent"]
-
 Electorate = frozenset[str]
 """The voters, including the gateway if it breaks ties."""
 

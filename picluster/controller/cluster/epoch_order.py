@@ -13,8 +13,6 @@ from collections.abc import Iterable, Mapping
 from picluster.core.model.inventory import Configuration, Node
 from picluster.provision.facts import AgentFact
 
-__all__ = ["waves"]
-
 
 def waves(
     nodes: Iterable[Node], agents: Mapping[str, AgentFact | None], configuration: Configuration

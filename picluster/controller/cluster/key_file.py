@@ -16,8 +16,6 @@ import enum
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.failover.wire.keys import Keyring
 
-__all__ = ["REMARKS", "STEPS", "Stage", "stage_of", "text_after"]
-
 STEPS = ("add", "swap", "drop")
 
 

@@ -17,8 +17,6 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.texts.reasons import by_reason
 from picluster.errors import ProvisionError
 
-__all__ = ["KeyFile", "Rotation"]
-
 
 @dataclass(frozen=True, slots=True)
 class KeyFile:

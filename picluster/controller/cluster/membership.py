@@ -28,8 +28,6 @@ from picluster.inventory.loader import load_for_nodes
 from picluster.inventory.toml.editor import Setting, TomlEditor
 from picluster.provision.nodes.pool import Outcome
 
-__all__ = ["Edition", "Membership", "is_final", "without_board", "without_tie_breaker"]
-
 UNFINISHED = "The step is begun, but not final. Bring these back, and run this again: it continues here"
 
 

@@ -14,8 +14,6 @@ from picluster.errors import BackupError
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.steps import MakeEnvironment
 
-__all__ = ["arguments_of", "relist_backups", "renew_daemons"]
-
 
 def arguments_of(add: Callable[[argparse.ArgumentParser], None], *words: str, **values: object) -> argparse.Namespace:
     """What the verb with this `add_arguments` gets for these words."""

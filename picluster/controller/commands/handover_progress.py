@@ -7,8 +7,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-__all__ = ["progress_line"]
-
 QUIET_S, EVERY_S = 1.0, 5.0
 """Nothing is shown of a quick handover. Each text gets a line, since the table of nodes is redrawn on the same terminal."""
 

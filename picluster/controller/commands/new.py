@@ -37,13 +37,13 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.local_network import Uplink
 from picluster.core.portable.console import has_keyboard
 from picluster.core.portable.host import LINUX
-from picluster.core.portable.network import is_behind_wsl
+from picluster.core.portable.network import is_behind_wsl, neighbours
 from picluster.core.portable.permissions import how_to_close, is_private
 from picluster.core.system.files import create_file
 from picluster.core.system.time_zones import time_zone, time_zones
 from picluster.discovery.scan.hosts import DEFAULT_NAMES, KINDS, Host, gathered
 from picluster.discovery.scan.mdns_diagnosis import BEHIND_WSL, is_hidden_by_wsl
-from picluster.discovery.system.local_network import neighbours, occupied, uplink
+from picluster.discovery.system.local_network import occupied, uplink
 from picluster.errors import InventoryError, KernelError, PiclusterError
 from picluster.failover.wire import Keyring
 from picluster.inventory import load

@@ -13,8 +13,6 @@ from picluster.inventory import load
 from picluster.inventory.files import read_document
 from picluster.inventory.toml.editor import TomlEditor
 
-__all__ = ["offer_to_end_password"]
-
 
 def offer_to_end_password(path: Path, inventory: Inventory, asking: Collection[str], arguments: argparse.Namespace) -> bool:
     """`asking` are the nodes on which sudo wanted a password. Returns whether the inventory was changed.

@@ -10,8 +10,6 @@ from picluster.controller.edits.holdings import Carry
 from picluster.core.model.containers import Volume
 from picluster.provision.plan import Refusal
 
-__all__ = ["Code", "Finding", "Needs", "Notice", "Refusal", "Removed", "Stop", "listed", "stay_stopped"]
-
 
 class Code(enum.StrEnum):
     """Why an edit is refused."""

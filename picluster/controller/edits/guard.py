@@ -30,8 +30,6 @@ from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
 from picluster.services.control import change
 
-__all__ = ["EditGuard"]
-
 ANSWER_S = 300.0
 """Large directories are measured."""
 PARTS = frozenset({"agent", "services"})

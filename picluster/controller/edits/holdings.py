@@ -16,21 +16,6 @@ from picluster.inventory import load
 from picluster.volumes.install.volume_space import COPIES
 from picluster.volumes.rules.record import Record, read_record
 
-__all__ = [
-    "KINDS",
-    "Carry",
-    "Copy",
-    "Holdings",
-    "Home",
-    "Journal",
-    "Situation",
-    "kind_of",
-    "read_holdings",
-    "read_installed",
-    "runners",
-    "volumes_of",
-]
-
 KINDS = ("btrfs", "drbd")
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-__all__ = ["HARMLESS", "JUDGED", "SECTIONS"]
-
 SECTIONS = ("addresses", "services", "volumes", "backup")
 
 JUDGED = {

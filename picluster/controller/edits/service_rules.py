@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Refusal, Stop, listed
+from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Stop, listed
 from picluster.controller.edits.holdings import Situation, runners
 from picluster.core.model.containers import LOCAL_DATA, MOUNTS, Mount, is_within
 from picluster.core.model.services import Run, Service
+from picluster.provision.plan import Refusal
 from picluster.sites.settings import HTTP_PORTS, Sites
-
-__all__ = ["judge_backups", "judge_services", "successors_of"]
 
 
 def successors_of(now: Situation) -> dict[Service, Service]:

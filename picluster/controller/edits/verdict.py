@@ -5,15 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Refusal, Removed, Stop, listed, stay_stopped
+from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Removed, Stop, listed, stay_stopped
 from picluster.controller.edits.holdings import Carry, Holdings, Journal, Situation, kind_of, runners, volumes_of
 from picluster.controller.edits.service_rules import judge_backups, judge_services, successors_of
 from picluster.controller.edits.volume_rules import judge_volumes
 from picluster.core.model.containers import LOCAL_DATA, Volume
 from picluster.core.model.inventory import Inventory
+from picluster.provision.plan import Refusal
 from picluster.volumes.install.volume_space import COPIES
-
-__all__ = ["Verdict", "is_edited", "judge", "needs_up", "paths_to_look_at"]
 
 
 @dataclass(frozen=True, slots=True)

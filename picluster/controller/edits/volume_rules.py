@@ -4,17 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Refusal, Removed, Stop, listed
+from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Removed, Stop, listed
 from picluster.controller.edits.holdings import Carry, Home, Situation, kind_of, runners, volumes_of
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.readable_sizes import size
 from picluster.core.model.services import Service
 from picluster.core.units import MEGABYTE
+from picluster.provision.plan import Refusal
 from picluster.volumes.install.volume_sizes import why_it_stays
 from picluster.volumes.install.volume_space import COPIES
 from picluster.volumes.rules.record import is_majority
-
-__all__ = ["SET_ASIDE", "judge_volumes"]
 
 SET_ASIDE = f"{COPIES}/_set-aside"
 SPARE_BYTES = 100 * MEGABYTE

@@ -40,8 +40,6 @@ from picluster.provision.settings import Clock, HostName, Packages
 from picluster.provision.steps import ChangeUnit, Run
 from picluster.services.install import desired_services
 
-__all__ = ["PARTS", "questions", "wanted"]
-
 PARTS = ("system", "packages", "ssh", "network", "agent", "services", "cloud-init")
 """The values of `--only`."""
 SSH_DROP_IN = "/etc/ssh/sshd_config.d/10-picluster.conf"

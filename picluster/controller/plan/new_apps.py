@@ -12,8 +12,6 @@ from picluster.core.model.services import Service
 from picluster.core.texts.amounts import listed
 from picluster.provision.facts import Facts
 
-__all__ = ["told_new_apps"]
-
 
 def told_new_apps(inventory: Inventory, content: bytes, facts: Mapping[str, Facts]) -> Iterator[str]:
     """`content` is the inventory as nodes get it."""

@@ -13,8 +13,6 @@ from picluster.provision.node_context import Material, NodeContext
 from picluster.provision.plan import NodePlan
 from picluster.services.install import desired_services
 
-__all__ = ["plan_for", "unasked"]
-
 
 def unasked(inventory: Inventory, node: Node, material: Material, facts: Facts, asked: Question) -> Question | None:
     """A second question, if the facts show that more must be known; None where the first one was enough."""

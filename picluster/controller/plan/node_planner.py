@@ -17,8 +17,6 @@ from picluster.provision.plan import NodePlan
 from picluster.provision.steps import Blob
 from picluster.services.install.slurm_limits import slurm_notes
 
-__all__ = ["Blueprint", "Images", "NodePlanner", "Software"]
-
 Images = Callable[[Mapping[str, Facts]], Mapping[str, Mapping[str, NodeImage | str]]]
 """Returns the images of containers for each of these nodes, by name, and by reference; a text is the reason why one is not
 available."""

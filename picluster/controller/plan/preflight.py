@@ -22,8 +22,6 @@ from picluster.provision.steps import InstallPackages, MakeEnvironment, Write
 from picluster.services.install import desired_services
 from picluster.volumes.install import volume_space
 
-__all__ = ["notes", "obstacle", "too_full"]
-
 SYSTEMS = ("debian", "raspbian", "ubuntu")
 ROOM_BYTES = 8 * MEGABYTE
 """For new files, and copies of the replaced ones."""

@@ -8,8 +8,6 @@ from dataclasses import dataclass
 
 from picluster.agent.clients.health import ClusterHealth
 
-__all__ = ["LEFT", "NodeReport", "Report", "State", "lines"]
-
 LEFT = "left as it was"
 
 

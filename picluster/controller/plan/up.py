@@ -47,8 +47,6 @@ from picluster.services.updates.of_plan import PlanUpdates
 from picluster.services.updates.rollout import Ending
 from picluster.sites.acme.waiting import until_certified
 
-__all__ = ["Survey", "Up", "doubles", "split"]
-
 AGENT = "picluster.service"
 SETTLING_S = 1.0
 STEPS_S = 1_800.0

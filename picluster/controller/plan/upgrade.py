@@ -22,8 +22,6 @@ from picluster.controller.plan.up import Survey, Up
 from picluster.core.model.inventory import Inventory, Node
 from picluster.provision.plan import NodePlan, Plan
 
-__all__ = ["Upgrade"]
-
 
 class Upgrade:
     """One run. `up` has made the survey, and upgrades each node."""

@@ -26,8 +26,6 @@ from picluster.provision.nodes.prompts import Watcher
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
 
-__all__ = ["Arrivals", "NobodyAskedError", "NodeWaiter", "absent_plan", "absent_report", "expected", "together"]
-
 BETWEEN_S = 2.0
 TICK_S = 0.1
 ANSWER_S = 60.0

@@ -20,8 +20,6 @@ from picluster.failover.configuration_step import supersedes
 from picluster.volumes.rules.record import Record, epoch_of
 from picluster.volumes.rules.snapshots import is_before
 
-__all__ = ["Decision", "Found", "Rescue", "Source", "decide"]
-
 
 @dataclass(frozen=True, slots=True)
 class Found:

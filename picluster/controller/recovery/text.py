@@ -7,8 +7,6 @@ from collections.abc import Iterator
 from picluster.controller.recovery.decision import Decision, Found, Rescue, Source
 from picluster.core.texts.amounts import duration, listed
 
-__all__ = ["findings", "next_steps", "no_node_answers", "question"]
-
 
 def findings(found: Found, decision: Decision) -> Iterator[str]:
     if found.silent:

@@ -13,8 +13,6 @@ from picluster.core.model.inventory import DEFAULT_USER, MOST_VOTERS
 from picluster.inventory.toml.editor import spelled
 from picluster.inventory.value_reader import spelled_out
 
-__all__ = ["Draft", "NewAddress", "NewNode", "named", "written"]
-
 COMMENT_AT = 33
 """The column in which comments stand beside a value."""
 USUAL_VOTERS = 5

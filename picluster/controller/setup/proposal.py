@@ -11,8 +11,6 @@ from picluster.controller.setup.questions import FLOATING_NAME
 from picluster.core.model.local_network import Uplink, high_addresses
 from picluster.discovery.scan.hosts import DEFAULT_NAMES, Affiliation, Host, is_pi, standing
 
-__all__ = ["FEWEST", "free_addresses", "fresh_pis", "nodes_of", "proposed", "settled_hosts", "with_address"]
-
 FEWEST = 3
 """Nodes that are proposed where no Pi was found: the smallest cluster that tolerates the loss of any node."""
 MOST_SCANS = 6

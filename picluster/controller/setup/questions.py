@@ -16,19 +16,6 @@ from picluster.controller.setup.draft import Draft, NewAddress, NewNode, named, 
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.regions import misplaced
 
-__all__ = [
-    "QUESTIONS",
-    "SetupQuestion",
-    "address_of",
-    "complaints",
-    "enough",
-    "named_by_number",
-    "node_of",
-    "open_questions",
-    "with_members",
-    "with_witnesses",
-]
-
 Item = TypeVar("Item", NewNode, NewAddress)
 
 FLOATING_NAME = "web"

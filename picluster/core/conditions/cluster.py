@@ -17,8 +17,6 @@ from picluster.core.texts.links import faults
 from picluster.core.texts.maintenance import FORGOTTEN_S, told_since
 from picluster.core.vitals import Verdict, judge, troubles
 
-__all__ = ["as_json", "conditions", "failure_of", "health_of", "of_kind", "problems", "unsettled"]
-
 INFO, WARNING, BAD = Severity
 MOST_FAULTS = 3
 """Of links between nodes: one bad switch causes many."""

@@ -8,8 +8,6 @@ from dataclasses import dataclass
 from picluster.core.conditions.reasons import Reason, Reasoned
 from picluster.core.model.events import Severity
 
-__all__ = ["Condition", "Kind"]
-
 
 class Kind(enum.Enum):
     """The values are public: they are in JSON and in metrics."""

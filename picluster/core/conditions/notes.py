@@ -14,8 +14,6 @@ from functools import cache, lru_cache
 
 from picluster.core.conditions.reasons import SENTENCES, Code, Reason, Reasoned, told
 
-__all__ = ["Noted", "is_lossy", "note_text", "notices_with", "reasons_in", "unable_in", "unable_note"]
-
 _UNABLE = "cannot hold "
 _PATTERNS = {
     Code.NO_GATE: r"If this agent hangs or is killed(?:.*?:  )?(.*)",

@@ -7,8 +7,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import chain, repeat
 
-__all__ = ["LASTING", "SENTENCES", "Code", "Reason", "Reasoned", "reason", "reason_of", "told"]
-
 
 class Code(enum.Enum):
     """The values are public: they are in JSON and on the wire. `SENTENCES` shows what each code means."""

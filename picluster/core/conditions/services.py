@@ -16,8 +16,6 @@ from picluster.core.texts.amounts import duration, listed
 from picluster.core.texts.memory import shortages
 from picluster.core.texts.services import is_well, told_place
 
-__all__ = ["LOG", "RECOVER", "UP", "failure", "of_services", "of_state", "severity_of"]
-
 INFO, WARNING, BAD = Severity
 RECOVER, UP = "picluster recover", "picluster up"
 CURES = {

@@ -8,8 +8,6 @@ from picluster.core.conditions.reasons import Code, Reason, told
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, ServiceNodeView, ServiceView
 
-__all__ = ["Succession", "address_succession", "keeps_majority", "succession"]
-
 LAST_MAJORITY = Reason(Code.LAST_MAJORITY)
 
 

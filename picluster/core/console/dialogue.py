@@ -11,8 +11,6 @@ import sys
 from picluster.core.portable.console import HIDDEN_MARK, answers_by_pipe, has_keyboard
 from picluster.errors import AccessError, PiclusterError
 
-__all__ = ["SIGN", "SIGNS", "confirmed", "painted", "show_lines", "show_message", "typed"]
-
 SIGNS = {"✓": 32, "✗": 31, "!": 33, "→": 36, "OLDER": 31}
 """The colours of signs in a line."""
 SIGN = re.compile(r"(?<!\S)(?P<sign>[✓✗!]|(?<=^    )→|OLDER)(?P<rest>(?:\s.*)?$)")

@@ -17,8 +17,6 @@ from rich.style import Style
 
 from picluster.core.console.canvas import Line
 
-__all__ = ["DiffRenderer"]
-
 BEGIN_UPDATE = "\x1b[?2026h"
 END_UPDATE = "\x1b[?2026l"
 NEAR_CELLS = 8

@@ -11,8 +11,6 @@ from rich.live import Live
 from picluster.core.console.canvas import Frame, Line, Lines
 from picluster.core.console.glyphs import for_encoding
 
-__all__ = ["MovingLines"]
-
 REDRAW_S = 0.125
 
 

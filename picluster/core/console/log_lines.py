@@ -7,8 +7,6 @@ from __future__ import annotations
 
 import re
 
-__all__ = ["plain_line"]
-
 TERMINAL_CODES = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]")
 RETURNS = re.compile(r" *\r[\r ]*")
 CONTROLS = re.compile(r"[\x00-\x08\x0a-\x1f\x7f-\x9f]")

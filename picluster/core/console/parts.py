@@ -10,8 +10,6 @@ import argparse
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-__all__ = ["Part", "described", "options_of", "part_help"]
-
 COMMON_OPTIONS = ("--help", "--inventory")
 
 

@@ -6,8 +6,6 @@ import itertools
 import os
 import sys
 
-__all__ = ["show_qr_code"]
-
 BLOCKS = " ▀▄█"
 """A character holds two rows of the code."""
 LINES_BELOW = 4

@@ -16,21 +16,6 @@ from picluster.core.model.vitals import Vitals
 from picluster.core.texts.amounts import bytes_per_second, milliseconds
 from picluster.core.units import NS_PER_S
 
-__all__ = [
-    "JITTER",
-    "LOAD",
-    "LOSS_FROM",
-    "LOSS_TO",
-    "MEASURES",
-    "MEMORY",
-    "RECEIVED",
-    "SENT",
-    "TEMPERATURE",
-    "TRIP",
-    "Measure",
-    "Past",
-]
-
 SLICE_NS = 5 * NS_PER_S
 SLICES_KEPT = 60
 """Five minutes."""

@@ -11,8 +11,6 @@ from picluster.core.console.dialogue import show_message
 from picluster.core.system.sudo_user import by_sudo
 from picluster.errors import PiclusterError
 
-__all__ = ["go_on_as_root"]
-
 
 def go_on_as_root(why: str) -> NoReturn:
     """Replace this process; sudo asks for the password. Raises PiclusterError with the command, if there is no terminal or

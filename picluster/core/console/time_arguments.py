@@ -10,8 +10,6 @@ import argparse
 import re
 from datetime import datetime, time, timedelta
 
-__all__ = ["FORMS", "length_s", "moment"]
-
 FORMS = "2h, 1d, yesterday, 14:00, 2026-12-10"
 UNITS_S = {
     **dict.fromkeys(("s", "sec", "secs", "second", "seconds"), 1),

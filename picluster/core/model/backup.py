@@ -8,8 +8,6 @@ from dataclasses import dataclass
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.service_notes import start_check
 
-__all__ = ["LATE_S", "RECORDS", "REFILLING", "RESTORING", "SHARED_RECORDS", "Backup", "restore_conditions"]
-
 RECORDS = "/var/lib/picluster/backups.json"
 """What this node noted of the backups and rehearsals of each service."""
 SHARED_RECORDS = "/run/picluster-backups.json"

@@ -5,25 +5,6 @@ from __future__ import annotations
 import zlib
 from dataclasses import dataclass
 
-__all__ = [
-    "IMAGES",
-    "LOCAL_DATA",
-    "MOUNTS",
-    "VOLUME_CLIENT",
-    "Container",
-    "Mount",
-    "Port",
-    "Volume",
-    "copies_note",
-    "disk_label",
-    "health_file",
-    "is_within",
-    "mirror_number",
-    "place_of",
-    "service_of",
-    "unit_of",
-]
-
 IMAGES = "/var/lib/picluster/images"
 """For each service a link to its image in Podman's store; it leads nowhere if somebody has deleted the image."""
 VOLUME_CLIENT = "/opt/picluster/bin/python3 -m picluster.volumes.daemon.client"

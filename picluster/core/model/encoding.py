@@ -12,8 +12,6 @@ from dataclasses import dataclass
 
 from picluster.errors import InventoryError, Mistake
 
-__all__ = ["Document", "decode"]
-
 MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
     (codecs.BOM_UTF32_LE, "utf-32-le"),  # before UTF-16, whose mark it begins with

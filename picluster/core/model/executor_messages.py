@@ -12,25 +12,6 @@ from typing import get_args
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.core.model.services import ServiceReport
 
-__all__ = [
-    "Answer",
-    "DataSent",
-    "Drain",
-    "Drained",
-    "Extend",
-    "Guard",
-    "Hold",
-    "Leave",
-    "Left",
-    "Request",
-    "Restart",
-    "SendData",
-    "Status",
-    "Task",
-    "read",
-    "written",
-]
-
 
 @dataclass(frozen=True, slots=True)
 class Task:

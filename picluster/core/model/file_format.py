@@ -8,8 +8,6 @@ from __future__ import annotations
 
 from picluster import __version__
 
-__all__ = ["FORMAT", "newer_format"]
-
 FORMAT = 1
 
 

@@ -7,8 +7,6 @@ import ipaddress
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-__all__ = ["Ear", "Echo", "Neighbour", "NetworkInterface", "Service", "Uplink", "high_addresses"]
-
 
 @dataclass(frozen=True, slots=True)
 class Service:

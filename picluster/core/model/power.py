@@ -10,8 +10,6 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass
 
-__all__ = ["Commands", "FenceAgent", "Plug", "PlugKind", "Power"]
-
 DEFAULT_USER = "admin"
 ADDRESSES, OUTLETS = ("ip", "ipaddr"), ("plug", "port")
 """The options of fence agents for the address of the device and for its outlet, the newer name first."""

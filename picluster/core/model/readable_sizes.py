@@ -5,8 +5,6 @@ Units are powers of ten, as on cards (IEC 80000-13): a card of `32 GB` has a lit
 
 from __future__ import annotations
 
-__all__ = ["duration", "rate", "size"]
-
 UNITS = ("kB", "MB", "GB", "TB")
 STEP = 1000
 MINUTE_S, HOUR_S = 60, 3600

@@ -7,8 +7,6 @@ from posixpath import dirname
 
 from picluster.core.conditions.reasons import Code
 
-__all__ = ["NOTE_BYTES", "note_path", "start_check", "start_note"]
-
 NOTE_BYTES = 2_000
 """So much of the file is read."""
 

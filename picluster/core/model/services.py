@@ -9,24 +9,6 @@ from picluster.core.conditions.notes import Noted
 from picluster.core.conditions.reasons import Code, Reason, reason
 from picluster.core.model.containers import Container, Port, Volume
 
-__all__ = [
-    "LEASES",
-    "LEAVING",
-    "ORDERS_FILE_NAME",
-    "Check",
-    "CheckKind",
-    "MaintenanceOrder",
-    "Run",
-    "Service",
-    "ServiceOrder",
-    "ServiceReport",
-    "ServiceState",
-    "drain_unit",
-    "drop_in_path",
-    "slice_of",
-    "start_condition",
-]
-
 
 class Run(enum.Enum):
     """On how many nodes a service runs at a time."""

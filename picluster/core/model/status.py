@@ -9,8 +9,6 @@ from picluster.core.model.serialization import rebuilt
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.errors import ControlError
 
-__all__ = ["AgentStatus", "read_status"]
-
 
 @dataclass(frozen=True, slots=True)
 class AgentStatus:

@@ -7,8 +7,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-__all__ = ["JOB_FILES", "SECURITY_UPDATES", "Vitals"]
-
 JOB_FILES = "/dev/shm/picluster-jobs-"  # noqa: S108  in memory, and every user may write there
 """How the names of files begin whose length is the number of a job's pieces on this node."""
 SECURITY_UPDATES = "/var/lib/apt/periodic/picluster-security-updates"

@@ -2,17 +2,6 @@
 
 from __future__ import annotations
 
-__all__ = [
-    "NOTES_DIR",
-    "closing_note",
-    "fault_note",
-    "opening_note",
-    "opening_text",
-    "read_opening",
-    "size_note",
-    "wear_note",
-]
-
 NOTES_DIR = "/run/picluster-volumes"
 
 

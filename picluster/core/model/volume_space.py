@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-__all__ = ["LEAST_GROWN_MB", "Space"]
-
 LEAST_GROWN_MB = 269
 """btrfs refuses to resize a file system to less than 256 MiB."""
 WARN_PERCENT, AMPLE_PERCENT = 80, 75

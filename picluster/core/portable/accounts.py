@@ -12,8 +12,6 @@ from pathlib import Path
 if sys.platform != "win32":
     import pwd
 
-__all__ = ["Account", "sudo_caller"]
-
 
 @dataclass(frozen=True, slots=True)
 class Account:

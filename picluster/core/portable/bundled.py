@@ -8,8 +8,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-__all__ = ["bundled"]
-
 PACKAGE = Path(__file__).parents[2]
 LONGEST_LINK = 100
 

@@ -19,8 +19,6 @@ from contextlib import suppress
 from picluster.core.portable.console import ANSWERS_BY_PIPE, HIDDEN_MARK
 from picluster.core.portable.processes import APART
 
-__all__ = ["Child", "PipedChild"]
-
 CHUNK_BYTES = 65_536
 LAST_OUTPUT_S = 1.0
 

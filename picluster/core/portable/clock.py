@@ -9,8 +9,6 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-__all__ = ["ZONES", "boot_clock", "own_time_zone"]
-
 ZONES = "/zoneinfo/"
 
 

@@ -9,7 +9,6 @@ import sys
 if sys.platform == "win32":
     from picluster.core.portable.windows_console import enable_escapes, is_console
 
-__all__ = ["ANSWERS_BY_PIPE", "HIDDEN_MARK", "answers_by_pipe", "has_keyboard", "prepare_output"]
 
 ANSWERS_BY_PIPE = "PICLUSTER_ANSWERS_BY_PIPE"
 """Set for a command that the dashboard runs where there are no pseudo-terminals."""

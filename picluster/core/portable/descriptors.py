@@ -15,7 +15,6 @@ if sys.platform == "win32":
 else:
     import fcntl
 
-__all__ = ["copy_access", "first_mode", "link_new", "lock", "open_file", "read_at", "replace", "sync_directory", "write_at"]
 
 RETRY_S = 0.1
 REPLACE_TRIES = 20

@@ -8,8 +8,6 @@ import sys
 from contextlib import suppress
 from pathlib import Path, PureWindowsPath
 
-__all__ = ["LINUX", "NAME", "WINDOWS", "drop_closed_folders", "is_wsl2", "on_desktop"]
-
 LINUX: bool = sys.platform == "linux"
 WINDOWS: bool = sys.platform == "win32"
 NAME = {"linux": "Linux", "darwin": "macOS", "win32": "Windows"}.get(sys.platform, sys.platform)

@@ -19,7 +19,6 @@ from picluster.core.portable.processes import capture
 if sys.platform == "win32":
     from picluster.core.portable import windows_network
 
-__all__ = ["DefaultRoute", "default_routes", "is_behind_wsl", "neighbours"]
 
 TABLES = Path("/proc/thread-self/net")
 RTF_UP, RTF_GATEWAY = 0x1, 0x2

@@ -8,8 +8,6 @@ from pathlib import Path
 
 from picluster.core.portable.host import WINDOWS
 
-__all__ = ["for_linux", "is_executable", "relative_place"]
-
 SCRIPT, PROGRAM = b"#!", b"\x7fELF"
 OWNER_EXECUTES = 0o100
 

@@ -8,8 +8,6 @@ import sys
 from pathlib import Path
 from typing import Protocol
 
-__all__ = ["INSTALL", "SYSTEM_FILE", "connect_agent", "usual_agent"]
-
 if sys.platform == "win32":
     SYSTEM_FILE = Path(os.environ.get("PROGRAMDATA", "C:/ProgramData"), "ssh", "ssh_config")
     INSTALL = "add it in Settings, System, Optional features, as OpenSSH Client"

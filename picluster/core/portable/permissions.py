@@ -13,7 +13,6 @@ from picluster.errors import PiclusterError
 if sys.platform == "win32":
     from picluster.core.portable import windows_security
 
-__all__ = ["how_to_close", "how_to_write", "is_private", "make_private_directory", "require_private"]
 
 OPEN_TO_OTHERS = 0o077
 WINDOWS_DRIVE = re.compile(r"/mnt/[a-z]/")

@@ -30,7 +30,6 @@ from picluster.core.portable.terminal_codes import ENTER, ESCAPE_WAIT_S, LEAVE, 
 
 assert sys.platform != "win32"
 
-__all__ = ["Terminal"]
 
 _Handler = Callable[[int, FrameType | None], Any] | int | None
 

@@ -15,22 +15,6 @@ from typing import IO, Any, NamedTuple, NoReturn
 if sys.platform == "linux":
     import fcntl
 
-__all__ = [
-    "APART",
-    "END_SIGNALS",
-    "Done",
-    "Process",
-    "ShellOnSocket",
-    "become",
-    "capture",
-    "ends_within",
-    "enlarge_pipe",
-    "interact",
-    "kill_tree",
-    "start",
-    "succeeds",
-    "user_number",
-]
 
 APART: dict[str, Any]
 """Arguments of `Popen` for a program that Ctrl-C does not reach, and that `kill_tree` can end."""

@@ -16,7 +16,6 @@ else:
     import resource
     import termios
 
-__all__ = ["fast_probing", "is_drained", "light_selector", "limit_unacknowledged", "probe_socket", "share_port"]
 
 NO_BYTES = bytes(4)
 PROBE_DESCRIPTORS = 1024

@@ -4,11 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from picluster.core.portable.terminal_codes import ESCAPE_WAIT_S, KeyDecoder
-
 if sys.platform == "win32":
-    from picluster.core.portable.windows_console import Terminal
+    from picluster.core.portable.windows_console import Terminal as Terminal  # noqa: PLC0414  exported
 else:
-    from picluster.core.portable.posix_terminal import Terminal
-
-__all__ = ["ESCAPE_WAIT_S", "KeyDecoder", "Terminal"]
+    from picluster.core.portable.posix_terminal import Terminal as Terminal  # noqa: PLC0414  exported

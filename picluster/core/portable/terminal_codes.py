@@ -9,8 +9,6 @@ from __future__ import annotations
 
 import codecs
 
-__all__ = ["ENTER", "ESCAPE_WAIT_S", "LEAVE", "KeyDecoder"]
-
 ESCAPE_WAIT_S = 0.05
 """Seconds to wait for the rest of an escape sequence. If it arrives later, an arrow is read as Esc."""
 

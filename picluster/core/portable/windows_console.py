@@ -19,7 +19,6 @@ from picluster.core.portable.terminal_codes import ENTER, LEAVE, KeyDecoder
 
 assert sys.platform == "win32"
 
-__all__ = ["Terminal", "enable_escapes", "is_console"]
 
 ENABLE_PROCESSED_OUTPUT, ENABLE_VIRTUAL_TERMINAL_PROCESSING = 0x1, 0x4
 POLL_S = 0.01

@@ -11,7 +11,6 @@ from typing import Any
 
 assert sys.platform == "win32"
 
-__all__ = ["default_routes", "neighbours"]
 
 ROUTE = struct.Struct("<4s4s4x4s20xI16x")
 """MIB_IPFORWARDROW: destination, mask, next hop, metric."""

@@ -20,7 +20,6 @@ from typing import Any
 
 assert sys.platform == "win32"
 
-__all__ = ["create_private_directory", "lock", "open_file", "other_readers", "own_sid"]
 
 # winnt.h, accctrl.h, fileapi.h
 GENERIC_READ, GENERIC_WRITE, GENERIC_ALL, FILE_READ_DATA = 0x80000000, 0x40000000, 0x10000000, 0x1

@@ -5,8 +5,6 @@ from __future__ import annotations
 import ctypes
 from pathlib import Path
 
-__all__ = ["is_own_kernel", "reset"]
-
 FIRST_PID_NAMESPACE = 0xEFFFFFFC
 """linux/proc_ns.h, PROC_PID_INIT_INO: the process is in no container."""
 RB_AUTOBOOT = 0x01234567

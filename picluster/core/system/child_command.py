@@ -14,8 +14,6 @@ from collections.abc import Callable, Sequence
 
 from picluster.core.portable.children import Child, PipedChild
 
-__all__ = ["Ask", "ChildCommand"]
-
 Ask = Callable[[str, bool], str]
 """Asks the user; True: the answer must not be shown. Raises AccessError without an answer."""
 

@@ -10,8 +10,6 @@ from collections.abc import Callable
 
 from picluster.core.portable.clock import boot_clock
 
-__all__ = ["BootClock"]
-
 
 class BootClock:
     """A `picluster.core.ports.Clock`."""

@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from picluster.core.ports import Callers
     from picluster.core.requests import Answer, Request
 
-__all__ = ["Daemon", "Job", "log"]
 
 Step = Callable[[], object]
 INTERNAL_ERROR = b'{"ok": false, "error": "an internal error ended the request; the journal of the daemon has it"}'

@@ -10,8 +10,6 @@ from pathlib import Path
 
 from picluster.core.system.daemon import Daemon
 
-__all__ = ["watching_files"]
-
 IN_CLOSE_WRITE, IN_MOVED_TO, IN_CREATE = 0x8, 0x80, 0x100
 QUIET_S = 2.0
 """Files that belong together are written one after the other."""

@@ -15,8 +15,6 @@ from pathlib import Path
 
 from picluster.core.portable.descriptors import copy_access, first_mode, link_new, open_file, replace, sync_directory
 
-__all__ = ["OLD_SUFFIX", "create_file", "force_names", "renew_file", "replace_file"]
-
 OLD_SUFFIX = ".old"
 
 

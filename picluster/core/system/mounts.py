@@ -10,8 +10,6 @@ import threading
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
-__all__ = ["Mount", "mount_at"]
-
 
 class Mount(NamedTuple):
     device: str

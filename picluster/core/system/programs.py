@@ -15,8 +15,6 @@ from picluster.core.portable.processes import capture
 from picluster.core.system.mounts import mount_at
 from picluster.errors import DiskMissingError, PiclusterError, VolumeError
 
-__all__ = ["COMMAND_S", "device_of", "end_users", "find_disk", "run", "space_of", "unmount"]
-
 COMMAND_S = 60.0
 UNMOUNT_TRIES = 20
 OPENED = ("cwd", "root", "exe")

@@ -11,8 +11,6 @@ import ctypes
 import os
 from collections.abc import Iterator
 
-__all__ = ["PRIORITY", "become_urgent", "take_priority"]
-
 PRIORITY = 10
 """For SCHED_RR (man 7 sched): above all normal processes, and below the kernel's interrupt threads, which have 50."""
 # linux/mman.h, asm-generic/mman.h

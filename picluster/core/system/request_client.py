@@ -14,7 +14,6 @@ if TYPE_CHECKING:
     from collections.abc import Generator, Mapping
     from typing import Any
 
-__all__ = ["RequestClient"]
 
 RETRY_S = 0.2
 

@@ -26,8 +26,6 @@ from typing import BinaryIO
 
 from picluster.errors import ControlError
 
-__all__ = ["RequestSocket"]
-
 LONGEST_REQUEST = 4_096
 LARGEST_BACKLOG = 1 << 18
 """Bytes that may wait for a client before it is dropped."""

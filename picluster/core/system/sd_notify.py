@@ -14,8 +14,6 @@ import socket
 from collections.abc import Mapping
 from contextlib import suppress
 
-__all__ = ["Supervisor"]
-
 NEVER_NS = 1 << 63
 LONGEST_STATUS = 500
 """Characters; a datagram must fit into the receiver's buffer."""

@@ -11,8 +11,6 @@ from types import FrameType
 
 from picluster.core.signal_orders import Order
 
-__all__ = ["Signals"]
-
 ORDERS = {signal.SIGTERM: Order.STOP, signal.SIGINT: Order.STOP, signal.SIGHUP: Order.RELOAD}
 
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import os
 
-__all__ = ["read_small"]
-
 PIECE_BYTES = 4_096
 
 

@@ -17,8 +17,6 @@ from pathlib import Path
 
 from picluster.core.portable.accounts import sudo_caller
 
-__all__ = ["by_sudo", "hand_over", "home", "program"]
-
 HANDED_ON = ("PICLUSTER_INVENTORY", "XDG_CACHE_HOME")
 
 

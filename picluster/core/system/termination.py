@@ -11,8 +11,6 @@ from types import FrameType
 
 from picluster.core.portable.processes import END_SIGNALS
 
-__all__ = ["as_interrupts"]
-
 
 @contextmanager
 def as_interrupts() -> Iterator[None]:

@@ -5,9 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from zoneinfo import available_timezones
 
-from picluster.core.portable.clock import ZONES, own_time_zone
-
-__all__ = ["ZONES", "time_zone", "time_zones"]
+from picluster.core.portable.clock import own_time_zone
 
 
 def time_zones() -> Collection[str]:

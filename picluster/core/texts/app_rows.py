@@ -8,8 +8,6 @@ from dataclasses import replace
 from picluster.core.model.snapshot import BackupState, DataView, ServiceView
 from picluster.core.texts.services import is_well
 
-__all__ = ["entries_of", "whole_app"]
-
 WORST_FIRST = (
     BackupState.FAILED,
     BackupState.OLD,

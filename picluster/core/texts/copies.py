@@ -10,8 +10,6 @@ from picluster.core.model.readable_sizes import size
 from picluster.core.model.volume_space import Space
 from picluster.core.texts.amounts import duration
 
-__all__ = ["copy_reasons", "damage_reason", "space_reason", "told_lost", "told_sending"]
-
 
 def copy_reasons(nodes: Sequence[str], state: Mapping[str, Any]) -> list[Reason]:
     """`one copy of its data; pi2 gets one: 43 %`, for a volume that is in use. Empty where another node could go on with it.

@@ -11,8 +11,6 @@ from functools import lru_cache
 
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 
-__all__ = ["AWAY", "LOSSY_PERCENT", "Way", "faults", "ways"]
-
 LOSSY_PERCENT = 5
 """From this loss on, a way counts as lossy."""
 AWAY = (NodeState.SILENT, NodeState.LEFT, NodeState.STARTING)

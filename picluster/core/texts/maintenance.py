@@ -7,8 +7,6 @@ from collections.abc import Sequence
 from picluster.core.model.snapshot import NodeView
 from picluster.core.texts.amounts import duration, listed
 
-__all__ = ["FORGOTTEN_S", "told_change", "told_maintenance", "told_since"]
-
 FORGOTTEN_S = 86_400
 """Maintenance that lasts longer may have been forgotten."""
 

@@ -11,8 +11,6 @@ from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import listed
 from picluster.core.units import MEGABYTE
 
-__all__ = ["Shortage", "shortages"]
-
 
 @dataclass(frozen=True, slots=True)
 class Shortage:

@@ -5,8 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-__all__ = ["by_reason"]
-
 
 def by_reason(reasons: Mapping[str, str]) -> list[str]:
     """`pi1, pi2: no answer on port 22`. Reasons that differ only in the node's own name count as equal."""

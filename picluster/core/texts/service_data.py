@@ -8,8 +8,6 @@ from picluster.core.model.volume_space import WARN_PERCENT
 from picluster.core.texts.amounts import duration
 from picluster.core.texts.workloads import Workload
 
-__all__ = ["Cell", "told_backup", "told_copy", "told_fill"]
-
 Cell = tuple[str, Severity]
 NOTHING: Cell = ("", Severity.INFO)
 FULL_PERCENT = 99

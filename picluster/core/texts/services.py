@@ -11,8 +11,6 @@ from picluster.core.model.snapshot import VERBS, ClusterSnapshot, ServiceNodeVie
 from picluster.core.texts.amounts import duration, listed
 from picluster.core.texts.moves import told_cause
 
-__all__ = ["is_well", "told_failover", "told_place", "told_reason", "told_refusal", "told_state", "told_successor"]
-
 MOST_TELLING = (
     ServiceState.STARTING,
     ServiceState.UNWELL,

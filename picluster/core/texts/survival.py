@@ -15,8 +15,6 @@ from picluster.core.texts.amounts import listed
 from picluster.core.texts.links import AWAY
 from picluster.core.texts.workloads import STOPPED, Workload, workloads
 
-__all__ = ["Outlook", "fates", "outlook", "stops_without", "told_counts"]
-
 
 @dataclass(frozen=True, slots=True)
 class Outlook:

@@ -14,8 +14,6 @@ from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, Service
 from picluster.core.texts.app_rows import whole_app
 from picluster.core.texts.services import MOST_TELLING
 
-__all__ = ["Workload", "workloads"]
-
 RUNNING, HELD, DOWN, STOPPED, WAITING = "running", "held", "down", "stopped", "waiting"
 
 

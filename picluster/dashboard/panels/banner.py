@@ -7,8 +7,6 @@ from picluster.core.console.palette import STATES
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.survival import outlook
 
-__all__ = ["PANEL", "ROWS", "cells", "letters"]
-
 ROWS = 5
 LETTERS = "a25755 d65556 e74647 f74644 i72227 k55655 o75557 r65655 s34216 t72222 u55557"
 FONT = {word[0]: [f"{int(row, 8):03b}" for row in word[1:]] for word in LETTERS.split()} | {

@@ -24,8 +24,6 @@ from picluster.dashboard.panels.node_rows import Entry
 from picluster.dashboard.panels.sparkline import chart
 from picluster.lights.lamp_glyphs import lamp, word_style
 
-__all__ = ["PANEL"]
-
 Row = list[Piece]
 NARROWEST, MOST_CARDS = 25, 12
 SIZES = (0, 1, 2, 3)

@@ -19,8 +19,6 @@ from picluster.dashboard.panels.links import strip
 from picluster.dashboard.panels.node_rows import Entry
 from picluster.dashboard.panels.sparkline import course
 
-__all__ = ["COLUMNS", "Column", "Course", "role"]
-
 COURSE_CELLS = (20, 15, 12, 10)
 """The widths of a graph: numbers of equal parts of five minutes."""
 VERDICTS = {Verdict.WARNING: WARNING, Verdict.BAD: BAD}

@@ -16,8 +16,6 @@ from picluster.dashboard.panels.node_rows import Entry
 from picluster.dashboard.summary_sentence import tally
 from picluster.lights.lamp_glyphs import lamp, word_style
 
-__all__ = ["STATE_CELLS", "crowd", "rows_needed"]
-
 GAP = 2
 STATE_CELLS = max(len(state.value) for state in NodeState)
 NAME_CELLS_AT_MOST = 12

@@ -24,8 +24,6 @@ from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.texts.amounts import number
 from picluster.core.texts.links import Way, faults, ways
 
-__all__ = ["LINE", "PANEL", "strip"]
-
 STYLES: dict[Way, Style] = {
     Way.ITSELF: QUIET,
     Way.GOOD: PLAIN,

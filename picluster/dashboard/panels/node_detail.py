@@ -17,8 +17,6 @@ from picluster.dashboard.panels.node_rows import Entry, roster
 from picluster.dashboard.panels.sparkline import course
 from picluster.lights.lamp_glyphs import lamp, word_style
 
-__all__ = ["inspection"]
-
 TERM_CELLS, VALUE_CELLS, PEAK_CELLS = 14, 8, 18
 
 

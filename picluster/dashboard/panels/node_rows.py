@@ -11,8 +11,6 @@ from picluster.core.texts.links import Way, ways
 from picluster.core.vitals import Reading, Verdict, judge, troubles
 from picluster.lights.state_colours import Light, light_of
 
-__all__ = ["Entry", "roster"]
-
 
 @dataclass(frozen=True, slots=True)
 class Entry:

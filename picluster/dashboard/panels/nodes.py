@@ -25,8 +25,6 @@ from picluster.dashboard.panels.compact_nodes import STATE_CELLS, crowd, rows_ne
 from picluster.dashboard.panels.node_rows import Entry, roster
 from picluster.lights.lamp_glyphs import lamp, word_style
 
-__all__ = ["PANEL", "matches", "shown"]
-
 GAP = 2
 REMARK_CELLS = 20
 """The width that is reserved for remarks before further columns, if remarks cannot have their own lines."""

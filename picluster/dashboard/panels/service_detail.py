@@ -17,8 +17,6 @@ from picluster.core.units import MEGABYTE
 from picluster.dashboard.panels import addresses, events
 from picluster.dashboard.panels.services import COLUMNS
 
-__all__ = ["service_page"]
-
 TERM_CELLS = 12
 TERMS = {"copy": "age of copy", "volume": "volume fill", "backup": "last backup", "memory": "memory", "link": "link"}
 

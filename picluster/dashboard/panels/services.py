@@ -20,8 +20,6 @@ from picluster.core.texts.workloads import Workload, workloads
 from picluster.core.units import MEGABYTE
 from picluster.dashboard.navigation import row_key
 
-__all__ = ["COLUMNS", "PANEL", "shown"]
-
 LEAST_GAP, MOST_GAP = 2, 5
 
 

@@ -10,8 +10,6 @@ from collections.abc import Sequence
 from picluster.core.console.canvas import Frame
 from picluster.core.console.recent_history import Measure
 
-__all__ = ["chart", "course"]
-
 
 def course(node: str, measure: Measure, frame: Frame, cells: int) -> str:
     """The graph in exactly so many cells."""

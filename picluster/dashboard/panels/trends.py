@@ -18,8 +18,6 @@ from picluster.core.console.recent_history import LOAD, RECEIVED, SENT, TEMPERAT
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.dashboard.panels.sparkline import chart
 
-__all__ = ["PANEL"]
-
 SHOWN = (TEMPERATURE, LOAD, TRIP)
 WIDE = (*SHOWN, RECEIVED, SENT)
 """The graphs on a wide screen."""

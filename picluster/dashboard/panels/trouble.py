@@ -12,8 +12,6 @@ from picluster.core.console.palette import BARS, GOOD, SEVERITIES, STRONG
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.survival import outlook
 
-__all__ = ["PANEL", "page"]
-
 
 def _bar(snapshot: ClusterSnapshot, frame: Frame) -> list[Line]:
     seen = outlook(snapshot)

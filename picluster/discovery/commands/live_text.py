@@ -11,8 +11,6 @@ from rich.console import Console
 from rich.live import Live
 from rich.text import Text
 
-__all__ = ["Page"]
-
 
 class Page:
     """The last drawing stays on the terminal."""

@@ -8,16 +8,14 @@ from ipaddress import IPv4Address
 
 from picluster.core.model.inventory import DEFAULT_SSH_PORT
 from picluster.core.model.local_network import Ear, Service
-from picluster.core.portable.network import is_behind_wsl
+from picluster.core.portable.network import is_behind_wsl, neighbours
 from picluster.core.system.network.tcp_check import open_doors
 from picluster.discovery.scan.hosts import DEFAULT_NAMES, KINDS, Host, gathered
 from picluster.discovery.scan.mdns_diagnosis import BEHIND_WSL, is_hidden_by_wsl, silent_pis
 from picluster.discovery.system.browser import browse
-from picluster.discovery.system.local_network import near, neighbours, nudge
+from picluster.discovery.system.local_network import near, nudge
 from picluster.discovery.system.multicast_check import ears
 from picluster.errors import KernelError
-
-__all__ = ["Look", "NetworkScan"]
 
 ECHO_S = 0.5
 ARP_S = 0.5

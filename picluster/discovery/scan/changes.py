@@ -12,8 +12,6 @@ from dataclasses import dataclass
 
 from picluster.discovery.scan.matching import Found
 
-__all__ = ["Change", "Kind", "Onlooker"]
-
 PATIENCE = 3
 """Scans in a row that may miss a machine."""
 

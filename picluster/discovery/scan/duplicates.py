@@ -15,8 +15,6 @@ from picluster.core.model.inventory import Inventory
 from picluster.discovery.scan.hosts import DEFAULT_NAMES
 from picluster.discovery.scan.matching import Found, Sign
 
-__all__ = ["doubts"]
-
 RENAMED = re.compile(r"(.+)-([2-9]|[1-9][0-9])")
 
 

@@ -21,8 +21,6 @@ from picluster.core.model.sighting import DiscoveredAgent
 from picluster.discovery.fresh_card import FRESH_KIND, FreshCard, printable, read_card, serial_of
 from picluster.discovery.records import SERVICE_TYPE, decode_text, read
 
-__all__ = ["DEFAULT_NAMES", "KINDS", "Affiliation", "Host", "gathered", "is_pi", "standing"]
-
 AGENT = SERVICE_TYPE.removesuffix(".local.")
 KINDS = ("_workstation._tcp", "_ssh._tcp", FRESH_KIND, AGENT)
 """Service types of a fresh Raspberry Pi OS (avahi, `publish-workstation`), of machines that announce SSH, of cards that

@@ -14,8 +14,6 @@ from dataclasses import dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.discovery.scan.hosts import Affiliation, Host, is_pi, standing
 
-__all__ = ["Found", "Match", "Offer", "Sign", "found_among", "match", "offers"]
-
 
 class Sign(enum.Enum):
     """By what a node is recognised."""

@@ -17,8 +17,6 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from picluster.core.model.local_network import Ear, Echo
 from picluster.discovery.scan.hosts import Host, is_pi
 
-__all__ = ["BEHIND_WSL", "hindrances", "is_hidden_by_wsl", "silent_pis"]
-
 FIREWALLS = {
     "Linux": "`nft list ruleset` as root shows it",
     "macOS": "allow Python in System Settings, Network, Firewall",

@@ -10,8 +10,6 @@ from picluster.core.model.inventory import Inventory
 from picluster.discovery.scan.hosts import DEFAULT_NAMES, Affiliation
 from picluster.discovery.scan.matching import Found
 
-__all__ = ["next_steps"]
-
 NAME = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,30}[a-z0-9])?")
 """A node's name, as inventories allow it."""
 

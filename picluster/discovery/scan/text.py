@@ -14,8 +14,6 @@ from picluster.discovery.scan.changes import Change, Kind
 from picluster.discovery.scan.hosts import Affiliation
 from picluster.discovery.scan.matching import Found, Offer, Sign
 
-__all__ = ["ScanResult", "as_json", "change_line", "short_model"]
-
 COLUMNS = 80
 INDENT = "  "
 NOTHING = "-"

@@ -21,8 +21,6 @@ from zeroconf.asyncio import AsyncServiceBrowser, AsyncServiceInfo, AsyncZerocon
 from picluster.core.model.local_network import Service
 from picluster.errors import KernelError
 
-__all__ = ["addresses_of", "browse"]
-
 DOMAIN = ".local."
 LISTENING = 0.7
 """The share of the time for finding services; the rest is for missing addresses."""

@@ -22,8 +22,6 @@ from picluster.core.portable.host import LINUX
 from picluster.core.portable.network import default_routes, neighbours
 from picluster.errors import KernelError
 
-__all__ = ["near", "neighbours", "nudge", "occupied", "uplink"]
-
 DISCARD_PORT = 9
 SECOND_QUERY_S = 1.3
 """The kernel repeats a lost ARP query after a second (man 7 arp, retrans_time_ms)."""

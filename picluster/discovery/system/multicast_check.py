@@ -21,8 +21,6 @@ from picluster.core.portable.sockets import share_port
 from picluster.core.system.network.own_addresses import own_interfaces
 from picluster.errors import KernelError
 
-__all__ = ["ears"]
-
 GROUP, PORT = "224.0.0.251", 5353
 """RFC 6762 section 3."""
 HOPS = 255

@@ -42,8 +42,6 @@ from picluster.failover.system.arp_ndp import Neighbours, Speech
 from picluster.failover.system.gate import Gate, Moment
 from picluster.failover.system.tcp_reset import Connections
 
-__all__ = ["KernelAddressKeeper"]
-
 PROBE_NS = 1_000_000_000
 """How long an answer to a probe counts; the node that probes waits for `Timing.probe_ms`, which is less."""
 PATROL_NS = 10_000_000_000

@@ -24,8 +24,6 @@ from picluster.core.model.probe import Probe
 from picluster.core.portable.sockets import fast_probing, probe_socket
 from picluster.core.system.clock import BootClock
 
-__all__ = ["PORT", "TcpProber"]
-
 PORT = 9
 """The default TCP port, `discard` (RFC 863), which is rarely in use."""
 INTERVAL_NS = 2_000_000

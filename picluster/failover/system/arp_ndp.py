@@ -25,8 +25,6 @@ from picluster.core.ports import EVERYTHING
 from picluster.core.system.network.bpf import JUMP_IF_EQUAL, LOAD_BYTE, LOAD_WORD, PASS, REFUSE, attach, instruction
 from picluster.errors import KernelError
 
-__all__ = ["Neighbours", "Speech"]
-
 ETH_P_ARP, ETH_P_IPV6 = 0x0806, 0x86DD
 BROADCAST = b"\xff" * 6
 NO_MAC = bytes(6)

@@ -30,7 +30,6 @@ from picluster.core.model.timing import LONGEST_LEASE_MS
 if TYPE_CHECKING:  # the companion does not need the ports
     from picluster.core.ports import Clock
 
-__all__ = ["STANDBY_FILE_NAME", "FileBootRecord", "this_boot"]
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 FILE_NAME = "longest-term"

@@ -101,8 +101,6 @@ from picluster.core.units import NS_PER_MS
 from picluster.errors import KernelError
 from picluster.failover.system.nat_rules import is_tracking, translation_rules
 
-__all__ = ["Gate", "Moment", "tick_ns"]
-
 TABLE, TRIAL_TABLE = "picluster", "picluster-trial"
 PRIORITY = -500
 """Before connection tracking (-200), address translation (-100) and the user's filters (0)."""

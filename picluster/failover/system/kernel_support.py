@@ -52,8 +52,6 @@ from picluster.failover.system.gate import (
 from picluster.failover.system.tcp_reset import Connections
 from picluster.failover.tuning.gate_time import gate_holds_ms
 
-__all__ = ["Finding", "examine", "examine_gate", "examine_place", "examine_timing", "gate_holds_ms"]
-
 TABLE = "picluster-check"
 SOCK_DIAG = ("sock_diag", "TCP clients that wait for an answer are disconnected when an address moves")
 AS_ROOT = "run it as root, or give it CAP_NET_ADMIN and CAP_NET_RAW"

@@ -19,8 +19,6 @@ from picluster.core.model.inventory import FloatingAddress, IPAddress
 from picluster.core.ports import EVERYTHING, Clock, GatewayAnswered, Observation
 from picluster.errors import KernelError
 
-__all__ = ["LoopbackAddressKeeper"]
-
 HOST = "127.0.0.1"
 REQUEST_BYTES = 8
 AT_ONCE = 256

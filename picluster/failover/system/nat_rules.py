@@ -51,8 +51,6 @@ from picluster.core.system.network.nftables import (
     rule,
 )
 
-__all__ = ["is_tracking", "translation_rules"]
-
 TRACKED = Path("/proc/sys/net/netfilter/nf_conntrack_count")
 """The number of tracked connections in this network namespace (Documentation/networking/nf_conntrack-sysctl.rst)."""
 PRIORITY = -150

@@ -17,8 +17,6 @@ from picluster.core.ports import EVERYTHING
 from picluster.errors import KernelError
 from picluster.failover.wire import LONGEST_DATAGRAM
 
-__all__ = ["HOST", "LONGEST_FRAME", "PORT", "SwitchedDatagrams"]
-
 HOST = "127.0.0.1"
 PORT = struct.Struct("!H")
 LONGEST_FRAME = PORT.size + LONGEST_DATAGRAM

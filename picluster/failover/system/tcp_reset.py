@@ -24,8 +24,6 @@ from picluster.core.model.inventory import IPAddress
 from picluster.core.system.network.netlink import NLM_F_DUMP, Netlink, attribute
 from picluster.errors import KernelError
 
-__all__ = ["Connections", "local_address_filter"]
-
 NETLINK_SOCK_DIAG = 4
 TCPDIAG_GETSOCK, SOCK_DESTROY = 18, 21
 DESTROY = struct.Struct("=BBBxI")

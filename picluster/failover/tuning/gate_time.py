@@ -5,8 +5,6 @@ from __future__ import annotations
 from picluster.core.model.timing import Timing
 from picluster.core.units import NS_PER_MS
 
-__all__ = ["gate_holds_ms"]
-
 
 def gate_holds_ms(timing: Timing, tick: int) -> int:
     """The shortest time in ms that the gate is open after a renewal that was granted at once: the lease minus two ticks or a

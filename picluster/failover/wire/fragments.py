@@ -15,8 +15,6 @@ from picluster.core.model.messages import DataReports, Envelope, Fragment, Servi
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.failover.wire.fields import malformed
 
-__all__ = ["Reassembly", "fragments_of", "read_fragment", "write_fragment"]
-
 FRAGMENT_BYTES = 1_070
 """So many fit into a datagram with the longest names."""
 LONGEST_REPORT = 1 << 20

@@ -18,8 +18,6 @@ from pathlib import Path
 from picluster.core.model.encoding import decode
 from picluster.errors import PiclusterError
 
-__all__ = ["ENVIRONMENT", "ONLY_ONE", "add_inventory", "add_inventory_option", "find_inventory", "inventories", "named"]
-
 ENVIRONMENT = "PICLUSTER_INVENTORY"
 PLACES = (Path(), Path("inventory"))
 FORMS = "its name, such as home, or its file"

@@ -11,8 +11,6 @@ from pathlib import Path
 from picluster.core.texts.amounts import duration
 from picluster.jobs.remote.mandelbrot import ROWS
 
-__all__ = ["COMMAND", "first_rows", "make_pictures", "stages"]
-
 COMMAND = ("python3", "mandelbrot.py", "{}")
 PLOT = """\
 <svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 480 360" font-family="sans-serif" font-size="14">

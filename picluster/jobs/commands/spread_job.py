@@ -20,8 +20,6 @@ from picluster.jobs.system.parallel import Parallel
 from picluster.jobs.system.record import Record
 from picluster.jobs.system.runs import Runs
 
-__all__ = ["Job"]
-
 CORES_GUESSED = 4
 """Of each node, until it has answered: GNU parallel starts meanwhile."""
 LOOK_S = 0.1

@@ -8,8 +8,6 @@ from dataclasses import dataclass
 from picluster.core.texts.amounts import duration
 from picluster.jobs.slots import CONNECTING
 
-__all__ = ["LogView", "NodeState", "State", "View"]
-
 TENTHS = 10
 
 

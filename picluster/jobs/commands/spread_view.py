@@ -17,8 +17,6 @@ from picluster.core.texts.amounts import duration
 from picluster.jobs.commands.spread_progress import NodeState, State, View
 from picluster.jobs.slots import CONNECTING
 
-__all__ = ["LiveView", "rows"]
-
 BAR_CELLS = 32
 
 

@@ -39,8 +39,6 @@ from picluster.jobs.remote.runner import (
 )
 from picluster.jobs.system.results import Results
 
-__all__ = ["OPTIONS", "Attempt", "Connection", "End", "LostError"]
-
 SIGNS_OF_LIFE, SIGN_S = 3, 2
 OPTIONS = (
     "BatchMode=yes",

@@ -14,8 +14,6 @@ from picluster.jobs.slots import CONNECTING, asked_for, slots
 from picluster.jobs.speed import Share
 from picluster.jobs.system.connection import Connection
 
-__all__ = ["Member", "NobodyError", "Nodes"]
-
 AGAIN_S = 3.0
 """Between two attempts to reach a node."""
 LOOK_S = 0.1

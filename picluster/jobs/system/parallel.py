@@ -25,8 +25,6 @@ from picluster.core.portable.processes import ends_within, start
 from picluster.errors import PiclusterError
 from picluster.jobs.system.runs import Piece
 
-__all__ = ["Parallel", "find_parallel"]
-
 CLIENT = """\
 import os, socket, sys
 text = os.fsencode(os.environ["PARALLEL_SEQ"] + " " + sys.argv[-1])

@@ -17,8 +17,6 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-__all__ = ["Done", "Record"]
-
 Known = Mapping[str, tuple[int, int]]
 """Size and time of files, by their paths."""
 

@@ -12,8 +12,6 @@ from typing import IO
 from picluster.jobs.file_names import local_path, may_be_written
 from picluster.jobs.remote.runner import file_of, write_all
 
-__all__ = ["Results"]
-
 
 class Results:
     """`staging` is a directory for them alone, made when needed; `inputs` are the names of the files that were sent."""

@@ -17,8 +17,6 @@ from picluster.jobs.system.nodes import Member, NobodyError, Nodes
 from picluster.jobs.system.record import Done, Record
 from picluster.jobs.system.results import Results
 
-__all__ = ["Failed", "Piece", "Runs"]
-
 FAILED = 125
 """The exit code of a piece that could not run anywhere."""
 LATE = 124

@@ -26,8 +26,6 @@ from http.server import SimpleHTTPRequestHandler
 from pathlib import Path
 from socketserver import ThreadingTCPServer
 
-__all__ = ["HELLO", "RECIPE", "complete", "main"]
-
 HELLO = "usr/share/lab-hello"
 PINS = "python3-lgpio"
 CONTROL = """Package: {name}

@@ -13,8 +13,6 @@ from pathlib import Path
 
 from picluster.errors import LabError
 
-__all__ = ["CardStorage"]
-
 CARD_BYTES = 32 << 30
 BLOCK_BYTES = 4096
 FORMAT = ("mkfs.ext4", "-q", "-F", "-m", "0", "-O", "^has_journal,^resize_inode,sparse_super2", "-E", "nodiscard")

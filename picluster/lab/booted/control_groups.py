@@ -21,8 +21,6 @@ from pathlib import Path
 
 from picluster.errors import LabError
 
-__all__ = ["ControlGroup", "processes", "sweep", "why_not"]
-
 JOIN = """
 program=$0
 while [ "$1" != -- ]; do echo $$ >"$1" || exit 1; shift; done

@@ -22,20 +22,6 @@ from picluster.errors import LabError
 from picluster.lab.booted.root_system import System
 from picluster.lab.booted.software import write_library
 
-__all__ = [
-    "CONFIGURATION",
-    "HOME",
-    "STAND_IN",
-    "UNIT",
-    "add_user",
-    "copy_picluster",
-    "let_network_manager_run",
-    "put",
-    "write_files",
-    "write_settings",
-    "write_software",
-]
-
 HOME = Path("opt/picluster")
 """The path of picluster in its unit."""
 CONFIGURATION = Path("etc/picluster")

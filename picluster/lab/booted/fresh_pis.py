@@ -33,8 +33,6 @@ from picluster.lab.booted.stock_system import REPOSITORY, WITNESS_MAC, Card, wri
 from picluster.lab.cluster_files import SERVICE_PORT, Stack
 from picluster.lab.processes import kill, started
 
-__all__ = ["FreshWorld", "run_fresh"]
-
 BOOTING_S = 30.0
 SSH_S = 0.5
 STEP_S = 0.02

@@ -9,8 +9,6 @@ from picluster.errors import LabError
 from picluster.lab.booted import software
 from picluster.lab.booted.root_system import DEBIAN, System, lab_system, root_system
 
-__all__ = ["SLOW_BYTES_PER_S", "USUAL", "Hardware", "read_releases"]
-
 SLOW_BYTES_PER_S = 10_000_000
 """What an SD card of class 10 has to write, and about what the 100 Mbit/s of a Pi 3 carry."""
 

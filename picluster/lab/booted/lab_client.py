@@ -22,8 +22,6 @@ from picluster.lab.cluster_files import Stack
 from picluster.lab.demo.script import WELL
 from picluster.lab.processes import started
 
-__all__ = ["beside", "bring_up", "inside", "is_there", "is_up", "take_down", "told"]
-
 ANSWER_S = 60.0
 BOOTING_S = 60.0
 ENDING_S = 20.0

@@ -45,8 +45,6 @@ from picluster.lab.cluster_files import Stack
 from picluster.lab.demo.script import Director
 from picluster.lab.processes import kill, start
 
-__all__ = ["RUN_DIR", "main"]
-
 RUN_DIR = Path("/run/picluster-lab")
 STEP_S = 0.02
 AFTERMATH_S = 1.1

@@ -19,8 +19,6 @@ from picluster.errors import LabError
 from picluster.lab.booted.control_groups import ControlGroup
 from picluster.lab.processes import start
 
-__all__ = ["CONTAINERS", "REBOOTS", "Machine", "entrance", "is_first"]
-
 REBOOTS = 133
 """The exit code of nspawn when the system in it reboots."""
 CAPABILITIES = "CAP_NET_ADMIN,CAP_SYS_RESOURCE,CAP_IPC_LOCK"

@@ -33,8 +33,6 @@ from picluster.lab.booted.machine import REBOOTS, Machine
 from picluster.lab.cluster_files import SERVICE_PORT, Stack
 from picluster.lab.namespaces import NamespaceWorld
 
-__all__ = ["CONTROLLER", "MachineWorld", "machines_refused", "run_machines", "run_world"]
-
 CONTROLLER = "controller"
 """The user's own machine, which is connected to the switch like all others."""
 ROUTER = "10.77.0.1"

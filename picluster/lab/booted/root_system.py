@@ -30,23 +30,6 @@ from pathlib import Path
 from picluster.errors import LabError
 from picluster.lab.booted import apt_repository
 
-__all__ = [
-    "CARD",
-    "CARD_ARM64",
-    "DEBIAN",
-    "LAB",
-    "RELEASES",
-    "System",
-    "code_name",
-    "is_made",
-    "lab_system",
-    "mounts_below",
-    "place",
-    "root_system",
-    "served_packages",
-    "source_lines",
-]
-
 RELEASES = {12: "bookworm", 13: "trixie"}
 """The code names of the releases of Debian that a Pi can boot."""
 DEBIAN = 13

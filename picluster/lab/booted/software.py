@@ -25,8 +25,6 @@ from picluster.lab.booted.root_system import System, place
 from picluster.provision.software.package_index import fetch
 from picluster.provision.software.wheels import LIBRARIES, Platform
 
-__all__ = ["fetch_wheels", "wheel_directories", "write_library"]
-
 VERSIONS = "import os, sys; print(*sys.version_info[:2], *os.confstr('CS_GNU_LIBC_VERSION').split()[1].split('.')[:2])"
 COMPILE = (
     'mount --bind "$1" "$0/mnt"; mount --bind "$2" "$0/srv"; '

@@ -20,8 +20,6 @@ from pathlib import Path
 from picluster.errors import LabError
 from picluster.lab.booted.disk import let_network_manager_run, put, write_settings
 
-__all__ = ["PASSWORD", "REPOSITORY", "WITNESS_MAC", "Card", "card_of", "write_card", "write_shared"]
-
 PASSWORD = "sesame-and-raspberries"  # noqa: S105  printed for everybody to read: it opens virtual Pis only
 REPOSITORY = ("10.77.0.1", 8000)
 """The address and port of the apt repository, at the switch."""

@@ -19,8 +19,6 @@ from picluster.errors import LabError, PiclusterError
 from picluster.lab.client_log import RATE, Outage
 from picluster.lab.world import ANSWER_S, Fault, World
 
-__all__ = ["DemoOperator", "KeyMeaning"]
-
 LOSS_PERCENT = 20
 PROMPT_S = 4.0
 WINDOW_NS = 1_100_000_000

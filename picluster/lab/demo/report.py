@@ -10,8 +10,6 @@ from pathlib import Path
 from picluster.lab.cluster_files import Stack
 from picluster.lab.demo.script import Result
 
-__all__ = ["HEADING", "as_json", "last_words", "progress", "row", "verdict"]
-
 COLUMNS = ((28, "what happens"), (7, "held"), (10, "took over"), (9, "outage"), (15, "lost of asked"))
 """The columns are wide enough for pi10 and for seconds; with the last one they fit into 80 characters."""
 ROW_WIDTH = 80

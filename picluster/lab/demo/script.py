@@ -26,8 +26,6 @@ from picluster.lab import sample_service
 from picluster.lab.client_log import PERIOD_NS, RATE, Outage
 from picluster.lab.world import Fault, World
 
-__all__ = ["SCENES", "Director", "Result", "Scene"]
-
 STARTING_S = 60.0
 """Agents start within a second or two, but a busy machine has taken 14."""
 TAKEOVER_S = 5.0

@@ -25,8 +25,6 @@ from picluster.lab.simulation.peer_views import PeerViews
 from picluster.lab.simulation.surroundings import Beat, Packet, Surroundings
 from picluster.lab.simulation.timeline import NEVER_NS, told
 
-__all__ = ["Process"]
-
 
 @dataclass(frozen=True, slots=True)
 class Order:

@@ -35,8 +35,6 @@ from picluster.lab.simulation.safety_checker import Opening
 from picluster.lab.simulation.services import Executor, task_of
 from picluster.lab.simulation.surroundings import Beat, Packet, Surroundings
 
-__all__ = ["EffectRunner", "Host"]
-
 
 class Host(Protocol):
     """The machine that a process runs on."""

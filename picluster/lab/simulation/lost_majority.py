@@ -19,8 +19,6 @@ from picluster.lab.simulation.reconfiguration import Controller
 from picluster.lab.simulation.safety_checker import Breach, Violation
 from picluster.lab.simulation.surroundings import Surroundings
 
-__all__ = ["NOT_WITH_RECOVERY", "LostMajority"]
-
 NOT_WITH_RECOVERY = frozenset({"voters", "lease", "wild voters"})
 """A controller does one thing at a time."""
 LONGEST_GRANT_NS = grant_length_ns(LONGEST_LEASE_MS * NS_PER_MS)

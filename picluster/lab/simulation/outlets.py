@@ -8,8 +8,6 @@ from random import Random
 from picluster.lab.simulation.machine import Machine
 from picluster.lab.simulation.timeline import Timeline
 
-__all__ = ["Outlets"]
-
 OFF_NS = 5_000_000_000
 LONGEST_SUPPLY_NS = 900_000_000
 """How long a board may continue to run after its outlet is off."""

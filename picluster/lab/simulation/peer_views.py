@@ -7,8 +7,6 @@ from picluster.failover.membership.peer_link import silent_after_ns
 from picluster.lab.simulation.surroundings import Beat
 from picluster.lab.simulation.timeline import NEVER_NS
 
-__all__ = ["PeerViews"]
-
 
 class PeerViews:
     """Times are of the machine's clock (ns)."""

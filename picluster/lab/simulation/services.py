@@ -18,8 +18,6 @@ from picluster.lab.simulation.safety_checker import Oracle
 from picluster.lab.simulation.timeline import NEVER_NS, Timeline, told
 from picluster.services.rules.lifecycle import Effect, Kill, Permit, Reset, Start, Stop, Tenancies, UnitView
 
-__all__ = ["Executor", "task_of"]
-
 LONGEST_RESTART_MS = 900
 """The longest time until the watchdog has killed a hung executor, and the next one has started."""
 

@@ -14,8 +14,6 @@ from picluster.lab.simulation.timeline import Journal, Timeline
 from picluster.lab.simulation.witnessed_member import Witnessed
 from picluster.services.rules.lifecycle import Tenancies
 
-__all__ = ["Beat", "Packet", "Surroundings"]
-
 
 @dataclass(frozen=True, slots=True)
 class Beat:

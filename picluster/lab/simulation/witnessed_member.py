@@ -11,8 +11,6 @@ from picluster.lab.simulation.clock import DriftingClock
 from picluster.lab.simulation.safety_checker import Oracle, Promise
 from picluster.lab.simulation.timeline import NEVER_NS, Timeline
 
-__all__ = ["Witnessed"]
-
 
 class Witnessed(Member):
     """Call `report_to` before anything else. Votes for the node itself are never sent as datagrams, and so are reported here

@@ -23,8 +23,6 @@ from picluster.lights.colour_fallback import AMBER_OF_TWO, Colours, Glow, glow_o
 from picluster.lights.lamp_glyphs import LAMPS, word_style
 from picluster.lights.state_colours import LIGHTS, Pattern, light_of
 
-__all__ = ["boards", "print_boards"]
-
 LOOKS: Mapping[Pattern, str] = {
     Pattern.SOLID: "steady",
     Pattern.HEARTBEAT: "2 flashes",

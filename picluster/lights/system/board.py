@@ -15,7 +15,6 @@ if TYPE_CHECKING:
 
     from picluster.lights.system.pins import Pixels, PushButton, SingleLeds
 
-__all__ = ["has_lights", "lights"]
 
 OpenPins = Callable[[Path], "Factory"]
 

@@ -13,8 +13,6 @@ from pathlib import Path
 
 from picluster.errors import PinError
 
-__all__ = ["HEADERS", "find_header"]
-
 HEADERS = ("pinctrl-rp1", "pinctrl-bcm2711", "pinctrl-bcm2835")
 """Labels of the chips with the header: Pi 5, Pi 4, and all earlier ones."""
 _CHIP_INFO = struct.Struct("32s32sI")

@@ -18,8 +18,6 @@ from pathlib import Path
 from picluster.errors import PinError
 from picluster.lights.boards import Colour
 
-__all__ = ["OnboardLeds", "onboard_leds", "put_back"]
-
 Colours = frozenset[Colour]
 LEDS = Path("/sys/class/leds")
 NAMES: Mapping[Colour, Sequence[str]] = {Colour.GREEN: ("ACT", "led0"), Colour.RED: ("PWR", "led1")}

@@ -19,8 +19,6 @@ from picluster.errors import PinError
 from picluster.lights.boards import Colour, Lamp, Strip
 from picluster.lights.system.chip import find_header
 
-__all__ = ["Pixels", "PushButton", "SingleLeds", "frame", "open_pins"]
-
 Colours = frozenset[Colour]
 BOUNCE_S = 0.03
 """A closing contact bounces during this time."""

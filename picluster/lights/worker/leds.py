@@ -20,8 +20,6 @@ from picluster.lights.button import Press, stage_of
 from picluster.lights.colour_fallback import Colours, glow_of, panel
 from picluster.lights.state_colours import Light, light_of, until_change_ns
 
-__all__ = ["Button", "Lamps", "LedController"]
-
 LOOK_NS, LOOK_AT_ALL_NS = 5 * NS_PER_S, NS_PER_S
 """The longest time between two looks at the state, for a node's own lamps and for a panel: not every change is an event
 here."""

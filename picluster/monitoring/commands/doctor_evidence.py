@@ -33,8 +33,6 @@ from picluster.provision.nodes.pool import Outcome
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import open_secrets, place_of
 
-__all__ = ["of_the_cluster"]
-
 
 def of_the_cluster(path: Path, names: Sequence[str], around: Callable[[], Network], *, quiet: bool) -> Evidence:
     """`names` of nodes; all if none is named. `around` scans this machine's network. Raises PiclusterError if the inventory

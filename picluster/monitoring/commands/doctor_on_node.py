@@ -20,8 +20,6 @@ from picluster.provision.facts import read_facts
 from picluster.provision.remote import diagnostics, facts
 from picluster.provision.remote.node import Node
 
-__all__ = ["look_around", "of_this_machine"]
-
 
 def of_this_machine(network: Network) -> Evidence:
     """Examine this machine as a controller would, with its own copy of the inventory if there is one."""

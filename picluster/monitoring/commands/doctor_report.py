@@ -30,8 +30,6 @@ from picluster.provision.nodes.privileges import READS_JOURNAL, run_with_rights
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import place_of
 
-__all__ = ["report_text", "write_report"]
-
 EVENTS, LOG_LINES = 30, 60
 """For each node."""
 

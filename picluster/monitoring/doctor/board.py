@@ -13,8 +13,6 @@ from picluster.core.vitals import Reading, Verdict, judge, troubles
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding, Look, each, good, unknown
 
-__all__ = ["readings", "sensors"]
-
 
 def readings(*names: str) -> Look:
     """A check of the readings of these names."""

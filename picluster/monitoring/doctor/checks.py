@@ -12,8 +12,6 @@ from picluster.monitoring.doctor.board import readings, sensors
 from picluster.monitoring.doctor.evidence import Evidence
 from picluster.monitoring.doctor.findings import Finding, Look
 
-__all__ = ["CHECKS", "Check", "Checks", "Diagnosis", "all_checks", "examine"]
-
 
 @dataclass(frozen=True, slots=True)
 class Check:

@@ -16,8 +16,6 @@ from picluster.monitoring.doctor.evidence import AGENT, LIVED_BY, Evidence, Exam
 from picluster.monitoring.doctor.findings import Finding, bad, each, finding_of, good, latest_snapshot, warning
 from picluster.provision.software.wheels import is_older
 
-__all__ = ["addresses", "agents", "common_fate", "epochs", "files", "host_keys", "reached", "versions"]
-
 
 def reached(evidence: Evidence) -> Iterator[Finding]:
     """Nodes without a login."""

@@ -27,32 +27,6 @@ from picluster.errors import ControlError
 from picluster.provision.facts import Facts, Question
 from picluster.provision.node_context import LOOKED_AT
 
-__all__ = [
-    "AGENT",
-    "COPY",
-    "FIREWALLS",
-    "LIVED_BY",
-    "NODES",
-    "QUESTION",
-    "UFW",
-    "Evidence",
-    "ExaminedNode",
-    "Fixed",
-    "Gatherer",
-    "Keeping",
-    "Network",
-    "PowerSaving",
-    "Questioning",
-    "SecurityUpdates",
-    "Signs",
-    "Speaker",
-    "Unreached",
-    "Wishes",
-    "asked_about",
-    "read_examined",
-    "shared_folders",
-]
-
 AGENT = "picluster.service"
 COPY = f"{CONFIGURATION}/cluster.toml"
 """A node's own copy of the inventory."""

@@ -12,8 +12,6 @@ from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.vitals import Verdict
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 
-__all__ = ["Finding", "Look", "bad", "each", "finding_of", "good", "hint", "latest_snapshot", "unknown", "warning"]
-
 
 @dataclass(frozen=True, slots=True)
 class Finding:

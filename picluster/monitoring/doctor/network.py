@@ -21,8 +21,6 @@ from picluster.monitoring.doctor.evidence import FIREWALLS, UFW, Evidence, Exami
 from picluster.monitoring.doctor.findings import Finding, bad, each, good, unknown, warning
 from picluster.provision.node_context import text_of
 
-__all__ = ["answered_twice", "dhcp_range", "firewall", "isolation", "losses", "multicast", "names"]
-
 OPENS = {"ufw": "ufw allow {port}/udp", "firewalld": "firewall-cmd --add-port={port}/udp"}
 """The command that allows a port, by firewall."""
 LOSSY_PERCENT = 5

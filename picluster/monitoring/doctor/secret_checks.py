@@ -8,8 +8,6 @@ from collections.abc import Iterator
 from picluster.monitoring.doctor.evidence import Evidence
 from picluster.monitoring.doctor.findings import Finding, bad, good, hint, warning
 
-__all__ = ["NOTED", "PASSING", "backup", "closed"]
-
 NOTED = "backed-up"
 """An empty file beside the secrets; its modification time is that of the last backup."""
 PASSING = frozenset({NOTED, ".gitignore", "known_hosts", "lock", "history.jsonl"})

@@ -13,18 +13,6 @@ from picluster.provision.node_context import VENDOR_WATCHDOG, WATCHDOG, counts_m
 from picluster.provision.settings import CLOCK_ERROR_S, span
 from picluster.provision.system import MEMORY_WORDS, WATCHDOG_DROP_IN
 
-__all__ = [
-    "bootloader",
-    "clock",
-    "control_groups",
-    "fixed_addresses",
-    "kernel",
-    "network_manager",
-    "security_updates",
-    "watchdog",
-    "wifi_power",
-]
-
 USUAL_WAIT_MS = 5_000
 """How long NetworkManager waits for a lost carrier by default (man 5 NetworkManager.conf, carrier-wait-timeout)."""
 WITH_A_BUTTON = ("Raspberry Pi 5", "Raspberry Pi Compute Module 5")

@@ -23,8 +23,6 @@ from picluster.monitoring.doctor.checks import Check, Diagnosis
 from picluster.monitoring.doctor.evidence import NODES
 from picluster.monitoring.doctor.findings import Finding
 
-__all__ = ["SIGNS", "Paint", "as_json", "exit_code", "lines"]
-
 HINT = "→"
 SIGNS = {Verdict.BAD: "✗", Verdict.WARNING: "!", Verdict.UNKNOWN: "?", Verdict.GOOD: "✓"}
 """In the order in which they are shown."""

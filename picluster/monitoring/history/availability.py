@@ -17,8 +17,6 @@ from picluster.core.units import US_PER_S
 from picluster.monitoring.history.events import Told
 from picluster.monitoring.history.holders import Span, State, spans_of, takings_in
 
-__all__ = ["Availability", "as_json", "measure", "percentage"]
-
 
 @dataclass(frozen=True, slots=True)
 class Availability:

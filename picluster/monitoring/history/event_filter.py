@@ -15,8 +15,6 @@ import re
 from picluster.core.model.events import EventKind
 from picluster.monitoring.history.events import Told
 
-__all__ = ["EventFilter"]
-
 SAME_US = 30_000_000
 """Reports of the same fact may come so long after the first one."""
 STARTING_US = 10_000_000

@@ -19,8 +19,6 @@ from dataclasses import dataclass, field
 
 from picluster.core.model.events import Event, EventKind, Severity
 
-__all__ = ["HISTORY", "JOURNAL", "Once", "Story", "Told", "as_json", "local_time", "read_told", "told_line"]
-
 HISTORY = "cat /var/lib/picluster-history/history.1.jsonl /var/lib/picluster-history/history.jsonl 2>/dev/null"
 """The events that a node keeps across reboots, in the journal's format. Nodes of 0.1.0 keep none."""
 

@@ -22,8 +22,6 @@ from picluster.core.model.events import EventKind
 from picluster.monitoring.history.events import Told
 from picluster.monitoring.history.takeovers import SAME_US, Takeover, Takeovers, happened_us, taking_of, without_echoes
 
-__all__ = ["Span", "State", "joined", "spans_of", "takings_in"]
-
 LETS_GO = (EventKind.LOST, EventKind.RELEASED)
 
 

@@ -23,8 +23,6 @@ from picluster.monitoring.history.takeovers import happened_us
 from picluster.provision.nodes.privileges import READS_JOURNAL, run_with_rights
 from picluster.provision.nodes.shell import Shell
 
-__all__ = ["PATIENCE_S", "NodeHistory", "Past", "recall", "together"]
-
 CLOCK = "cat /proc/sys/kernel/random/boot_id /proc/uptime"
 PATIENCE_S = 120.0
 """How long reading may take: a journal of many months, on a Pi Zero."""

@@ -20,8 +20,6 @@ from picluster.monitoring.history.events import Told
 from picluster.monitoring.history.holders import Span, State, joined
 from picluster.monitoring.history.takeovers import happened_us
 
-__all__ = ["measure_service"]
-
 FAULTS = (ServiceState.FAILED.value, ServiceState.UNWELL.value)
 """Reasons that may also be reported for a service that has not run before."""
 FOUND_US = 15_000_000

@@ -13,8 +13,6 @@ from dataclasses import dataclass
 from picluster.core.model.events import EventKind
 from picluster.monitoring.history.events import Told
 
-__all__ = ["SAME_US", "Takeover", "Takeovers", "happened_us", "taking_of", "without_echoes"]
-
 SAME_US = 2_000_000
 """How much the clocks of two reports of one takeover may differ."""
 SAME_MS = 0.2

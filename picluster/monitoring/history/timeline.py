@@ -21,8 +21,6 @@ from picluster.core.units import DAY_S, US_PER_S
 from picluster.monitoring.history.availability import Availability, percentage
 from picluster.monitoring.history.holders import Span, State
 
-__all__ = ["drawn", "holders_in", "summary", "ticks"]
-
 INDENT = "  "
 NOBODY, UNKNOWN = "nobody", "unknown"
 DATE = "%d %b"

@@ -16,8 +16,6 @@ from picluster.monitoring.history.holders import Span, State
 from picluster.monitoring.history.svg_frame import WIDTH, framed, text
 from picluster.monitoring.history.timeline import holders_in, summary, ticks
 
-__all__ = ["picture"]
-
 LEFT, RIGHT = 110, WIDTH - 30
 TITLE, ROW, FOOT, GAP = 44, 22, 22, 14
 """The heights of an address's parts: its text, each holder, the time marks, and the space after it."""

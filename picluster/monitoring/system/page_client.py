@@ -11,8 +11,6 @@ import socket
 import time
 from typing import Any
 
-__all__ = ["fetch_json"]
-
 MOST_BYTES = 64 * 1024
 
 

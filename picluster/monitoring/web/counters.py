@@ -15,8 +15,6 @@ from picluster.core.model.serialization import Plain, plain, rebuilt
 from picluster.core.model.services import Run
 from picluster.core.model.snapshot import ClusterSnapshot, MoveView
 
-__all__ = ["Count", "MoveCounters", "ServiceCount"]
-
 Counted = TypeVar("Counted")
 
 SAME_MOVE_S = 5.0

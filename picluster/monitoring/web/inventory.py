@@ -8,8 +8,6 @@ from picluster.inventory.section import Section
 from picluster.inventory.value_reader import Table
 from picluster.monitoring.web.settings import Http
 
-__all__ = ["PART"]
-
 LOWEST_PORT = 1_024
 """Lower ports need root's rights, and the companion has none."""
 

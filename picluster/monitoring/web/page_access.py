@@ -7,8 +7,6 @@ from ipaddress import IPv6Address, ip_address
 
 from picluster.core.model.inventory import IPNetwork
 
-__all__ = ["is_served_at"]
-
 
 def is_served_at(own_address: str, networks: Sequence[IPNetwork]) -> bool:
     """Whether requests to this own address are answered. Without networks all are."""

@@ -6,8 +6,6 @@ from dataclasses import dataclass
 
 from picluster.core.model.inventory import IPNetwork
 
-__all__ = ["Http"]
-
 
 @dataclass(frozen=True, slots=True)
 class Http:

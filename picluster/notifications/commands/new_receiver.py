@@ -18,8 +18,6 @@ from picluster.errors import AccessError, PiclusterError
 from picluster.inventory.value_reader import NAME
 from picluster.notifications.settings import Kind, Receiver, check_receiver
 
-__all__ = ["PUBLIC_SERVER", "new_receiver", "show_subscription", "subscription_link"]
-
 PUBLIC_SERVER = "https://ntfy.sh"
 QUESTIONS = {
     Kind.WEBHOOK: "The URL that gets each message as JSON (not shown): ",

@@ -14,8 +14,6 @@ from picluster.provision.commands.run import Kept
 from picluster.provision.commands.ssh_session import session
 from picluster.provision.nodes.run_command import run_everywhere
 
-__all__ = ["ask_notifiers"]
-
 TEST_S = 60
 NOT_INSTALLED = "it has no notifier. Install it: picluster up"
 ASK = f"if test -e {SETTINGS}; then /opt/picluster/bin/picluster notifier {{option}} 2>&1; else echo '{NOT_INSTALLED}'; fi"

@@ -13,8 +13,6 @@ from picluster.notifications.settings import Expiry, Settings, read_settings, se
 from picluster.provision.secrets import place_of
 from picluster.sites.commands.site_certificates import certificates_of, site_names
 
-__all__ = ["node_settings", "store", "stored"]
-
 
 def stored(inventory: Path) -> Settings | None:
     """None if no receiver was ever added. Raises PiclusterError."""

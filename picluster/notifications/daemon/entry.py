@@ -37,8 +37,6 @@ from picluster.notifications.system.peer_socket import PeerSocket
 from picluster.notifications.system.sending import Sender, local_time
 from picluster.notifications.system.status_socket import KINDS, SOCKET, StatusBoard
 
-__all__ = ["Paths", "run_notifier"]
-
 LOOKUP_S = 600.0
 SIGN_OF_LIFE_S = 1_800.0
 AGENT_S = 2.0

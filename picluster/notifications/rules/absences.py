@@ -8,8 +8,6 @@ from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
 from picluster.core.texts.maintenance import FORGOTTEN_S
 from picluster.notifications.rules.alert import PLANNED_S
 
-__all__ = ["BOOT_S", "Absences", "absent_nodes", "is_alive"]
-
 BOOT_S = 180.0
 """How much later than this node another one may boot."""
 

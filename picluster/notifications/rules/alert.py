@@ -7,8 +7,6 @@ from dataclasses import dataclass
 
 from picluster.core.model.events import Severity
 
-__all__ = ["PLANNED_S", "Alert", "Topic", "subject_of", "topic_of"]
-
 PLANNED_S = 900.0
 """How long planned work may take, such as a reboot or a move, before its effects count as a fault."""
 

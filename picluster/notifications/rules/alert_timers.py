@@ -11,8 +11,6 @@ from picluster.core.model.events import Severity
 from picluster.notifications.rules.absences import BOOT_S
 from picluster.notifications.rules.alert import Alert, Topic, topic_of
 
-__all__ = ["FLAPPING_WITHIN_S", "AlertTimers", "TimedAlert"]
-
 FLAPPING_WITHIN_S = 3_600.0
 DROPOUTS = 6
 """So many absences of a node within `FLAPPING_WITHIN_S` are a fault, even if each is too short for a message."""

@@ -18,8 +18,6 @@ from picluster.notifications.rules.alert_timers import FLAPPING_WITHIN_S, AlertT
 from picluster.notifications.rules.ledger import Entry, Ledger, Message
 from picluster.notifications.rules.wording import one_line, sentences
 
-__all__ = ["TEXT_BYTES", "Announcer", "Moment"]
-
 FLAPPING_TIMES = 4
 STABLE_S = 1_800.0
 LASTING_S = 300.0

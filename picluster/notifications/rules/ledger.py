@@ -12,8 +12,6 @@ from functools import cached_property
 
 from picluster.core.model.events import Severity
 
-__all__ = ["MOST_MESSAGES", "Entry", "Ledger", "Message"]
-
 MOST_MESSAGES = 40
 """Older ones are dropped, delivered or not."""
 

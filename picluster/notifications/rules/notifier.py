@@ -31,8 +31,6 @@ from picluster.notifications.rules.wording import one_line, sentences
 from picluster.notifications.settings import Kind, Settings
 from picluster.sites.acme.settings import SERVICE as RENEWING_SERVICE
 
-__all__ = ["INCIDENTS", "Memory", "Notifier", "Start"]
-
 STEADY_S = 20.0
 SAME_INCIDENT_S = 600.0
 """A service that runs on all nodes fails its update on each of them, and a card fails for all of its volumes."""

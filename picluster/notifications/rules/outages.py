@@ -21,8 +21,6 @@ from picluster.notifications.rules.alert import PLANNED_S, Alert, Topic
 from picluster.notifications.rules.ledger import Ledger
 from picluster.notifications.rules.wording import sentences
 
-__all__ = ["Outages", "by_name", "no_agent", "told_protection", "with_successor"]
-
 DOWN_S = 10.0
 TAKEOVER_S = 8.0
 """The message about a node waits so much longer for its services to run elsewhere."""

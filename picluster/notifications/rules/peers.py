@@ -6,8 +6,6 @@ from collections.abc import Sequence
 
 from picluster.notifications.rules.reports import Report, Turn
 
-__all__ = ["SETTLING_S", "TICK_S", "Peers"]
-
 TICK_S = 2.0
 """Time between two looks at the cluster, and between two reports."""
 SILENT_S = 7.0

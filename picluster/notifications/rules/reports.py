@@ -16,8 +16,6 @@ from picluster.core.model.inventory import Node
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.notifications.rules.ledger import Ledger
 
-__all__ = ["PORT_STEP", "Report", "Turn", "Visibility", "opened", "port_of", "sealed"]
-
 SEAL_BYTES = 16
 PORT_STEP = 3
 """Its port follows those of the agent, the replicator and the front door's checks."""

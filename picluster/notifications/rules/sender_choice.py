@@ -17,8 +17,6 @@ from picluster.notifications.rules.reports import Turn
 from picluster.notifications.rules.wording import one_line
 from picluster.notifications.settings import Kind, Receiver
 
-__all__ = ["PING_S", "Action", "Attempt", "Outbox", "combined"]
-
 FIRST_RETRY_S, LAST_RETRY_S = 5.0, 60.0
 PING_S = 50.0
 """Counted from the end of a request, and less than a minute: Uptime Kuma has no grace period."""

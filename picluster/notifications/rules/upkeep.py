@@ -23,8 +23,6 @@ from picluster.notifications.settings import Expiry
 from picluster.sites.acme.rules.notes import ADVICE, lacks_certificate, notes_in
 from picluster.sites.certificates.renewal import date, ends_soon
 
-__all__ = ["backups", "boards", "certificates", "links", "renewals", "volumes"]
-
 FULL_S, LOW_S, FREED_S = 10.0, 300.0, 20.0
 READINGS = {
     # by the reading's name: the topic, the title, and the delays of a bad verdict, of a warning, and of the end

@@ -7,8 +7,6 @@ from collections.abc import Collection, Iterable
 from picluster.notifications.rules.alert import Topic
 from picluster.notifications.rules.ledger import Entry, Ledger, Message
 
-__all__ = ["Withdrawals"]
-
 
 class Withdrawals:
     def __init__(self, node: str, receivers: Collection[str], stored: Ledger) -> None:

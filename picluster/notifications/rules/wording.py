@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-__all__ = ["one_line", "sentences"]
-
 
 def sentences(*parts: str) -> str:
     """Each part once, and with a full stop unless it ends with a command, which people copy."""

@@ -12,8 +12,6 @@ from picluster.core.model.serialization import plain, rebuilt
 from picluster.core.system.files import create_file, renew_file
 from picluster.notifications.rules.notifier import Memory
 
-__all__ = ["KnownHost", "State", "read_state", "write_private", "write_state"]
-
 STATE_FILE = "state.json"
 
 

@@ -8,8 +8,6 @@ from contextlib import suppress
 
 from picluster.errors import PiclusterError
 
-__all__ = ["PeerSocket"]
-
 LARGEST = 65_535
 MOST_AT_ONCE = 200
 

@@ -23,8 +23,6 @@ from picluster.notifications.rules.ledger import Message
 from picluster.notifications.rules.sender_choice import Action, Attempt
 from picluster.notifications.settings import Kind, Receiver
 
-__all__ = ["Sender", "local_time"]
-
 LOOKUP_S, CONNECT_S, ANSWER_S, APPRISE_S = 3.0, 4.0, 15.0, 90.0
 MOST_ADDRESSES = 4
 APPRISE_TYPES = {Severity.INFO: "success", Severity.WARNING: "warning", Severity.BAD: "failure"}

@@ -14,8 +14,6 @@ from picluster.core.system.request_client import RequestClient
 from picluster.errors import ControlError
 from picluster.notifications.status import Status
 
-__all__ = ["KINDS", "SOCKET", "GetStatus", "SendTest", "StatusBoard", "ask_notifier"]
-
 SOCKET = "notifier.sock"
 ANSWER_S = 10.0
 START_S = 20.0

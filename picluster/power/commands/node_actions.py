@@ -15,8 +15,6 @@ from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import Session, add_yes, alone, outcome_lines, session, success
 from picluster.provision.nodes.pool import Outcome
 
-__all__ = ["Action", "add_nodes", "carry_out"]
-
 
 @dataclass(frozen=True, slots=True)
 class Action:

@@ -38,8 +38,6 @@ from picluster.power.reboots import BOOT_S, boot_id
 from picluster.provision.nodes.pool import NodePool, Task
 from picluster.provision.nodes.shell import Shell
 
-__all__ = ["CUT", "CUT_DELAY_S", "SYNC", "WAYS", "Dark", "Drill", "DrillPlan", "Measured", "Prober", "Return", "cut_command"]
-
 FIT = frozenset({NodeState.READY, NodeState.HOLDER})
 POWER, SYSRQ = "power", "sysrq"
 WAYS = (POWER, SYSRQ)

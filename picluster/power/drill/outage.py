@@ -16,8 +16,6 @@ from picluster.core.model.snapshot import MoveView
 from picluster.core.model.timing import DRIFT_RATIO, Timing
 from picluster.core.units import NS_PER_MS
 
-__all__ = ["Outage", "Verdict", "judge_outage", "longest_outage", "round_trip_ms"]
-
 LEAST_NS = 10 * NS_PER_MS
 """Shorter gaps are a single lost request, or an answer that is still on its way."""
 LEAST_ROUND_TRIP_MS = 1.0

@@ -13,8 +13,6 @@ from pathlib import Path
 
 from picluster.core.model.encoding import Document, decode
 
-__all__ = ["Entry", "History", "history_of", "read", "remember"]
-
 Entry = dict[str, object]
 
 

@@ -24,18 +24,6 @@ from picluster.errors import ProvisionError
 from picluster.power.drill.outage import Verdict, longest_outage
 from picluster.power.drill.service_start import Start
 
-__all__ = [
-    "Part",
-    "ServiceOutage",
-    "Span",
-    "is_too_early",
-    "longest_start_s",
-    "own_answers",
-    "parts_of",
-    "port_of",
-    "verdict_at",
-]
-
 PORTS = {"http": 80, "https": 443}
 DNS_PORT = 53
 ASKING_NS = 250 * NS_PER_MS

@@ -22,8 +22,6 @@ from picluster.core.model.services import Run, Service
 from picluster.errors import ControlError
 from picluster.provision.nodes.shell import Shell
 
-__all__ = ["ANSWER_S", "Start", "ask_start"]
-
 ANSWER_S = 10.0
 NS_PER_US = 1_000
 CLOCK = "import time; [(print(time.monotonic_ns(), flush=True), time.sleep(0.05)) for _ in range(4)]"

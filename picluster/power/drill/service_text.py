@@ -13,8 +13,6 @@ from picluster.core.model.timing import Timing
 from picluster.power.drill.service_outage import Part, ServiceOutage, port_of
 from picluster.services.inventory import SHORTEST_ONCE_LEASE_MS
 
-__all__ = ["WIDTH", "ServiceResult", "past_service_lines"]
-
 WIDTH = 80
 """Without a terminal, and at most."""
 LEAST_CELLS = 10

@@ -10,17 +10,6 @@ from picluster.power.drill.drill import CUT_DELAY_S, POWER, DrillPlan, Measured,
 from picluster.power.drill.past_drills import Entry
 from picluster.power.drill.service_text import past_service_lines
 
-__all__ = [
-    "as_json",
-    "entry",
-    "history_lines",
-    "intention",
-    "prospect_json",
-    "return_lines",
-    "timeline",
-    "verdict_line",
-]
-
 MS, S = 1_000_000, 1_000_000_000
 SIGNS = {True: "✓", False: "✗", None: "?"}
 

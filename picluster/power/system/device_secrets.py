@@ -15,8 +15,6 @@ from urllib.parse import quote, quote_plus
 from picluster.core.secret_files import lines_of, value_of
 from picluster.errors import PowerError
 
-__all__ = ["options_of", "withheld"]
-
 OPTION = re.compile(r"(?P<name>[A-Za-z][A-Za-z0-9_-]*)\s*=(?P<value>.*)")
 SHORT = 4
 """A shorter value, such as that of `ssl=1`, is only removed where it is a separate word."""

@@ -16,8 +16,6 @@ from picluster.power.system.http_client import Device
 from picluster.power.system.plugs import Shelly, Tasmota
 from picluster.power.system.programs import CommandOutlet, FenceOutlet
 
-__all__ = ["outlet_of", "plug_of"]
-
 
 def outlet_of(power: Power, secret: str = "") -> Shelly | Tasmota | FenceOutlet | CommandOutlet:
     """Sends no request. `secret` is the content of the file that the inventory names."""

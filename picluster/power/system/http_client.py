@@ -24,8 +24,6 @@ from urllib.request import parse_http_list, parse_keqv_list
 from picluster.errors import PowerError
 from picluster.power.system.device_secrets import withheld
 
-__all__ = ["Device", "SilentError", "digest"]
-
 LONGEST_S = 5.0
 """Timeout of a request: devices need a tenth of a second, more while their Wi-Fi sleeps."""
 MOST_BYTES = 64 * 1024

@@ -24,8 +24,6 @@ from picluster.core.model.power import Plug
 from picluster.errors import PowerError
 from picluster.power.system.http_client import Device, SilentError
 
-__all__ = ["Shelly", "Tasmota"]
-
 FIRST_GENERATION = 1
 LONGEST_WORDS = 120
 WARNING = "WARNING"

@@ -18,8 +18,6 @@ from picluster.core.portable.processes import capture
 from picluster.errors import PowerError
 from picluster.power.system.device_secrets import options_of, withheld
 
-__all__ = ["CommandOutlet", "FenceOutlet"]
-
 LONGEST_S = 60.0
 """Fence agents wait up to 20 s for a device to switch, and longer for the login (their `power_timeout`, `login_timeout` and
 `shell_timeout`)."""

@@ -8,8 +8,6 @@ from collections.abc import Sequence
 from picluster.core.console.canvas import Frame, Line
 from picluster.core.console.palette import PLAIN
 
-__all__ = ["lines"]
-
 LINES_AT_MOST = 14
 FIRST_COLUMN = re.compile(r" *(?:\S+(?: \S+)* {2,})?")
 """The first column of a line, such as a time: wrapped text is indented past it."""

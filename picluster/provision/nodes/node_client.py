@@ -27,21 +27,6 @@ from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.plan import Change
 from picluster.provision.steps import Blob, Step, StoredBlob, encoded
 
-__all__ = [
-    "FACTS_S",
-    "WORDLESS",
-    "Applied",
-    "Emit",
-    "Labelled",
-    "apply_steps",
-    "ask_facts",
-    "ask_signs",
-    "digest_of",
-    "labelled",
-    "refuse",
-    "undo",
-]
-
 FACTS_S = 90.0
 """How long a node may be silent when asked for its facts: a Pi Zero compiles the program first, and dpkg is slow on old
 cards."""

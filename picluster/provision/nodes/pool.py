@@ -24,8 +24,6 @@ from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.prompts import Asked, Prompts
 from picluster.provision.nodes.shell import Opener, Shell
 
-__all__ = ["Interrupted", "NodePool", "Outcome", "Task"]
-
 Value = TypeVar("Value")
 Task = Callable[[Node, Shell], Value]
 """The work on one node, in its own thread."""

@@ -12,8 +12,6 @@ from collections.abc import Callable, Sequence
 
 from picluster.provision.nodes.shell import Shell
 
-__all__ = ["COMMANDS_AGENT", "INSPECT", "INSPECTED", "NOT_ENOUGH", "READS_JOURNAL", "inspect", "run_with_rights"]
-
 COMMANDS_AGENT = "test -w /run/picluster/agent.sock"
 READS_JOURNAL = "id -nG | grep -qwE 'systemd-journal|adm|root' && id -nG | grep -qwE 'picluster|root'"
 """The agent's group may read the history on the disk."""

@@ -17,8 +17,6 @@ from picluster.core.console.palette import BAD, FILLING, GOOD, PLAIN, QUIET, STR
 from picluster.provision.nodes.progress import Kind
 from picluster.provision.nodes.progress_table import ProgressTable, Row
 
-__all__ = ["ProgressView", "rows"]
-
 BAR_CELLS = 12
 TIME_CELLS = 9
 

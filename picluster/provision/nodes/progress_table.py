@@ -8,8 +8,6 @@ from dataclasses import dataclass
 
 from picluster.provision.nodes.progress import Kind, Progress
 
-__all__ = ["ProgressTable", "Row"]
-
 
 @dataclass(slots=True)
 class Row:

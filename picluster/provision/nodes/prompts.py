@@ -15,8 +15,6 @@ from typing import Protocol
 from picluster.errors import AccessError
 from picluster.provision.nodes.progress import Progress
 
-__all__ = ["Asked", "Prompts", "Watcher"]
-
 
 class Watcher(Protocol):
     """Shows progress and asks questions, at a terminal or in a log. Called by one thread only."""

@@ -11,8 +11,6 @@ from picluster.provision.nodes.privileges import inspect, run_with_rights
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.shell import Shell
 
-__all__ = ["run_everywhere", "worst"]
-
 
 def run_everywhere(
     pool: NodePool,

@@ -12,8 +12,6 @@ from typing import Any, Protocol
 from picluster.core.model.inventory import Node
 from picluster.provision.steps import Blob
 
-__all__ = ["Answer", "Opener", "Shell"]
-
 Answer = dict[str, Any]
 """One object of the node program's JSON lines, by its `kind`."""
 

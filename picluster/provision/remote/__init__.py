@@ -49,8 +49,8 @@ COMMAND = ("python3", "-IS", "-c", BOOT)
 """`-I`: nothing is imported from the working directory, which is a user's home. `-S`: installed packages are not needed, and
 searching for them takes a third of Python's start."""
 
-LEFT_OUT = re.compile(r'\A"""[^"]*"""|^__all__ = \[[^]]*\]', re.MULTILINE)
-"""The text at the beginning of a module, and its `__all__`."""
+LEFT_OUT = re.compile(r'\A"""[^"]*"""')
+"""The text at the beginning of a module."""
 DOCSTRING = re.compile(r'^( *)"""[^"\n]*"""$', re.MULTILINE)
 """A docstring of one line. An empty string replaces it, since it may be the whole body of a class."""
 

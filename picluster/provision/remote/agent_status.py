@@ -11,8 +11,6 @@ from typing import Any
 
 from picluster.provision.remote.node import Node
 
-__all__ = ["ask_status"]
-
 SOCKET = "/run/picluster/agent.sock"
 ANSWER_S = 1.0
 LONGEST_STATUS = 1 << 20

@@ -21,8 +21,6 @@ from picluster.provision.remote.steps.system import change_host_name, change_set
 from picluster.provision.remote.steps.units import change_unit, refresh_unit, settle
 from picluster.provision.remote.steps.wheels import receive
 
-__all__ = ["apply", "serve"]
-
 DOES: dict[str, Callable[[Work, dict[str, Any]], bool]] = {
     "write": write,
     "remove": remove,

@@ -14,8 +14,6 @@ import struct
 import time
 from collections.abc import Collection, Iterator, Sequence
 
-__all__ = ["answers"]
-
 ETH_P_ARP = 0x0806
 EVERYBODY, NO_MAC, NOBODY = b"\xff" * 6, bytes(6), bytes(4)
 ARP = struct.Struct("!HHBBH6s4s6s4s")

@@ -16,8 +16,6 @@ from contextlib import suppress
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.timeout import alarm
 
-__all__ = ["CommandFailed", "Commands"]
-
 LOOK_S = 10.0
 WORK_S = 600.0
 LAST_LINES = 5

@@ -8,8 +8,6 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-__all__ = ["databases"]
-
 HEADER = b"SQLite format 3\0"
 """The first bytes of each database (sqlite.org/fileformat2.html, section 1.3)."""
 SMALLEST_PAGE = 512

@@ -20,8 +20,6 @@ from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import Talk
 from picluster.provision.remote.steps.files import put_file
 
-__all__ = ["delete", "measure", "serve"]
-
 REPLICATOR = "picluster-volumes.service"
 DETACH_S = 10.0
 """The kernel detaches a loop device when the last program has closed it, such as udev."""

@@ -15,8 +15,6 @@ import struct
 import time
 from collections.abc import Collection
 
-__all__ = ["offers"]
-
 ETH_P_IP = 0x0800
 EVERYBODY = b"\xff" * 6
 IP = struct.Struct("!BBHHHBBH4s4s")

@@ -20,8 +20,6 @@ from picluster.provision.remote.facts import look
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import Talk
 
-__all__ = ["examine", "serve"]
-
 Fact = dict[str, Any]
 LISTENING_S = 0.75
 OFFER_S = 3.5

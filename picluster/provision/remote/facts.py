@@ -27,8 +27,6 @@ from picluster.provision.remote.steps.dpkg import Packages, holder_of_lock
 from picluster.provision.remote.steps.kernel import lacks_module, setting
 from picluster.provision.remote.steps.units import look_at_units
 
-__all__ = ["look", "serve"]
-
 Fact = dict[str, Any]
 LONGEST_FILE = 64 * 1024
 """Of longer files only the digest is sent."""

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import errno
 
-__all__ = ["Busy", "Failure", "unwritable"]
-
 SPACE = "there is no space left; free some (df -h, journalctl --vacuum-size=50M, apt-get clean), then run this again"
 MENDS = {
     errno.ENOSPC: SPACE,

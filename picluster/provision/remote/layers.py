@@ -7,8 +7,6 @@ from contextlib import suppress
 
 from picluster.provision.remote.node import Node
 
-__all__ = ["stored_layers"]
-
 STORE = "/var/lib/containers/storage"
 
 

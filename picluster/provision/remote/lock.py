@@ -18,8 +18,6 @@ from picluster.provision.remote.failure import Busy, unwritable
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import Talk
 
-__all__ = ["LOCK", "alone", "serve"]
-
 LOCK = "/run/picluster-provision.lock"
 LONGEST_WORDS = 4_096
 TRIES = 80  # 8 s: a controller times out after 12 s

@@ -21,8 +21,6 @@ from typing import Any
 from picluster.provision.remote.failure import Failure, unwritable
 from picluster.provision.remote.node import STATE, Node
 
-__all__ = ["Entry", "Manifest", "private", "synced"]
-
 Entry = dict[str, Any]
 """`kind`, `name`, and the values that undoing this kind needs."""
 UNIT_PLACES = ("/etc/systemd/system", "/usr/lib/systemd/system")

@@ -10,8 +10,6 @@ import sys
 from collections.abc import Mapping, Sequence
 from importlib.machinery import ModuleSpec, SourceFileLoader
 
-__all__ = ["arrive"]
-
 
 def arrive(sources: Mapping[str, str]) -> None:
     """Make these modules importable, and the packages above them, which are empty."""

@@ -11,8 +11,6 @@ from pathlib import Path
 from picluster.provision.remote.commands import Commands
 from picluster.provision.remote.failure import Failure
 
-__all__ = ["STATE", "Node"]
-
 STATE = "/var/lib/picluster"
 """Our data on a node: the manifest, kept files, stamps and blobs."""
 

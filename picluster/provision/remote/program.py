@@ -15,8 +15,6 @@ from picluster.provision.remote.failure import Busy, Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import Gone, Talk
 
-__all__ = ["main"]
-
 SERVES = {
     "facts": "picluster.provision.remote.facts",
     "examine": "picluster.provision.remote.diagnostics",

@@ -16,8 +16,6 @@ from typing import Any
 
 from picluster.provision.remote.timeout import alarm
 
-__all__ = ["Gone", "Talk"]
-
 RECEIVING_S = 60
 """Seconds without data after which the sender of a blob is considered gone, so that the lock is released."""
 LONGEST_TEXT = 2_000

@@ -7,8 +7,6 @@ from collections.abc import Callable
 from picluster.provision.remote.manifest import Manifest
 from picluster.provision.remote.node import Node
 
-__all__ = ["Work"]
-
 
 class Work:
     def __init__(

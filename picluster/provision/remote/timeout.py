@@ -7,8 +7,6 @@ import signal
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-__all__ = ["alarm"]
-
 
 @contextmanager
 def alarm(most_s: float, ring: Callable[[], None]) -> Iterator[None]:

@@ -28,8 +28,6 @@ from picluster.provision.remote.steps.kernel import set_setting, setting
 from picluster.provision.remote.steps.restore import restore_path
 from picluster.provision.remote.steps.units import reload_units, restore_unit
 
-__all__ = ["serve", "undo"]
-
 AGENT = "picluster.service"
 
 

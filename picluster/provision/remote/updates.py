@@ -22,8 +22,6 @@ from picluster.provision.remote.step_context import Work
 from picluster.provision.remote.steps.apt import APT_GET, INSTALLING_S, repair, wait_for_lock
 from picluster.provision.remote.steps.dpkg import Packages
 
-__all__ = ["STANDBY_MARK", "serve"]
-
 UPGRADE = ("--with-new-pkgs", "upgrade")
 INSTALL = re.compile(r"Inst (\S+) (?:\[(\S+)\] )?\((\S+) (.*)")
 """`Inst libssl3 [3.0.11-1] (3.0.13-1 Debian-Security:12/stable-security [arm64])`"""

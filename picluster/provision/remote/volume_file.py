@@ -16,8 +16,6 @@ from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import Talk
 
-__all__ = ["serve"]
-
 FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
 
 

@@ -44,8 +44,6 @@ from picluster.provision.software.wheels import (
 )
 from picluster.provision.steps import Blob
 
-__all__ = ["cache_directory", "own_wheel", "wheels_for"]
-
 NAME = "picluster-toolkit"
 PROGRAMS = b"[console_scripts]\npicluster = picluster.cli.main:main\n"
 DATA = ("py.typed", "*/systemd/*", "monitoring/web/files/*")

@@ -14,8 +14,6 @@ from pathlib import Path
 from picluster.core.portable.processes import capture
 from picluster.provision.software.wheels import Platform
 
-__all__ = ["fetch"]
-
 LONGEST_S = 300
 """Timeout for one wheel, for slow connections."""
 PATIENCE = ("--retries", "1", "--timeout", "15")

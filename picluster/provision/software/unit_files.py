@@ -6,8 +6,6 @@ from pathlib import Path
 
 import picluster
 
-__all__ = ["unit_files"]
-
 
 def unit_files() -> dict[str, str]:
     """The text of each file, by its name."""

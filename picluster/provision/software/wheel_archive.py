@@ -18,8 +18,6 @@ from collections.abc import Iterable, Mapping
 from picluster.provision.software.wheels import PLAIN_TAG, expand
 from picluster.provision.steps import Blob
 
-__all__ = ["digest_of", "is_of_installer", "metadata", "pack", "plain", "tags_of", "unpack", "wheel_file"]
-
 BEGINNING = (1980, 1, 1, 0, 0, 0)
 """The earliest date that a zip file can have."""
 UNIX = 3

@@ -21,23 +21,6 @@ from functools import cached_property
 
 from picluster.provision.facts import Facts
 
-__all__ = [
-    "LIBRARIES",
-    "OLDEST_PYTHON",
-    "PLAIN_TAG",
-    "Library",
-    "Platform",
-    "WheelName",
-    "best",
-    "expand",
-    "is_older",
-    "newest",
-    "notes",
-    "platform_of",
-    "release",
-    "why_not",
-]
-
 OLDEST_PYTHON = (3, 11)
 """The oldest Python that picluster supports on a node."""
 PLAIN_TAG = "py3-none-any"

@@ -19,8 +19,6 @@ from picluster.core.portable.sockets import light_selector
 from picluster.errors import AccessError
 from picluster.provision.ssh.login import MOST_PASSWORDS, Credentials, Password
 
-__all__ = ["Command", "LateError", "Sudo", "begin"]
-
 CHUNK_BYTES = 65_536
 TAIL_BYTES = 4_096
 COMMAND_NOT_FOUND = 127

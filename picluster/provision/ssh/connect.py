@@ -25,8 +25,6 @@ from picluster.provision.ssh.login import Credentials, KeysRefused, LoginByKeys,
 from picluster.provision.ssh.transport import Patience, Proxy, WatchedTransport, dial
 from picluster.provision.ssh.user_config import Configuration, Route
 
-__all__ = ["Caller", "Line", "UnreachableError"]
-
 MOST_CONNECTIONS = 4
 """For one login: by keys, by password, and both again if the server disconnected while a user was asked."""
 MOST_JUMPS_DEEP = 8

@@ -13,8 +13,6 @@ from picluster.provision.ssh.host_keys import Trust
 from picluster.provision.trust.host_key import HostKey
 from picluster.provision.trust.user_known_hosts import KeyMatch, kinds_known, standing_of
 
-__all__ = ["NodePolicy", "UserPolicy", "host_key_of"]
-
 
 def host_key_of(key: paramiko.PKey) -> HostKey:
     return HostKey(key.get_name(), key.asbytes())

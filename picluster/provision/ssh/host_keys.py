@@ -22,8 +22,6 @@ from picluster.provision.trust.host_key import HostKey
 from picluster.provision.trust.host_key_check import Changed, Known, New, Shared, explain, judge, kinds_of
 from picluster.provision.trust.known_hosts import KnownHosts
 
-__all__ = ["Confirm", "RefusedError", "Trust"]
-
 Confirm = Callable[[str, str], bool]
 """Shows a node's name and the fingerprint of its key to the user; returns whether the user confirms it."""
 

@@ -10,8 +10,6 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from picluster.provision.trust.host_key import HostKey
 
-__all__ = ["fingerprint", "make_key_pair"]
-
 
 def make_key_pair(comment: str) -> tuple[str, str]:
     """A new pair: the text of the private file, which must have mode 0600, and the line of the public one. Both end with a

@@ -25,8 +25,6 @@ from picluster.errors import AccessError
 from picluster.provision.ssh.user_config import Route
 from picluster.provision.trust.host_key import HostKey
 
-__all__ = ["Ask", "Credentials", "KeysRefused", "LoginByKeys", "LoginByPassword", "Password"]
-
 Ask = Callable[[str], str]
 """Asks the user and returns the answer. Raises AccessError without a terminal."""
 

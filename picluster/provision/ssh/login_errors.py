@@ -19,8 +19,6 @@ from picluster.core.portable.host import NAME
 from picluster.provision.ssh.transport import Patience, WatchedTransport
 from picluster.provision.ssh.user_config import Route
 
-__all__ = ["broke", "no_answer", "no_login", "no_way_through"]
-
 KEPT_OUT = ("Exceeded MaxStartups", "Not allowed at this time")
 """Texts with which OpenSSH's server refuses a connection for now (sshd.c; man 5 sshd_config, MaxStartups and
 PerSourcePenalties)."""

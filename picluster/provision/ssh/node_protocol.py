@@ -11,8 +11,6 @@ from picluster.provision.remote import payload
 from picluster.provision.ssh.command import Command
 from picluster.provision.steps import Blob
 
-__all__ = ["LineSplitter", "Program"]
-
 LONGEST_ANSWER_BYTES = 64 * 1024 * 1024
 LONGEST_LINE_BYTES = 64 * 1024
 

@@ -10,8 +10,6 @@ from picluster.errors import AccessError
 from picluster.provision.ssh.host_keys import Trust
 from picluster.provision.ssh.user_config import Configuration, Target
 
-__all__ = ["open_ssh_command"]
-
 
 def open_ssh_command(target: Target, key_file: Path | None, trust: Trust, configuration: Configuration) -> list[str]:
     """The words that start OpenSSH's client with the same key and known_hosts; a command can be appended. `key_file` is the

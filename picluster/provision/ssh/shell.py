@@ -33,8 +33,6 @@ from picluster.provision.ssh.user_config import Configuration, Route, Target
 from picluster.provision.steps import Blob
 from picluster.provision.trust.host_key import HostKey
 
-__all__ = ["SshShell", "connect"]
-
 ROOT = "root"
 READY = b"picluster ready\n"
 UNDONE = ("failed", "busy")

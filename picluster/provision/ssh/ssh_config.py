@@ -19,8 +19,6 @@ from pathlib import Path
 from picluster.core.model.encoding import decode
 from picluster.core.portable.processes import succeeds, user_number
 
-__all__ = ["Options", "SshConfig", "expand"]
-
 Options = Mapping[str, tuple[str, ...]]
 """Words by the option's name in lower case. `proxy` is the first ProxyJump or ProxyCommand: its name and its value."""
 

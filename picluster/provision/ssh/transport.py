@@ -34,8 +34,6 @@ from picluster.core.portable.descriptors import read_at
 from picluster.core.portable.processes import ShellOnSocket
 from picluster.core.portable.sockets import limit_unacknowledged
 
-__all__ = ["USUAL", "Patience", "Proxy", "WatchedTransport", "dial"]
-
 ALGORITHMS = {"ssh-rsa": ("rsa-sha2-512", "rsa-sha2-256")}
 """Signature algorithms by key type, where their names differ (RFC 8332), without SHA-1."""
 BROKEN = ("cbc", "md5", "sha1")

@@ -23,8 +23,6 @@ from picluster.core.portable.openssh import SYSTEM_FILE
 from picluster.errors import AccessError
 from picluster.provision.ssh.ssh_config import Options, SshConfig, expand
 
-__all__ = ["Configuration", "Route", "Target"]
-
 USER_FILE = Path("~/.ssh/config")
 KNOWN_HOSTS = ("known_hosts", "ssh_known_hosts")
 NOBODY = "none"

@@ -10,8 +10,6 @@ import base64
 import hashlib
 from dataclasses import dataclass, field
 
-__all__ = ["HostKey"]
-
 PREFIX_BYTES = 4
 
 

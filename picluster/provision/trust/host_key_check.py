@@ -16,8 +16,6 @@ from dataclasses import dataclass
 from picluster.provision.trust.host_key import HostKey
 from picluster.provision.trust.known_hosts import KnownHosts
 
-__all__ = ["Changed", "Judgement", "Known", "New", "Shared", "explain", "judge", "kinds_of"]
-
 
 @dataclass(frozen=True, slots=True)
 class Known:

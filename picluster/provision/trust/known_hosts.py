@@ -14,8 +14,6 @@ from dataclasses import dataclass, replace
 
 from picluster.provision.trust.host_key import HostKey
 
-__all__ = ["KnownHosts"]
-
 NOT_A_NAME = re.compile(r"[#@|*?!]")
 """Characters of comments, markers, hashed names and patterns."""
 

@@ -16,8 +16,6 @@ from fnmatch import translate
 
 from picluster.provision.trust.host_key import HostKey
 
-__all__ = ["KeyMatch", "kinds_known", "standing_of"]
-
 REVOKED = "@revoked"
 
 

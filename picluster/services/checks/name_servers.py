@@ -17,8 +17,6 @@ from picluster.core.model.services import CheckKind, Service
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding, good, hint, warning
 
-__all__ = ["announced", "clients", "dependent"]
-
 DNS_PORT = 53
 MAC = re.compile(r"\b(?:[0-9a-f]{2}:){5}[0-9a-f]{2}\b")
 HERE = ("127.0.0.1", "::1")

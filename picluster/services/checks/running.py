@@ -15,8 +15,6 @@ from picluster.monitoring.doctor.evidence import Evidence
 from picluster.monitoring.doctor.findings import Finding, bad, finding_of, good, latest_snapshot, warning
 from picluster.services.install.desired_services import needed_modules
 
-__all__ = ["kernels", "maintenance", "running", "spare"]
-
 NOT_WELL = (
     Kind.SERVICE_STOPPED,
     Kind.SERVICE_DOWN,

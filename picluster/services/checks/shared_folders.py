@@ -7,8 +7,6 @@ from collections.abc import Iterator
 from picluster.monitoring.doctor.evidence import Evidence, shared_folders
 from picluster.monitoring.doctor.findings import Finding, good, warning
 
-__all__ = ["databases"]
-
 MEND = "Move it to a volume of the service that uses it ([volumes.NAME] in the inventory), on the disk of its own Pi"
 
 

@@ -12,8 +12,6 @@ from picluster.core.units import DAY_S
 from picluster.monitoring.doctor.evidence import Evidence
 from picluster.monitoring.doctor.findings import Finding, finding_of, good, latest_snapshot, warning
 
-__all__ = ["space", "wear"]
-
 SHORTEST_UPTIME_S = 3_600
 """Sooner after a boot, the installation or an upgrade would be taken for the daily amount."""
 HEAVY_BYTES = 20_000_000_000

@@ -26,8 +26,6 @@ from picluster.inventory.toml.editor import TomlEditor, spelled
 from picluster.provision.facts import Facts
 from picluster.volumes.install import volume_space
 
-__all__ = ["Offer", "SizeOffers", "fill_of", "offers", "resized"]
-
 SHARE = 2 / 3
 """Of the room on a card. The rest is for images."""
 STEP_MB = 100

@@ -10,8 +10,6 @@ from picluster.services.containers.image_choice import ContainerImages, Notes, r
 from picluster.services.system.image_registry import ImageRegistry, layer_directory
 from picluster.services.system.registry_logins import Logins
 
-__all__ = ["container_images", "notes_path"]
-
 
 def notes_path(inventory: Path) -> Path:
     return inventory.with_suffix(".images.json")

@@ -29,8 +29,6 @@ from picluster.provision.nodes.node_client import ask_facts
 from picluster.services.commands.container_images import container_images
 from picluster.services.updates.rollout import Ending, Rollout
 
-__all__ = ["left_out", "new_update_id", "rollback"]
-
 BY_HAND = "Write the earlier version into the inventory and run picluster up; picluster restore brings earlier data"
 Previous = Mapping[str, Any]
 """A node's answer to `previous` (`picluster.services.updates.system.program`)."""

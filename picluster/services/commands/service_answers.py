@@ -36,8 +36,6 @@ from picluster.services.recipes.question import (
 )
 from picluster.services.recipes.recipe import ServiceRecipe
 
-__all__ = ["answered", "new_password"]
-
 ASK_S = 0.6
 MOST_LOOKED_AT = 12
 """Addresses of which a free one is chosen."""

@@ -27,8 +27,6 @@ from picluster.services.image_tags import retagged, retagged_section, with_versi
 from picluster.services.image_versions import NewerTags, is_database, is_other_major, newer_tags, version_in
 from picluster.services.system.image_registry import TAG, ImageRegistry
 
-__all__ = ["update_images"]
-
 NEWEST = "newest"
 PLATFORMS = (("arm64", ""), ("arm64", "v8"), ("amd64", ""), ("arm", "v7"))
 """An image has the same version on all of them."""

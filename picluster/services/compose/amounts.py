@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import re
 
-__all__ = ["file_mode", "seconds"]
-
 PART = re.compile(r"(\d{1,18}+(?!\d)(?:\.\d{1,18}+(?!\d))?+)(us|ms|s|m|h|d)?")
 SECONDS = {"us": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0, None: 1.0}
 

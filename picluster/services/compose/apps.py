@@ -23,8 +23,6 @@ from picluster.services.compose.project import ComposeProject, project_beside
 from picluster.services.compose.stack import Imported
 from picluster.volumes.inventory import is_path
 
-__all__ = ["KEEP", "address_keys", "expand_apps"]
-
 KEEP, LEASE_MS = "10 s", 3_000
 FIRST_ADDRESS, ADDRESSES = ipaddress.IPv4Address("10.88.144.0"), 111 * 256
 """In Podman's default network, above those of `services import`."""

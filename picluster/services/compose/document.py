@@ -14,8 +14,6 @@ import yaml
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.toml.positions import KeyPath
 
-__all__ = ["LARGEST", "Document", "Replacement", "parse_document"]
-
 LARGEST = 1 << 18
 """Characters. Longer files take PyYAML seconds."""
 KEPT = ("tag:yaml.org,2002:null", "tag:yaml.org,2002:merge")

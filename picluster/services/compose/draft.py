@@ -14,21 +14,6 @@ from picluster.core.model import containers
 from picluster.inventory.apps import LONGEST_NAME, part_name
 from picluster.services.compose.section import Notes
 
-__all__ = [
-    "FIRST_CONTAINER",
-    "FIXED_ADDRESS",
-    "Declared",
-    "Files",
-    "Keys",
-    "Shared",
-    "Stack",
-    "Target",
-    "Value",
-    "Volume",
-    "joined",
-    "project_name",
-]
-
 Value = str | bool | int | list[str] | Mapping[str, str | int | list[str]]
 FIRST_CONTAINER = IPv4Address("10.88.128.1")
 """In the middle of Podman's default network, 10.88.0.0/16. Containers without a fixed address get the lowest ones."""

@@ -16,17 +16,6 @@ from picluster.services.compose.section import HOME_FOLDERS, Section
 from picluster.services.compose.variables import parse_environment_file, parse_raw_file
 from picluster.services.containers.inventory import VARIABLE
 
-__all__ = [
-    "LITERAL",
-    "READABLE",
-    "UNSET",
-    "has_password",
-    "has_secret",
-    "is_secret",
-    "read_environment",
-    "with_new_addresses",
-]
-
 PRIVATE = re.compile(
     r"PASSW|PASSPHRASE|WEBHOOK$|TOKEN|SECRET|CREDENTIAL|(?:API|AUTH|PRIVATE)_?KEY|(?:^|[_.-])(?:KEYS?|PASS|PW|PWD|PSK|SALT|DSN)\d*(?:$|[_.-])|PASS$",
     re.IGNORECASE,

@@ -11,8 +11,6 @@ from picluster.services.compose.draft import Keys, Stack, Volume
 from picluster.services.compose.section import Section
 from picluster.volumes.inventory import is_path
 
-__all__ = ["add_volumes_from", "join_folders"]
-
 
 def join_folders(services: Sequence[Keys], stack: Stack) -> None:
     """Also with the volumes that the inventory has already, so that apps from two files can share a folder."""

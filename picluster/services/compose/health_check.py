@@ -16,8 +16,6 @@ from picluster.services.compose.environment import has_password, has_secret
 from picluster.services.compose.section import Section
 from picluster.services.containers.inventory import IMAGE_CHECK, is_argument
 
-__all__ = ["read_health_check"]
-
 HERE = ("localhost", "127.0.0.1", "::1", "0.0.0.0")  # noqa: S104  an address to ask, not to listen on
 END = re.compile(r"\|\|\s*(?:exit\s+\d+|false|kill\s.*)\s*$|[12&]?>\s*(?:/dev/null|&[12])")
 """What scripts do with the answer."""

@@ -10,8 +10,6 @@ from picluster.inventory.value_reader import BARE_KEY
 from picluster.services.compose.draft import Keys, Value
 from picluster.services.compose.stack import Imported
 
-__all__ = ["section_text", "service_keys", "written"]
-
 WIDEST = 110
 """Characters of a list in one line."""
 FEW = 2

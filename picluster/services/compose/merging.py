@@ -14,8 +14,6 @@ from picluster.inventory.value_reader import quoted, spelled_out
 from picluster.services.compose.document import Document, Replacement
 from picluster.services.compose.variables import fill
 
-__all__ = ["Reader", "whole_document"]
-
 REPLACED = ("command", "entrypoint", "test")
 BY_NAME = ("environment", "labels", "sysctls", "annotations", "depends_on", "networks")
 """Written as a mapping or as a list."""

@@ -14,8 +14,6 @@ from picluster.services.compose.section import Section
 from picluster.services.containers.limits import megabytes
 from picluster.volumes.inventory import is_path
 
-__all__ = ["DOCKER", "REMOVABLE", "read_mounts"]
-
 SYSTEM = re.compile(
     r"""/(?:etc|etc/default|home|home/[^/]+|opt|root|srv|var|var/cache|var/lib|var/spool)?
     | (?:/(?:bin|boot|dev|lib|lib32|lib64|proc|run|sbin|sys|tmp|usr|opt/picluster|var/(?:lock|log|run|tmp))

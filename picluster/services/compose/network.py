@@ -14,8 +14,6 @@ from itertools import combinations
 from picluster.services.compose.draft import Keys, Stack
 from picluster.services.compose.section import Section
 
-__all__ = ["add_hosts", "host_names", "join_networks", "note_docker_addresses", "published_hosts", "read_networks"]
-
 DOCKER_ADDRESS = re.compile(r"(?<![\d.])172\.(?:1[6-9]|2\d|3[01])\.\d{1,3}\.\d{1,3}(?:/\d\d?)?")
 OF_A_NETWORK = ("--publish=", "--add-host=", "--dns", "--mac-address=")
 OWN_ADDRESSES = ("macvlan", "ipvlan")

@@ -9,8 +9,6 @@ from picluster.services.compose.section import Section
 from picluster.services.containers.limits import megabytes
 from picluster.services.containers.name_server import ADDRESS, GATEWAY
 
-__all__ = ["read_options"]
-
 TEXTS = {
     "hostname": "hostname",
     "user": "user",

@@ -11,8 +11,6 @@ from picluster.services.compose.draft import Keys, Stack
 from picluster.services.compose.section import Section
 from picluster.services.containers.install import STOPPING_S
 
-__all__ = ["read_conditions", "read_order"]
-
 HEALTHY, COMPLETED = "service_healthy", "service_completed_successfully"
 CONDITIONS = ("service_started", HEALTHY, COMPLETED)
 PREPARES = re.compile(r"(?:^|[^a-z])(?:init|migrat[a-z]+|setup|seed|bootstrap)(?:$|[^a-z])")

@@ -8,8 +8,6 @@ from picluster.inventory.toml.positions import KeyPath
 from picluster.services.compose.draft import Keys, Stack
 from picluster.services.compose.section import Section
 
-__all__ = ["read_ports"]
-
 RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?")
 LOOPBACK = ("127.0.0.1", "[::1]", "::1", "localhost")
 EVERYWHERE = ("", "0.0.0.0", "[::]", "::", "*")  # noqa: S104  addresses to read, not to listen on

@@ -21,8 +21,6 @@ from picluster.services.compose.section import HOME_FOLDERS
 from picluster.services.compose.stack import Imported, convert
 from picluster.services.compose.variables import parse_environment_file
 
-__all__ = ["ComposeProject", "compose_file", "project_beside"]
-
 NAMES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
 """Where `docker compose` looks, in its order."""
 OVERRIDES = ("compose.override.yaml", "compose.override.yml", "docker-compose.override.yaml", "docker-compose.override.yml")

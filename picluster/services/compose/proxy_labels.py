@@ -11,8 +11,6 @@ from picluster.inventory.value_reader import DOMAIN
 from picluster.services.compose.draft import Keys, Stack
 from picluster.services.containers.install import WORDS_FILE
 
-__all__ = ["ProxiedName", "read_proxy_labels"]
-
 RULE = re.compile(r"--label=traefik\.http\.routers\.[^.=]+\.rule=(.*)", re.IGNORECASE)
 HOST = re.compile(r"Host\(`([^`]+)`\)")
 PORT = re.compile(

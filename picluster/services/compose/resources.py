@@ -7,8 +7,6 @@ from picluster.services.compose.draft import Keys
 from picluster.services.compose.section import Section
 from picluster.services.containers.limits import limits_of, megabytes
 
-__all__ = ["read_resources"]
-
 OPTIONS = {
     "mem_limit": "--memory",
     "memswap_limit": "--memory-swap",

@@ -15,8 +15,6 @@ from picluster.inventory.value_reader import nearest, quoted, spelled_out
 from picluster.services.compose.document import Document
 from picluster.services.compose.variables import RequiredError, fill
 
-__all__ = ["HOME_FOLDERS", "Notes", "Reasons", "Section"]
-
 Reasons = Mapping[str, tuple[str, str]]
 """For keys that are not carried over: why, and what to do."""
 TRUE = ("true", "yes", "on", "y")

@@ -22,8 +22,6 @@ from picluster.services.compose.section import Reasons, Section
 from picluster.services.containers.install import WORDS_FILE
 from picluster.services.containers.inventory import IMAGE, is_argument
 
-__all__ = ["read_service"]
-
 LEFT: Reasons = {
     "build": (
         "picluster builds no images",

@@ -26,8 +26,6 @@ from picluster.services.compose.section import Notes, Section
 from picluster.services.compose.service import read_service
 from picluster.services.containers.name_server import GATEWAY
 
-__all__ = ["Imported", "convert", "proposed_name"]
-
 MOST_SERVICES = 100
 OF_ANOTHER = ("service:", "container:")
 

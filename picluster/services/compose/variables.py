@@ -9,8 +9,6 @@ import re
 from collections import ChainMap
 from collections.abc import Mapping
 
-__all__ = ["RequiredError", "fill", "parse_environment_file", "parse_raw_file"]
-
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 OPERATOR = re.compile(r":?[-?+]")
 DEEPEST = 20

@@ -14,8 +14,6 @@ from dataclasses import dataclass, replace
 from picluster.core.model.containers import LOCAL_DATA, Container, Mount, is_within
 from picluster.core.model.services import Service
 
-__all__ = ["STARTER", "STARTER_TEXT", "Mounts", "device_option", "mounts_of", "option_values", "paths_without_volume"]
-
 STARTER = "/usr/local/libexec/picluster-start-container"
 STARTER_TEXT = r"""#!/bin/sh
 # Written by picluster. Usage: picluster-start-container NAME IMAGE USER [FOLDER PATH]... -- COMMAND...

@@ -18,19 +18,6 @@ from picluster.errors import ProvisionError
 from picluster.provision.facts import Facts
 from picluster.services.containers.inventory import is_argument
 
-__all__ = [
-    "INDEX_TYPES",
-    "MANIFEST_TYPES",
-    "Layer",
-    "Reference",
-    "chosen_manifest",
-    "page_size_advice",
-    "platforms_of",
-    "read_health_check",
-    "read_layers",
-    "read_volumes",
-]
-
 INDEX_TYPES = (
     "application/vnd.oci.image.index.v1+json",
     "application/vnd.docker.distribution.manifest.list.v2+json",

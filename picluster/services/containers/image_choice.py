@@ -37,8 +37,6 @@ from picluster.services.containers.image import (
     read_volumes,
 )
 
-__all__ = ["ContainerImages", "Notes", "Registry", "read_notes", "written_notes"]
-
 REPORT_S = 10.0
 EARLIER, MOST_EARLIER = " earlier", 5
 

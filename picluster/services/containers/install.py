@@ -24,20 +24,6 @@ from picluster.services.containers.limits import limits_of
 from picluster.services.containers.name_server import has_name_server, with_name_server
 from picluster.services.install.container_firewall import CLOSE_UNPUBLISHED
 
-__all__ = [
-    "PACKAGES",
-    "STOPPING_S",
-    "UNKNOWN",
-    "WORDS_FILE",
-    "ContainerImage",
-    "DataDirectory",
-    "image_marker",
-    "old_images",
-    "packages_of",
-    "unit_path",
-    "unit_text",
-]
-
 PACKAGES = ("podman", "crun", "netavark", "iptables", "nftables")
 """Without the packages that Debian recommends: builders, and what users other than root need. Netavark calls iptables on
 Debian 12, and nft on 13."""

@@ -10,8 +10,6 @@ from picluster.core.model.containers import Container, Mount, Port, Volume, plac
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.volumes.inventory import is_path
 
-__all__ = ["CONTAINER_KEYS", "IMAGE_CHECK", "JOINED", "Data", "is_argument", "read_container", "read_data", "read_ports"]
-
 CONTAINER_KEYS = ("command", "network", "environment", "options", "ready", "oneshot", "ports_at", "shares")
 """Keys that need an `image`."""
 IMAGE = re.compile(

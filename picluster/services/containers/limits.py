@@ -11,8 +11,6 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-__all__ = ["Limits", "limits_of", "megabytes"]
-
 PODMAN_MB, PODMAN_TASKS = 32, 64
 """Added to a limit, since Podman itself runs in the same control group while it starts and stops the container."""
 SIZE = re.compile(r"(\d{1,18}(?:\.\d{1,18})?)\s*([kmgt]?)i?b?", re.IGNORECASE | re.ASCII)

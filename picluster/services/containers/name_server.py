@@ -9,19 +9,6 @@ from collections.abc import Sequence
 from picluster.core.model.services import Service
 from picluster.services.containers.container_mounts import option_values
 
-__all__ = [
-    "ADDRESS",
-    "DNSMASQ",
-    "GATEWAY",
-    "HOOK",
-    "HOOKS",
-    "NAMES",
-    "UPSTREAM",
-    "has_name_server",
-    "hook_text",
-    "with_name_server",
-]
-
 ADDRESS = "127.0.0.11"
 """That of Docker's name server, which many configurations of nginx name."""
 GATEWAY = "10.88.0.1"

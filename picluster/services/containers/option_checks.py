@@ -10,8 +10,6 @@ from picluster.inventory.value_reader import nearest, quoted
 from picluster.services.containers.container_mounts import option_values
 from picluster.services.containers.limits import limits_of
 
-__all__ = ["KNOWN", "doubts_of"]
-
 KNOWN = """
     add-host annotation arch attach authfile blkio-weight blkio-weight-device cap-add cap-drop cgroup-conf cgroup-manager
     cgroup-parent cgroupns cgroups chrootdirs cidfile config conmon conmon-pidfile connection cpu-period cpu-quota

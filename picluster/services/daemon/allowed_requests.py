@@ -23,8 +23,6 @@ from picluster.core.units import NS_PER_S
 from picluster.errors import PiclusterError
 from picluster.services.daemon.daemon import Agent
 
-__all__ = ["AllowedRequests"]
-
 AGAIN_NS = 2 * NS_PER_S
 """The shortest time between two readings of the inventory."""
 VOLUME_NAME = re.compile(r"[\w-]+")

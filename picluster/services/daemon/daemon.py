@@ -38,8 +38,6 @@ from picluster.services.rules.endings import Endings, ending_reason
 from picluster.services.rules.lifecycle import GONE, Effect, Kill, Permit, Reset, Start, Stop, Tenancies, UnitView
 from picluster.services.rules.obstacles import Obstacles
 
-__all__ = ["Executor", "World"]
-
 ASK_NS = 40_000_000
 """Shortest time between two queries to systemd: its answers wake the executor up, too."""
 STATUS_NS = 2_000_000_000

@@ -25,8 +25,6 @@ from picluster.services.system.systemd_bus import Systemd
 from picluster.volumes.system.drbd_kernel import end_wait
 from picluster.volumes.system.replicator_socket import read_note
 
-__all__ = ["run_executor"]
-
 CONFIGURATION = Path("/etc/picluster/agent.toml")
 """That of the agent's unit."""
 LEAST_FREE_BYTES = 1_000_000

@@ -17,8 +17,6 @@ from pathlib import Path
 from picluster.core.model.executor_messages import Task
 from picluster.services.rules.lifecycle import Permit
 
-__all__ = ["Permits"]
-
 HUNDREDTH_NS = 10_000_000
 
 

@@ -6,8 +6,6 @@ containers. Connections to published ports are those that Podman's rules have tr
 
 from __future__ import annotations
 
-__all__ = ["CLOSE_UNPUBLISHED"]
-
 TABLE = "inet picluster_containers"
 RULES = (
     f"table {TABLE}; delete table {TABLE}; table {TABLE} {{ chain to_containers {{ type filter hook forward priority 0; "

@@ -52,8 +52,6 @@ from picluster.services.updates.versions import Content, GroupVersion
 from picluster.volumes.install import disk_formatting, volume_space
 from picluster.volumes.install.volume_space import COPIES
 
-__all__ = ["conditions", "files", "handlers", "notes", "packages", "question", "unable"]
-
 PART = "services"
 COPYING, MIRRORING = ("btrfs-progs",), ("drbd-utils", "e2fsprogs")
 """Packages for volumes that are copied by snapshots, and for mirrored ones."""

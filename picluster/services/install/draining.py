@@ -15,8 +15,6 @@ from collections.abc import Iterator
 
 from picluster.core.model.services import LEAVING, Service, drain_unit
 
-__all__ = ["drain_path", "drain_text", "is_drained"]
-
 NOTICED_S = 1.5
 """Each HAProxy asks twice a second."""
 BUSY = 'ss -Htn state established "{ports}" | grep -q .'

@@ -12,8 +12,6 @@ from picluster.provision.node_context import NodeContext, services_of
 from picluster.provision.resources import Dependency, Resource, TextFile
 from picluster.provision.restarts import Retired, Service
 
-__all__ = ["resources"]
-
 PART = "agent"
 UNIT = "picluster-executor.service"
 PATH = f"/etc/systemd/system/{UNIT}"

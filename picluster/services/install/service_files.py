@@ -22,8 +22,6 @@ from picluster.provision.node_context import Source
 from picluster.provision.secrets import Secrets
 from picluster.provision.steps import SMALL_BYTES
 
-__all__ = ["ServiceFiles", "read_service_files"]
-
 Value = TypeVar("Value")
 
 OWN_SECRETS = frozenset(

@@ -24,19 +24,6 @@ from picluster.provision.resources import HEADING, Dependency, TextFile
 from picluster.provision.restarts import RUNNING, Service, digest_of, is_due
 from picluster.provision.steps import Step
 
-__all__ = [
-    "LIST",
-    "DropIn",
-    "Everywhere",
-    "Leftovers",
-    "Once",
-    "ServiceFile",
-    "drop_in_text",
-    "file_entry",
-    "listed",
-    "unit_entry",
-]
-
 LIST = "services"
 ORDERS = f"/run/picluster/{model.ORDERS_FILE_NAME}"
 

@@ -8,8 +8,6 @@ from picluster.core.model.inventory import Inventory
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import services_of
 
-__all__ = ["is_unavailable", "slurm_notes"]
-
 DAEMONS = {"slurmd", "slurmctld"}
 OPEN_MPI = "openmpi-bin"
 

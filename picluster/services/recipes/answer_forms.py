@@ -8,8 +8,6 @@ import ipaddress
 import json
 from collections.abc import Callable, Mapping
 
-__all__ = ["FORMS", "mosquitto_hash"]
-
 ITERATIONS = 10_000
 """`mosquitto_passwd` has 101. More protect a short password better; the broker computes them at each login, for a few
 milliseconds on a Pi."""

@@ -10,23 +10,6 @@ from dataclasses import dataclass
 from picluster.cards.card import TIME_ZONE
 from picluster.core.model.inventory import Inventory, Role
 
-__all__ = [
-    "ADAPTER",
-    "ADDRESSES",
-    "FREE_ADDRESS",
-    "KINDS",
-    "NODE",
-    "NODES",
-    "PASSWORD",
-    "RANGE",
-    "ZONE",
-    "RecipeQuestion",
-    "known_answer",
-    "members",
-    "roomiest",
-    "zigbee_adapter",
-]
-
 FREE_ADDRESS = "free address"
 ADDRESSES = "addresses"
 NODE, NODES, ZONE, PASSWORD = "node", "nodes", "time zone", "password"

@@ -35,17 +35,6 @@ from picluster.inventory.value_reader import quoted, suggestion
 from picluster.services.recipes.answer_forms import FORMS
 from picluster.services.recipes.question import ADDRESSES, KINDS, PASSWORD, RecipeQuestion
 
-__all__ = [
-    "FACTS",
-    "NAME",
-    "RANDOM_KEY",
-    "Filled",
-    "ServiceRecipe",
-    "parse_service_recipe",
-    "refuse_existing",
-    "with_service",
-]
-
 RANDOM_KEY = "random_key"
 FACTS = ("members", "http_port", "alerts", RANDOM_KEY)
 """The nodes that run services, the port of picluster's pages, its alert rules for Prometheus, and a new key, which only

@@ -21,8 +21,6 @@ from picluster.inventory.toml.syntax import plain
 from picluster.services.recipes.question import ADDRESSES, NODES, PASSWORD
 from picluster.services.recipes.recipe import NAME, Filled, ServiceRecipe
 
-__all__ = ["OWNERS_KEYS", "Renewal", "leaves", "mark", "recovered_answers", "renewed"]
-
 READABLE_FORMS = ("", "list", "commas", "semicolons", "quoted")
 OWNERS_KEYS = ("image", "nodes", "size_mb", "size", "path")
 """A renewal never changes them: images have `services update`, and the others decide where data is."""

@@ -11,8 +11,6 @@ from dataclasses import dataclass
 from picluster.core.conditions.reasons import Code, Reason, reason
 from picluster.core.units import NS_PER_S
 
-__all__ = ["Endings", "ending_reason", "told_result"]
-
 MOST_CRASHES = 3
 """A service counts as failed after so many short runs in a row."""
 LONG_RUN_NS = 120 * NS_PER_S

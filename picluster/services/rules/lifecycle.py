@@ -23,21 +23,6 @@ from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.core.model.timing import STOPPING_MS
 from picluster.core.units import NS_PER_MS
 
-__all__ = [
-    "GONE",
-    "KILL_NS",
-    "RESET_NS",
-    "Effect",
-    "Kill",
-    "Permit",
-    "Reset",
-    "Start",
-    "Stop",
-    "Tenancies",
-    "UnitView",
-    "in_order",
-]
-
 KILL_NS = STOPPING_MS * NS_PER_MS
 """So long before the lease ends, services that still run are killed."""
 RESET_NS = 400_000_000

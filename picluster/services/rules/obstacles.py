@@ -14,8 +14,6 @@ from picluster.core.conditions.reasons import Code, Reason, reason
 from picluster.core.model.volume_notes import read_opening
 from picluster.core.units import NS_PER_S
 
-__all__ = ["Obstacles"]
-
 REFUSAL_NS = 45 * NS_PER_S
 """A refusal counts for so long. That is longer than the pause between two attempts of the node that holds the address."""
 OPENING_NS = NS_PER_S

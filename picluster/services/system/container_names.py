@@ -17,8 +17,6 @@ from picluster.core.system.programs import run
 from picluster.errors import PiclusterError
 from picluster.services.containers.name_server import ADDRESS, GATEWAY, NAMES, UPSTREAM
 
-__all__ = ["settings"]
-
 PORT = 53_011
 """The container may need port 53 for itself."""
 RULES = (

@@ -13,8 +13,6 @@ from pathlib import Path
 from picluster.core.portable.processes import interact
 from picluster.errors import PiclusterError
 
-__all__ = ["edited"]
-
 EDITORS = ("sensible-editor", "nano", "notepad", "vi")
 
 

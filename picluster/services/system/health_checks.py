@@ -13,8 +13,6 @@ from urllib.parse import quote, urlsplit
 
 from picluster.core.model.services import Check, CheckKind
 
-__all__ = ["problem_of"]
-
 HERE = "127.0.0.1"
 DNS_PORT = 53
 DNS_HEADER = struct.Struct("!6H")

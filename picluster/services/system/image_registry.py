@@ -28,8 +28,6 @@ from picluster.provision.steps import StoredBlob
 from picluster.services.containers.image import INDEX_TYPES, MANIFEST_TYPES, Layer, Reference
 from picluster.services.system.registry_logins import Login, Logins
 
-__all__ = ["TAG", "ImageRegistry", "layer_directory"]
-
 Found = TypeVar("Found")
 
 HOSTS = {"docker.io": "registry-1.docker.io"}

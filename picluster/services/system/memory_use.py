@@ -12,8 +12,6 @@ from picluster.core.model.services import slice_of
 from picluster.core.units import MEGABYTE
 from picluster.errors import ControlError
 
-__all__ = ["memory_use", "report_memory"]
-
 PERIOD_S = 30.0
 
 

@@ -11,8 +11,6 @@ from picluster.core.portable.console import has_keyboard
 from picluster.core.portable.processes import capture, start
 from picluster.errors import PiclusterError
 
-__all__ = ["Found", "OldMachine"]
-
 PIECE_BYTES = 1 << 18
 NOT_ALLOWED, IN_USE = 77, 75
 FIND = f"""

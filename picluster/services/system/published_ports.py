@@ -13,8 +13,6 @@ from pathlib import Path
 
 from picluster.core.model.containers import Port
 
-__all__ = ["leads_nowhere"]
-
 TABLES = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 LISTENING = "0A"
 CONNECT_S = 1.0

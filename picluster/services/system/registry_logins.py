@@ -17,8 +17,6 @@ from picluster.core.portable.processes import capture
 from picluster.core.secret_files import lines_of, value_of
 from picluster.errors import ImageError, InventoryError
 
-__all__ = ["SECRET", "Login", "Logins"]
-
 SECRET = "registries"  # noqa: S105  the name of a file
 """In the directory of secrets, with lines `REGISTRY USER PASSWORD`."""
 HUB = ("docker.io", "index.docker.io", "registry-1.docker.io")

@@ -8,8 +8,6 @@ from pathlib import Path
 
 from picluster.provision.versions import STAMPS, Version, stamp_name
 
-__all__ = ["reported_version"]
-
 KEY = Path("/etc/picluster/cluster.key")
 
 

@@ -18,8 +18,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-__all__ = ["SYSTEMD_SOCKET", "Systemd", "unit_path"]
-
 SYSTEMD_SOCKET = Path("/run/systemd/private")
 ROOT = "/org/freedesktop/systemd1"
 MANAGER, UNIT = "org.freedesktop.systemd1.Manager", "org.freedesktop.systemd1.Unit"

@@ -22,8 +22,6 @@ from picluster.services.updates.record import PROGRAM, Update, UpdateVolume, ste
 from picluster.services.updates.rollout import Ending, Rollout
 from picluster.services.updates.versions import paths_of, stamps_of
 
-__all__ = ["GroupUpdate", "PlanUpdates", "updates_of", "without"]
-
 KNOWS_UPDATES = f"{PROGRAM[0]} -c 'import picluster.services.updates' 2>&1"
 
 

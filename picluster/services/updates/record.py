@@ -13,20 +13,6 @@ from picluster.core.model.serialization import plain, rebuilt
 from picluster.errors import ProvisionError
 from picluster.provision.versions import Version
 
-__all__ = [
-    "PROGRAM",
-    "Data",
-    "Phase",
-    "Rehearser",
-    "Result",
-    "Side",
-    "Update",
-    "UpdateVolume",
-    "Verdict",
-    "offer_name",
-    "step_texts",
-]
-
 PROGRAM = ("/opt/picluster/bin/python3", "-m", "picluster.services.updates.system.program")
 
 

@@ -31,8 +31,6 @@ from picluster.provision.nodes.shell import Shell
 from picluster.provision.steps import Stamp
 from picluster.services.updates.record import PROGRAM, Result, Update, Verdict, offer_name
 
-__all__ = ["Ending", "Rollout"]
-
 ANSWER_S, MOVING_S = 300.0, 60.0
 TRIAL_S = 30_000.0
 """The node has its own limits, from the inventory."""

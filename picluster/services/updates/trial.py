@@ -9,8 +9,6 @@ from dataclasses import dataclass
 from picluster.core.model.services import Service
 from picluster.services.rules.endings import told_result
 
-__all__ = ["Trial", "UnitState"]
-
 CHECKED_S, UNCHECKED_S = 2, 10
 """A database may still refuse clients for so long after its port has opened; and after its start, if it has no check."""
 NOTICING_S = 5

@@ -24,8 +24,6 @@ from picluster.provision.versions import Version, VersionChange, stamp_name
 from picluster.services.containers.install import image_marker
 from picluster.services.install.service_resources import listed, unit_entry
 
-__all__ = ["Content", "GroupVersion", "paths_of", "stamps_of"]
-
 MOST_EARLIER = 100
 
 

@@ -28,8 +28,6 @@ from picluster.sites.acme.settings import (
 )
 from picluster.sites.certificates.domains import domain_of
 
-__all__ = ["read_domains", "renewing_service"]
-
 EXAMPLE = "example.org"
 PORT_STEP = 4
 """Its port follows those of the agent, the replicator, the front door's checks and the notifier."""

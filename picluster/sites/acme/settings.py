@@ -7,24 +7,6 @@ from dataclasses import dataclass
 
 from picluster.core.secret_files import variables_in
 
-__all__ = [
-    "LETS_ENCRYPT",
-    "PEER_KEY",
-    "PEER_KEY_SECRET",
-    "PLACE",
-    "RESOLVERS",
-    "SERVICE",
-    "SETTINGS",
-    "Domain",
-    "Member",
-    "Settings",
-    "certified_names",
-    "credentials_file",
-    "is_within",
-    "read_credentials",
-    "with_patience",
-]
-
 SERVICE = "certificates"
 PLACE = "/etc/picluster-certificates"
 SETTINGS, PEER_KEY = "settings.json", "peers.key"

@@ -10,8 +10,6 @@ from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.sites.acme.rules.notes import ADVICE, is_waiting, lacks_certificate, notes_in
 from picluster.sites.settings import Sites
 
-__all__ = ["until_certified"]
-
 LONGEST_S = 300.0
 
 

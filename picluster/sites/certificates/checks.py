@@ -11,8 +11,6 @@ from picluster.sites.acme.rules.notes import ADVICE, notes_in
 from picluster.sites.certificates.domains import domain_of
 from picluster.sites.certificates.renewal import Certificate, Origin, Store, date, ends_soon, refusal, shortcoming
 
-__all__ = ["PART"]
-
 ROOT_SOON_S = 365 * 86_400
 """A new root certificate has to get to every device."""
 

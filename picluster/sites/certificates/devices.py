@@ -9,8 +9,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-__all__ = ["SYSTEMS", "System"]
-
 FILE, NAME = "{file}", "{name}"
 """In a step: the file of the root certificate, and the name under which devices list it."""
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-__all__ = ["PRIVATE_DOMAINS", "domain_of"]
-
 PRIVATE_DOMAINS = ("home.arpa", "home", "lan", "internal", "intranet", "private", "corp")
 """RFC 8375, and RFC 6762, appendix G. Names in .local are asked by mDNS, and no site has one."""
 

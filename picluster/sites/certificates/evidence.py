@@ -9,8 +9,6 @@ from picluster.monitoring.doctor.evidence import Gatherer, Keeping
 from picluster.sites.certificates.renewal import Store
 from picluster.sites.commands.site_certificates import site_names, store_of
 
-__all__ = ["PART"]
-
 
 def gather(path: Path, inventory: Inventory, secrets: Keeping) -> Store | None:
     return store_of(path, inventory) if site_names(inventory) and not secrets.problem else None

@@ -14,8 +14,6 @@ from picluster.sites.certificates.devices import SYSTEMS
 from picluster.sites.certificates.domains import domain_of
 from picluster.sites.certificates.renewal import Root
 
-__all__ = ["PAGE", "SERVED", "install_page", "root_file", "served_files"]
-
 SERVED = "root-certificates"
 PAGE = "certificates.html"
 HTML, CERTIFICATE = "text/html; charset=utf-8", "application/x-x509-ca-cert"

@@ -16,8 +16,6 @@ from enum import Enum
 from picluster.errors import PiclusterError
 from picluster.sites.certificates.domains import PRIVATE_DOMAINS, domain_of
 
-__all__ = ["Certificate", "Origin", "Renewal", "Root", "Store", "date", "ends_soon", "refusal", "renewal", "shortcoming"]
-
 RENEWED_AT = 1 / 3
 """Share of a certificate's time that is left when it is renewed."""
 WARNED_AT = 1 / 4

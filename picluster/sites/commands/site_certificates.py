@@ -19,7 +19,6 @@ from picluster.sites.settings import Sites
 if TYPE_CHECKING:  # its library takes a moment to load
     from picluster.sites.system.site_certificates import SiteCertificates
 
-__all__ = ["certificates_of", "prepare_certificates", "site_names", "store_of"]
 
 PRIVATE = 0o600
 

@@ -27,8 +27,6 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from picluster.sites.certificates.renewal import Certificate, Origin, Root
 
-__all__ = ["issue", "make_authority", "read_certificate", "read_root", "read_served", "root_certificate"]
-
 ROOT_TIME = timedelta(days=20 * 365)
 """Longer than a phone is used."""
 SITE_TIME = timedelta(days=2 * 365)

@@ -13,8 +13,6 @@ from typing import Any
 from picluster.core.model.services import LEAVING
 from picluster.errors import KernelError
 
-__all__ = ["is_leaving", "names_socket", "serve"]
-
 LONGEST_LINE = 256
 LONGEST_S = 2.0
 """How long a connection may take."""

@@ -25,8 +25,6 @@ from picluster.errors import KernelError
 from picluster.sites.haproxy import SOCKET, STATE
 from picluster.sites.system.new_connections import ignore_new_connections
 
-__all__ = ["MASTER", "drain"]
-
 MASTER = Path("/run/haproxy-master.sock")
 """The master process of Debian's HAProxy listens here (management guide of HAProxy, 9.4)."""
 LONGEST_S = 3.0

@@ -42,8 +42,6 @@ from picluster.errors import KernelError
 from picluster.failover.system.gate import LAST_MOMENT, NFPROTO_IPV4, NFPROTO_IPV6, PRIORITY, TIME
 from picluster.failover.system.nat_rules import NF_INET_LOCAL_IN
 
-__all__ = ["ignore_new_connections"]
-
 TABLE, CLOSED = "picluster-door", "closed"
 FLAGS_AT, SYN, ECN_SYN = 13, b"\x02", b"\xc2"
 """The byte with the flags of TCP, and its two values in a first packet (RFC 9293, RFC 3168)."""

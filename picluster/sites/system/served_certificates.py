@@ -10,8 +10,6 @@ from picluster.sites.certificates.renewal import Certificate
 from picluster.sites.settings import HTTP_PORTS
 from picluster.sites.system.certificate_authority import read_served
 
-__all__ = ["served_certificates"]
-
 ANSWER_S = 5.0
 
 

@@ -21,8 +21,6 @@ from picluster.sites.certificates.page import PAGE, SERVED, install_page, root_f
 from picluster.sites.certificates.renewal import Certificate, Root, Store, renewal
 from picluster.sites.system.certificate_authority import issue, make_authority, read_certificate, read_root, root_certificate
 
-__all__ = ["SiteCertificates"]
-
 PRIVATE, PRIVATE_DIRECTORY = 0o600, 0o700
 
 

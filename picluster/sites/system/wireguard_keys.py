@@ -9,8 +9,6 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from picluster.sites.vpn.devices import Keys
 
-__all__ = ["new_keys"]
-
 KEY_BYTES = 32
 
 

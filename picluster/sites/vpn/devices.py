@@ -13,18 +13,6 @@ from picluster.core.model.inventory import Inventory, IPAddress
 from picluster.core.secret_files import lines_of
 from picluster.errors import PiclusterError
 
-__all__ = [
-    "Device",
-    "Keys",
-    "device_configuration",
-    "devices_in",
-    "dns_address",
-    "free_address",
-    "setting",
-    "with_device",
-    "without_device",
-]
-
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,31}")
 SECTION = re.compile(r"^(?=[ \t]*\[)", re.MULTILINE)
 NAMED = re.compile(r"^# device: (\S+)", re.MULTILINE)

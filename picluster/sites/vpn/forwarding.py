@@ -7,8 +7,6 @@ from __future__ import annotations
 
 from picluster.core.model.inventory import Inventory
 
-__all__ = ["LIMIT", "limit_files"]
-
 LIMIT, TABLE = "/etc/wireguard/picluster-limit.nft", "ip picluster_vpn_limit"
 ALLOW = (
     'tr -cd "[:print:][:space:]" <{template} | grep -i "^[[:space:]]*AllowedIPs" | cut -d "#" -f 1'

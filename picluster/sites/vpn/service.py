@@ -14,8 +14,6 @@ from picluster.inventory.value_reader import Table
 from picluster.sites.settings import HTTP_PORTS, Sites
 from picluster.sites.vpn.forwarding import limit_files
 
-__all__ = ["CONFIGURATION", "RULES", "TEMPLATE", "vpn_service", "with_vpn_rules"]
-
 INTERFACE = "picluster"
 UNIT = f"wg-quick@{INTERFACE}.service"
 CONFIGURATION, RULES = f"/etc/wireguard/{INTERFACE}.conf", f"/etc/wireguard/{INTERFACE}.nft"

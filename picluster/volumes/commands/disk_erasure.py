@@ -14,8 +14,6 @@ from picluster.provision.facts import DiskFact, Facts
 from picluster.provision.node_context import services_of
 from picluster.volumes.install.disk_formatting import NodeDisk, serials, unconfirmed
 
-__all__ = ["Erasure", "add_erase"]
-
 
 def add_erase(parser: argparse.ArgumentParser) -> None:
     help_text = "erase this node's disk with this serial number, if a volume needs it; --yes is not enough"

@@ -14,8 +14,6 @@ from picluster.provision.commands.run import Kept
 from picluster.provision.commands.ssh_session import session
 from picluster.provision.nodes.run_command import run_everywhere, worst
 
-__all__ = ["run_on_nodes"]
-
 PROGRAM = "/opt/picluster/bin/picluster"
 
 

@@ -13,8 +13,6 @@ import sys
 from picluster.volumes.system.opening_note import note_answer, note_request
 from picluster.volumes.system.replicator_request import send_request
 
-__all__ = ["run_request"]
-
 PEER_IS_OUT = 7
 """What DRBD wants to hear from its handler `fence-peer` (man 5 drbd.conf-8.4); 1 is a refusal."""
 

@@ -11,8 +11,6 @@ from picluster.volumes.rules.lineage import Holding, Obstacle, Refusal, refusal,
 from picluster.volumes.rules.messages import ListSnapshots
 from picluster.volumes.rules.record import Record, epoch_of
 
-__all__ = ["CopyChecks"]
-
 
 class CopyChecks:
     """A card is only exchanged while the replicator is down. So a copy is compared with the others after its start, and a

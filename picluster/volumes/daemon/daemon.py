@@ -38,8 +38,6 @@ from picluster.volumes.daemon.snapshot_copies import SnapshotCopies
 from picluster.volumes.daemon.warm_starts import WarmStarts
 from picluster.volumes.rules import messages
 
-__all__ = ["LOOK_S", "Replicator"]
-
 LOOK_S = 2.0
 RETRY_S = 1.0
 PATIENCE_S = 50

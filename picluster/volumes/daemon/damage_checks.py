@@ -19,8 +19,6 @@ from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.damage import CheckRecord, CopyHealth, gives_way, is_replaced
 from picluster.volumes.rules.messages import AskHealth
 
-__all__ = ["CheckParts", "DamageChecks", "Data"]
-
 SETTLING_S = 3_600
 """No weekly check begins so soon after the start, when services need the card and the clock may be wrong; nor so soon
 after another check."""

@@ -50,8 +50,6 @@ from picluster.volumes.system.storage_probe import StorageProbe
 from picluster.volumes.system.stored_data import CheckFile, MirrorFile, StoredFiles
 from picluster.volumes.system.volume_places import check_place
 
-__all__ = ["run_replicator"]
-
 KEY = "volumes.pem"
 """Beside the agent's configuration."""
 VOTE_S = 5.0

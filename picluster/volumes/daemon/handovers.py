@@ -9,8 +9,6 @@ from functools import partial
 from picluster.core.model.executor_messages import DataSent, SendData
 from picluster.errors import VolumeError
 
-__all__ = ["Handovers"]
-
 SendTo = Callable[[str, str, Callable[[str], None]], None]
 """Sends a volume to a node, and reports the progress. Raises VolumeError."""
 

@@ -13,8 +13,6 @@ from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.messages import ReadRecord, Recorded, WriteRecord
 from picluster.volumes.rules.record import Record, Writer, epoch_of, first_turn, is_majority, is_settled, newest
 
-__all__ = ["MajorityRecord", "new_identity"]
-
 NO_MAJORITY = "waits for a majority of the voters to record whose copy is current"
 
 

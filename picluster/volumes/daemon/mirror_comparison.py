@@ -14,8 +14,6 @@ from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.damage import BLOCK_BYTES
 from picluster.volumes.rules.messages import DigestBlock
 
-__all__ = ["Blocks", "MirrorComparison"]
-
 READINGS = 3
 """A write may be on its way. So a block counts as different only if both sides stay the same in so many readings."""
 

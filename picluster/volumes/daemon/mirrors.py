@@ -31,8 +31,6 @@ from picluster.volumes.rules.messages import Accepted, AskAccepted, DiscardData
 from picluster.volumes.rules.mirror import Mirror
 from picluster.volumes.rules.record import Record, Writer
 
-__all__ = ["Mirrors"]
-
 WATCH_S = 0.5
 AGAIN_S = 0.3
 REFRESH_S = 30

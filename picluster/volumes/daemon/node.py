@@ -14,15 +14,6 @@ from picluster.volumes.rules.messages import AnswerKind, Request
 from picluster.volumes.rules.mirror import Mirror
 from picluster.volumes.rules.record import Record
 
-__all__ = [
-    "Call",
-    "Disks",
-    "Files",
-    "LocalNode",
-    "Records",
-    "StartLists",
-]
-
 
 class Files(Protocol):
     """The volumes on this node's disk: `picluster.volumes.system.btrfs`. Every method raises VolumeError."""

@@ -28,8 +28,6 @@ from picluster.volumes.rules.messages import ListSnapshots, OfferSnapshot, Snaps
 from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.snapshots import is_nearly_all, obsolete, sorted_names, turn_of
 
-__all__ = ["SnapshotCopies"]
-
 ROOM_FOR_TWO_PERCENT = 30
 
 

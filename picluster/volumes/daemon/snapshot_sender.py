@@ -30,8 +30,6 @@ from picluster.volumes.rules.progress import Progress
 from picluster.volumes.rules.record import Writer
 from picluster.volumes.rules.snapshots import is_before, next_name, obsolete, parent_of, sorted_names, turn_of
 
-__all__ = ["Sender"]
-
 WATCH_S = 0.5
 REFRESH_S = 30
 FLOOR_S = 600

@@ -13,8 +13,6 @@ from typing import Protocol
 
 from picluster.errors import VolumeError
 
-__all__ = ["HANGING_TICKS", "TICK_S", "Probe", "Stall"]
-
 TICK_S = 1.0
 HANGING_TICKS = 25
 """A worn card pauses for up to ten seconds and goes on. Ticks are counted, not seconds: a replicator that was stopped for a

@@ -16,8 +16,6 @@ from picluster.volumes.daemon.stalls import Stall
 from picluster.volumes.rules.damage import CopyHealth
 from picluster.volumes.rules.messages import AskHealth, Digest, DigestBlock
 
-__all__ = ["StorageWatch"]
-
 
 class StorageWatch:
     def __init__(

@@ -16,8 +16,6 @@ from picluster.errors import VolumeError
 from picluster.volumes.daemon.node import LocalNode, StartLists
 from picluster.volumes.rules.messages import Noted, TakeStartList
 
-__all__ = ["WarmStarts"]
-
 FIRST_S = 10.0
 """After a boot, the services that start here need the card first."""
 RETRY_S, READ_S, SEND_AGAIN_S = 30.0, 600.0, 6 * 3_600

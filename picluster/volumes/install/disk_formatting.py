@@ -15,8 +15,6 @@ from picluster.provision.facts import DiskFact, Facts, Question
 from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
 
-__all__ = ["NodeDisk", "VolumeDisk", "lack", "serials", "unconfirmed"]
-
 NodeDisk = tuple[str, str]
 """The name of a node, and the serial number of one of its disks."""
 

@@ -12,8 +12,6 @@ from picluster.provision.resources import Absent, Dependency, Resource, TextFile
 from picluster.provision.restarts import Retired, Service
 from picluster.volumes.install.volume_sizes import VolumeSize
 
-__all__ = ["copied_volumes", "resources"]
-
 PART = "agent"
 UNIT = "picluster-volumes.service"
 PATH = f"/etc/systemd/system/{UNIT}"

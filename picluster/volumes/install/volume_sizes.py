@@ -14,8 +14,6 @@ from picluster.provision import steps
 from picluster.provision.facts import Facts, Question
 from picluster.provision.plan import Change
 
-__all__ = ["VolumeSize", "why_it_stays"]
-
 
 @dataclass(frozen=True, slots=True)
 class VolumeSize:

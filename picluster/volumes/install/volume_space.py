@@ -10,8 +10,6 @@ from picluster.core.model.readable_sizes import size
 from picluster.core.units import MEGABYTE
 from picluster.provision.facts import Facts
 
-__all__ = ["COPIES", "files", "missing_bytes", "on_card", "spare_bytes", "spelled"]
-
 COPIES = "/var/lib/picluster-volumes"
 """The directory with their files."""
 SPARE_RATIO, MOST_SPARE_BYTES = 0.05, 500 * MEGABYTE

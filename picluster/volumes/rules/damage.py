@@ -16,8 +16,6 @@ from dataclasses import dataclass
 
 from picluster.core.units import DAY_S
 
-__all__ = ["BLOCK_BYTES", "CheckRecord", "CopyHealth", "compared_blocks", "gives_way", "is_replaced"]
-
 CHECK_S = 7 * DAY_S
 WARNING_S = 30 * DAY_S
 """For so long the status names a card that has returned damaged data."""

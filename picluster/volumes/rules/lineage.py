@@ -18,8 +18,6 @@ from enum import Enum, auto
 from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.snapshots import is_before, sorted_names, turn_of
 
-__all__ = ["Holding", "Lineage", "Obstacle", "Refusal", "is_same", "refusal", "valid_record"]
-
 MOST_ANCESTORS = 32
 
 

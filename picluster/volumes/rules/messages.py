@@ -15,30 +15,6 @@ from picluster.volumes.rules.damage import CopyHealth
 from picluster.volumes.rules.lineage import Holding, Lineage
 from picluster.volumes.rules.record import Record, read_record
 
-__all__ = [
-    "Accepted",
-    "Answer",
-    "AnswerKind",
-    "AskAccepted",
-    "AskHealth",
-    "Digest",
-    "DigestBlock",
-    "DiscardData",
-    "ListSnapshots",
-    "Noted",
-    "OfferSnapshot",
-    "ReadRecord",
-    "Recorded",
-    "Request",
-    "Snapshots",
-    "TakeSnapshot",
-    "TakeStartList",
-    "WriteRecord",
-    "encode",
-    "read_answer",
-    "read_request",
-]
-
 
 @dataclass(frozen=True, slots=True)
 class Recorded:

@@ -12,8 +12,6 @@ import re
 from collections.abc import Collection
 from dataclasses import dataclass
 
-__all__ = ["Mirror", "mirror_of", "mirror_port"]
-
 LINE = re.compile(r"^ *(\d+): cs:(\w+) ro:(\w+)/(\w+) ds:(\w+)/(\w+) \w? *([rs])")
 DONE = re.compile(r"sync'ed: *([\d.]+)%")
 WAITING = ("WFConnection", "Unconnected", "WFReportParams")

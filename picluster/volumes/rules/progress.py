@@ -6,8 +6,6 @@ from dataclasses import dataclass
 
 from picluster.core.units import NS_PER_S
 
-__all__ = ["Progress"]
-
 STEADY_NS = 5 * NS_PER_S
 """Shorter transfers do not tell how long the rest takes."""
 

@@ -30,8 +30,6 @@ from picluster.errors import VolumeWaitsError
 from picluster.failover.configuration_step import supersedes
 from picluster.volumes.rules.snapshots import turn_of
 
-__all__ = ["Record", "Writer", "epoch_of", "first_turn", "is_majority", "is_settled", "newest", "read_record"]
-
 TURNS_OF_AN_EPOCH = 1_000_000
 
 

@@ -9,8 +9,6 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable
 
-__all__ = ["is_before", "is_nearly_all", "next_name", "obsolete", "parent_of", "sorted_names", "turn_of"]
-
 NAME = re.compile(r"([1-9]\d{0,17})-([1-9]\d{0,17})")
 
 

@@ -41,8 +41,6 @@ from picluster.volumes.system.kept_data import BEFORE_UPDATE, KeptData, creation
 from picluster.volumes.system.reserved_files import megabytes_of, reserve
 from picluster.volumes.system.volume_places import check_no_mirror, shows_part_of
 
-__all__ = ["PLACE", "VolumeFiles"]
-
 PLACE = Path("/var/lib/picluster-volumes")
 LINEAGE = "user.picluster.lineage"
 """An extended attribute of the top directory (man 7 xattr). It is no part of the data, so a restore or an undo keeps it."""

@@ -11,8 +11,6 @@ from typing import NamedTuple
 
 from picluster.errors import VolumeError
 
-__all__ = ["Transactions", "changed_bytes", "transactions"]
-
 GET_SUBVOL_INFO, INFO_BYTES = 0x81F8_943C, 504
 INFO = struct.Struct("=280xQ56xQ")
 """`generation` and `ctransid` of struct btrfs_ioctl_get_subvol_info_args."""

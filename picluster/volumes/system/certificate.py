@@ -9,8 +9,6 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import NameOID
 
-__all__ = ["make_certificate"]
-
 
 def make_certificate(name: str) -> str:
     """A private key with its certificate (PEM). It is valid for ever, since boards without a battery begin in 1970."""

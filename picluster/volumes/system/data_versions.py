@@ -16,8 +16,6 @@ from picluster.provision import versions
 from picluster.provision.versions import OFFERED, Version, stamp_name
 from picluster.volumes.system.kept_data import BEFORE_UPDATE
 
-__all__ = ["MARK", "STAMPS", "check_version", "installed_version", "keep_before_update", "mark_of"]
-
 MARK = "trusted.picluster.update"
 """An extended attribute of the top folder, which only root can see (man 7 xattr). It is copied with the data."""
 STAMPS = Path(versions.STAMPS)

@@ -33,8 +33,6 @@ from picluster.volumes.system import drbd_kernel
 from picluster.volumes.system.drbd_kernel import End
 from picluster.volumes.system.reserved_files import megabytes_of, reserve
 
-__all__ = ["DrbdDisks"]
-
 LOOPS = Path("/dev/loop-control")
 RUN_DIR = Path("/run/picluster-volumes")
 HANDLER = f"{VOLUME_CLIENT} strike"

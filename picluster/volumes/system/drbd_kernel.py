@@ -18,8 +18,6 @@ from picluster.core.system.network.netlink import Netlink, attribute, attributes
 from picluster.errors import VolumeError
 from picluster.volumes.rules.mirror import Mirror, mirror_of
 
-__all__ = ["DEVICES", "End", "connect", "demote", "disconnect", "end_wait", "look", "new_data", "promote", "resume_writes"]
-
 DEVICES = Path("/proc/drbd")
 NETLINK_GENERIC, GENL_ID_CTRL, CTRL_CMD_GETFAMILY = 16, 0x10, 3
 CTRL_ATTR_FAMILY_ID, CTRL_ATTR_FAMILY_NAME = 1, 2

@@ -12,8 +12,6 @@ from pathlib import Path
 
 from picluster.core.system.programs import run
 
-__all__ = ["BEFORE_UPDATE", "KEPT_S", "KeptData", "creation_time"]
-
 KEPT_S = 7 * 86_400
 BEFORE_UPDATE = "before-"
 """Begins the name of the data from before an update, which only a rollback would need."""

@@ -12,8 +12,6 @@ from contextlib import suppress
 
 from picluster.core.model.volume_notes import NOTES_DIR, opening_note, opening_text
 
-__all__ = ["note_answer", "note_request"]
-
 
 def note_request(volume: str, place: str = NOTES_DIR) -> None:
     """The note of an earlier attempt stays: the program has not run since."""

@@ -16,8 +16,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-__all__ = ["Accounts", "fit_owners", "moved", "own_accounts"]
-
 NOTE = "user.picluster.owners"
 FIRST_FREE, NOBODY = 100, 65_534
 """Numbers below the first one are the same on every Debian (Debian Policy, section 9.2.2)."""

@@ -20,8 +20,6 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
-__all__ = ["newest_files", "read_ahead"]
-
 MEMORY_PART = 3
 LARGEST_BYTES = 200_000_000
 """A larger file is data, of which a start reads little."""

@@ -19,8 +19,6 @@ from picluster.errors import VolumeError
 from picluster.volumes.rules.record import Record, read_record
 from picluster.volumes.system.reserved_files import exchange_names
 
-__all__ = ["RecordFile"]
-
 ROOM_BYTES = 32_768
 """Reserved beyond the present records: enough for those of 200 more volumes."""
 

@@ -21,8 +21,6 @@ from typing import Any, BinaryIO
 
 from picluster.errors import PiclusterError, VolumeError
 
-__all__ = ["ANSWER_S", "TRANSFER_S", "Answer", "ReplicationServer", "call", "own_address"]
-
 LENGTH = struct.Struct("!I")
 LONGEST_PIECE = 1 << 20
 LONGEST_LINE = 1 << 16

@@ -12,7 +12,6 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any
 
-__all__ = ["RUN_PLACE", "SOCKET", "send_request"]
 
 RUN_PLACE = "/run/picluster-volumes"
 SOCKET = "replicator.sock"

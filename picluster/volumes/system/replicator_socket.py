@@ -12,8 +12,6 @@ from picluster.core.system.small_files import read_small
 from picluster.errors import VolumeError
 from picluster.volumes.system.replicator_request import RUN_PLACE, send_request
 
-__all__ = ["RUN_DIR", "ask_replicator", "read_note", "write_note"]
-
 RUN_DIR = Path(RUN_PLACE)
 _WRITING = threading.Lock()
 

@@ -9,8 +9,6 @@ from pathlib import Path
 from picluster.core.model.readable_sizes import size
 from picluster.errors import VolumeError
 
-__all__ = ["SPARE_BYTES", "exchange_names", "megabytes_of", "reserve"]
-
 SPARE_BYTES = 20_000_000
 """No volume takes the last space of a card: the system and the journal need some."""
 STAT_BLOCK = 512

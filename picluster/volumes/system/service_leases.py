@@ -7,8 +7,6 @@ from contextlib import suppress
 from picluster.core.model.services import LEASES
 from picluster.core.system.small_files import read_small
 
-__all__ = ["lease_end_ns"]
-
 
 def lease_end_ns(service: str) -> int:
     """Until when the executor lets it run here; 0: it does not."""

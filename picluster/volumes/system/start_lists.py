@@ -10,8 +10,6 @@ from pathlib import Path
 from picluster.core.model.services import slice_of
 from picluster.core.portable.processes import start
 
-__all__ = ["StartListFiles"]
-
 
 class StartListFiles:
     """One file for each service. They are not synced, since a lost one only makes a start slower."""

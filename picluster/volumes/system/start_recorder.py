@@ -16,8 +16,6 @@ import struct
 import sys
 import time
 
-__all__ = ["record"]
-
 QUIET_S, LONGEST_S = 10.0, 300.0
 """A start is over when the service has opened no new file for so long, or after so long."""
 MOST_FILES = 30_000

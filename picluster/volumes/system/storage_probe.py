@@ -10,8 +10,6 @@ from picluster.core.model.containers import Volume
 from picluster.core.system.programs import device_of
 from picluster.core.system.small_files import read_small
 
-__all__ = ["StorageProbe"]
-
 IN_FLIGHT, COMPLETED = 8, (0, 4, 11, 15)
 """Fields of a device's statistics. Completed are reads, writes, discards and flushes (Documentation/block/stat.rst)."""
 

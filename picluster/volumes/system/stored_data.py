@@ -22,8 +22,6 @@ from pathlib import Path
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.volumes.rules.damage import BLOCK_BYTES, CheckRecord, compared_blocks
 
-__all__ = ["CheckFile", "MirrorFile", "StoredFiles"]
-
 PIECE_BYTES = 1 << 20
 REST_RATIO = 3
 """After each read it rests so many times as long, so the card is free for services most of the time."""

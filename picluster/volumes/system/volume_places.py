@@ -10,8 +10,6 @@ from picluster.core.system.mounts import mount_at
 from picluster.errors import DataMisplacedError
 from picluster.volumes.system.data_versions import check_version
 
-__all__ = ["check_no_mirror", "check_place", "shows_part_of"]
-
 DRBD_MAJOR = 147
 EXT4_MAGIC, EXT4_MAGIC_AT = b"\x53\xef", 1080
 OTHER_KIND = "its data was stored with another kind of keep, in {}. Run picluster up"

@@ -21,8 +21,6 @@ from picluster.cards.flashing.source import Source
 from picluster.cards.system.fat import BootFat
 from picluster.errors import ImageError
 
-__all__ = ["OFFSET", "CardboardCard", "FileSource", "card_of", "files_of", "make", "watched"]
-
 OFFSET = 8 << 20
 """Where the boot partition of an image of `tests.images_made` begins."""
 PUBLIC = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIGZha2VrZXlmYWtla2V5ZmFrZWtleWZha2VrZXlmYWs="

@@ -10,8 +10,6 @@ from picluster.discovery.scan.hosts import AGENT, gathered
 from picluster.discovery.scan.matching import Found, found_among
 from picluster.inventory import load
 
-__all__ = ["INVENTORY", "agent", "card", "found_of", "heard", "workstation"]
-
 INVENTORY = load(
     """
     [cluster]

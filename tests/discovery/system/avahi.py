@@ -11,8 +11,6 @@ from pathlib import Path
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.discovery.fresh_card import FRESH_KIND, FreshCard
 
-__all__ = ["avahi", "service_file"]
-
 CONFIGURATION = """
 [server]
 host-name={host}

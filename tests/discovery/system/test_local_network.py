@@ -14,11 +14,12 @@ from pathlib import Path
 import pytest
 from zeroconf import ServiceInfo
 
+from picluster.core.portable.network import neighbours
 from picluster.core.system.network.links import Links
 from picluster.core.system.time_zones import time_zone
 from picluster.discovery.scan.hosts import KINDS
 from picluster.discovery.system.browser import addresses_of, browse
-from picluster.discovery.system.local_network import neighbours, occupied, uplink
+from picluster.discovery.system.local_network import occupied, uplink
 from picluster.errors import KernelError
 from picluster.lab.processes import environment
 from picluster.provision.ssh.transport import Patience, dial

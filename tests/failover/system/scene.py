@@ -30,25 +30,6 @@ from picluster.failover.system.arp_ndp import Neighbours
 from tests.needs import need_ipv6
 from tests.patience import until
 
-__all__ = [
-    "BOTH",
-    "CLIENT",
-    "FLOATING",
-    "FLOATING6",
-    "INTRUDER",
-    "MS",
-    "PI",
-    "SHORT_MS",
-    "Scene",
-    "ScriptedClock",
-    "arrived",
-    "forked",
-    "host_route",
-    "neighbour_mac",
-    "points_to",
-    "tables",
-]
-
 MS = 1_000_000
 SHORT_MS = 250
 """A lease that a test waits for the end of: longer than the call that asks for it takes on a busy machine."""

@@ -23,8 +23,6 @@ from picluster.lab.processes import start
 from tests.machines.support.own_kernel import Board
 from tests.own_network import outside
 
-__all__ = ["QEMU", "ArmBoard", "mounted", "prepare"]
-
 QEMU = "qemu-system-aarch64"
 PACKAGES = ("btrfs-progs", "busybox-static", "kmod", "linux-image-arm64-16k")
 """Besides those of the root system."""

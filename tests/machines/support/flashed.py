@@ -35,8 +35,6 @@ from tests.machines.support.fresh import FreshStage, as_test, play
 from tests.own_network import outside
 from tests.scenarios.stage import Setting
 
-__all__ = ["FlashedStage", "flashed"]
-
 FIRST_BOOT = " init=/usr/lib/raspberrypi-sys-mods/firstboot"
 """Of bookworm: what is started once instead of init, and takes itself off the command line."""
 MAKE_KEYS = "usr/lib/raspberrypi-sys-mods/regenerate_ssh_host_keys"

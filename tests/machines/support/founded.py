@@ -31,8 +31,6 @@ from picluster.lab.cluster_files import Stack
 from tests.machines.support.fresh import WHOLE_S, Body, FreshStage, as_test, card_of, holding, new, play, put_cards_in
 from tests.scenarios.stage import Setting
 
-__all__ = ["founded"]
-
 LEASE_MS = 1_000
 """Virtual machines pause for longer than the default lease, which would move the address in the midst of a test."""
 ATTRIBUTES = ("--xattrs", "--xattrs-include=*", "--numeric-owner")

@@ -52,26 +52,6 @@ from tests.machines.support.terminal import Answer, Said, typed
 from tests.own_network import outside
 from tests.scenarios.stage import Setting, reported
 
-__all__ = [
-    "HOLD_LOCK",
-    "PROMPT",
-    "WEB",
-    "WHOLE_S",
-    "YES",
-    "Body",
-    "FreshStage",
-    "as_test",
-    "card_of",
-    "count",
-    "fresh",
-    "holder",
-    "holding",
-    "new",
-    "play",
-    "put_cards_in",
-    "until_named",
-]
-
 WEB = "10.77.0.100"
 PROMPT = r"Password of pi\b.*: $"
 YES = r"\[y/N\] $"

@@ -37,8 +37,6 @@ from picluster.lab.booted.stock_system import Card, write_card, write_shared
 from tests import images_made
 from tests.images_made import MIB, make_image
 
-__all__ = ["BOOKWORM", "BOOT", "MODEL", "ROOT", "SERIAL", "bookworm", "emulated", "trixie"]
-
 BOOT = (8 * MIB, 512 * MIB)
 """Offset and size of the boot partition, in bytes."""
 ROOT = (BOOT[0] + BOOT[1], 768 * MIB)

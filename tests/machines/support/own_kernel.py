@@ -22,8 +22,6 @@ from picluster.lab.booted.root_system import place
 from picluster.lab.processes import start
 from tests.own_network import outside
 
-__all__ = ["Board", "complete", "kernel"]
-
 PACKAGES = ("user-mode-linux", "kmod")
 MODULES = (
     *("crypto", "drivers/block", "lib", "net"),

@@ -22,11 +22,9 @@ from picluster.lab.booted.machines import CONTROLLER, MachineWorld, run_world
 from picluster.lab.sample_service import Runs
 from picluster.provision.software.unit_files import unit_files
 from tests.machines.support.journals import excerpts
-from tests.machines.support.stage import WEB, MachineStage, refused
+from tests.machines.support.stage import MachineStage, refused
 from tests.own_network import outside
 from tests.scenarios.stage import Setting, act, conclude
-
-__all__ = ["WEB", "ServicesStage", "services"]
 
 WHOLE_S = 150.0
 LISTENER = ("10.77.0.4", 7_070)

@@ -17,8 +17,6 @@ from pathlib import Path, PurePosixPath
 from picluster.lab.booted.fresh_pis import FreshWorld
 from picluster.lab.booted.machine import CONTAINERS
 
-__all__ = ["Snapshot", "differences", "snapshot"]
-
 
 @dataclass(frozen=True, slots=True)
 class Entry:

@@ -23,8 +23,6 @@ from tests.machines.support.journals import excerpts
 from tests.own_network import outside
 from tests.scenarios.stage import AFTERMATH_S, WEB, SceneWorld, Setting, Stage, act, conclude
 
-__all__ = ["WEB", "MachineStage", "machines"]
-
 WHOLE_S = 90.0
 DROP_IN = f"/run/systemd/system/{UNIT}.d/test.conf"
 

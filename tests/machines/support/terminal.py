@@ -14,8 +14,6 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-__all__ = ["Answer", "Said", "typed"]
-
 Answer = str | Callable[[str], str]
 
 COLUMNS = "160"

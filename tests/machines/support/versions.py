@@ -8,8 +8,6 @@ from pathlib import Path
 import picluster
 from tests.machines.support.fresh import FreshStage
 
-__all__ = ["newer"]
-
 
 def newer(stage: FreshStage, place: str, *, broken: bool = False) -> None:
     """From now on the controller is of another version."""

@@ -45,8 +45,6 @@ from picluster.sites.certificates.renewal import Certificate, Origin, Root, Stor
 from picluster.sites.names import NamesSeen
 from tests.discovery.scan.scene import agent
 
-__all__ = ["FLOATING", "HEALTHY", "HOME", "INVENTORY", "NOW_S", "STRANGER", "address", "mac", "spoiled", "with_file"]
-
 NOW_S = 1_700_000_000.0
 FLOATING = "192.168.1.200"
 STRANGER = "52:54:00:00:00:66"

@@ -21,8 +21,6 @@ from urllib.parse import parse_qs, urlsplit
 
 from tests.support.python import SHEBANG
 
-__all__ = ["FirstShelly", "LaterShelly", "Played", "PlayedTasmota", "Reply", "fence_agent", "listening", "served"]
-
 Reply = tuple[int, dict[str, str], bytes]
 """Status, headers, body."""
 NOTHING: Reply = (0, {}, b"")

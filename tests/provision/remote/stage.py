@@ -27,8 +27,6 @@ from picluster.provision.remote.steps.units import settle
 from picluster.provision.steps import Blob, Step, encoded
 from tests.support.python import SHEBANG
 
-__all__ = ["OWN", "Pretended", "Session", "everything", "make_wheel"]
-
 OWN = f"{os.geteuid()}:{os.getegid()}"
 """Whoever runs the tests, as an owner."""
 REAL = ("cat", "dd", "sh", "sleep", "sync", "true")

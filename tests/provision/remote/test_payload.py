@@ -51,7 +51,7 @@ def test_only_documentation_is_left_out(name: str) -> None:
         tree = ast.parse(source)
         for node in ast.walk(tree):
             if isinstance(getattr(node, "body", None), list):
-                node.body = [line for line in node.body if not ast.unparse(line).startswith(("'", '"', "__all__"))]
+                node.body = [line for line in node.body if not ast.unparse(line).startswith(("'", '"'))]
         return ast.dump(tree)
 
     assert code(SOURCES[name]) == code(inspect.getsource(importlib.import_module(name)))

@@ -10,8 +10,6 @@ from contextlib import contextmanager, suppress
 
 from tests.patience import pause
 
-__all__ = ["GREETING", "KEYS", "goodbye", "impostor", "saying", "trickling"]
-
 GREETING = b"SSH-2.0-OpenSSH_9.2\r\n"
 
 

@@ -22,8 +22,6 @@ from picluster.provision.ssh.user_config import Configuration, Target
 from picluster.provision.trust.host_key import HostKey
 from tests.provision.ssh.sshd import PI, Sshd
 
-__all__ = ["ALONE", "HASTE", "IMPATIENCE", "Controller", "admitted", "log_of", "within"]
-
 ALONE = "IdentityFile none\nIdentityAgent none\n"
 """A ~/.ssh/config by which the keys of whoever runs the tests stay out of them."""
 

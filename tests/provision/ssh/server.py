@@ -13,8 +13,6 @@ from paramiko.common import AUTH_FAILED, AUTH_PARTIALLY_SUCCESSFUL, AUTH_SUCCESS
 
 from picluster.provision.trust.host_key import HostKey
 
-__all__ = ["Server"]
-
 BY_APPLICATION = 11
 
 

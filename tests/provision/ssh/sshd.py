@@ -32,8 +32,6 @@ from tests.needs import lack, program
 from tests.patience import until
 from tests.support.python import NODE_PYTHON
 
-__all__ = ["PI", "Sshd", "free_port", "reason_to_skip", "running"]
-
 ROOTED = os.getuid() == 0
 PI_NUMBER = 31_415
 PYTHON = shlex.quote(NODE_PYTHON)

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from picluster.provision.trust.host_key import HostKey
 
-__all__ = ["key"]
-
 
 def key(number: int, kind: str = "ssh-ed25519") -> HostKey:
     name = kind.encode()

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-__all__ = ["Count", "bytes_per_s"]
-
 
 @dataclass(frozen=True, slots=True)
 class Count:

@@ -18,8 +18,6 @@ from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import session
 from picluster.provision.nodes.shell import Shell
 
-__all__ = ["fetched_archive", "unpacked"]
-
 
 def unpacked(place: str) -> Path:
     """Write the controller's files into this folder; returns the inventory. Raises PiclusterError."""

@@ -45,8 +45,6 @@ from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan
 from picluster.services.control import change
 
-__all__ = ["Recovery"]
-
 AGAIN = "Then run picluster recover again"
 OTHER_IMAGE = "If an image has left its registry, run picluster services update or name another, then: picluster up"
 NOT_SERVING = (Kind.NO_MAJORITY, Kind.ADDRESS_VACANT, Kind.SERVICE_DOWN, Kind.SERVICE_CHANGING)

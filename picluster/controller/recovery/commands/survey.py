@@ -25,8 +25,6 @@ from picluster.provision.commands.ssh_session import Session
 from picluster.provision.nodes.node_client import refuse
 from picluster.provision.nodes.shell import Shell
 
-__all__ = ["ASK_S", "Listing", "list_backups", "survey"]
-
 ASK_S = 60.0
 KNOCK_S = 2.0
 

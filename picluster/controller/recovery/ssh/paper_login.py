@@ -15,8 +15,6 @@ from picluster.backup.places import ACCOUNT
 from picluster.errors import BackupError
 from picluster.provision.ssh.transport import Patience, dial
 
-__all__ = ["archive_on_node"]
-
 
 def archive_on_node(host: str, port: int, private_key: str) -> bytes:
     """Raises BackupError."""

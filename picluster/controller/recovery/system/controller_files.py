@@ -17,8 +17,6 @@ from picluster.core.portable.processes import start
 from picluster.errors import BackupError
 from picluster.provision.secrets import SUFFIX
 
-__all__ = ["archive_in_repository", "unpack"]
-
 
 def archive_in_repository(place: str, password: str) -> bytes:
     """That of the newest version, still encrypted. Credentials come from the environment. Raises BackupError."""

@@ -5,8 +5,6 @@ from __future__ import annotations
 from picluster.core.portable.processes import interact
 from picluster.core.system.sudo_user import program
 
-__all__ = ["run_verb"]
-
 
 def run_verb(*words: str) -> int:
     """At this terminal; returns its exit code."""

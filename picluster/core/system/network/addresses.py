@@ -47,8 +47,6 @@ from picluster.core.system.network.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_
 from picluster.core.units import NS_PER_S
 from picluster.errors import KernelError
 
-__all__ = ["Addresses"]
-
 RTNLGRP_LINK, RTNLGRP_IPV4_IFADDR, RTNLGRP_IPV6_IFADDR = 1, 5, 9
 SPARE_S = 2
 """How long an address can exist after its lease, since the kernel counts in seconds. It is renewed when half of it is

@@ -10,8 +10,6 @@ import ctypes
 import socket
 import struct
 
-__all__ = ["JUMP_IF_EQUAL", "LOAD_BYTE", "LOAD_HALF", "LOAD_WORD", "PASS", "REFUSE", "attach", "instruction"]
-
 SO_ATTACH_FILTER = 26
 LOAD_WORD, LOAD_HALF, LOAD_BYTE, JUMP_IF_EQUAL, RETURN = 0x20, 0x28, 0x30, 0x15, 0x06
 MOST_BYTES = 0x40000

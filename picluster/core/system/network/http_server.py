@@ -31,8 +31,6 @@ from wsgiref.handlers import format_date_time
 from picluster.core.model.http_page import Page
 from picluster.errors import KernelError
 
-__all__ = ["Listener", "PageServer", "listen", "serving"]
-
 LARGEST_REQUEST = 8_192
 """Bytes up to the empty line; browsers send about 500."""
 LONGEST_S = 8.0

@@ -31,8 +31,6 @@ from picluster.core.system.network.netlink import (
     text,
 )
 
-__all__ = ["ConfiguredAddress", "LinkState", "Links"]
-
 # linux/rtnetlink.h, linux/if_link.h, linux/if_addr.h
 NETLINK_ROUTE = 0
 RTM_NEWLINK, RTM_DELLINK, RTM_GETLINK = 16, 17, 18

@@ -8,8 +8,6 @@ from collections.abc import Iterable
 from contextlib import suppress
 from threading import Thread
 
-__all__ = ["addresses_of"]
-
 
 def addresses_of(names: Iterable[str], most_s: float = 5.0) -> dict[str, tuple[str, ...]]:
     """By name; names without an address, or without an answer in time, are left out."""

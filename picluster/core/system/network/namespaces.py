@@ -21,18 +21,6 @@ from pathlib import Path
 from types import TracebackType
 from typing import NoReturn, Self
 
-__all__ = [
-    "NetworkNamespace",
-    "isolate",
-    "leave_network",
-    "limit_memory",
-    "mount_memory",
-    "mount_overlay",
-    "read_only",
-    "run_isolated",
-    "why_not",
-]
-
 # linux/sched.h, linux/mount.h, linux/prctl.h
 CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 0x20000, 0x10000000, 0x20000000, 0x40000000
 MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_REMOUNT, MS_BIND = 0x1, 0x2, 0x4, 0x8, 0x20, 0x1000

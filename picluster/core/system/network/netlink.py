@@ -22,8 +22,6 @@ from typing import NamedTuple, Self
 
 from picluster.core.system.network.bpf import JUMP_IF_EQUAL, LOAD_HALF, PASS, REFUSE, attach, instruction
 
-__all__ = ["Message", "Netlink", "attribute", "attributes", "message", "nested", "text"]
-
 # linux/netlink.h
 AF_NETLINK, MSG_DONTWAIT = 16, 0x40
 NLM_F_REQUEST, NLM_F_ACK, NLM_F_DUMP_INTR, NLM_F_DUMP = 0x1, 0x4, 0x10, 0x300

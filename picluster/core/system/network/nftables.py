@@ -29,37 +29,6 @@ from picluster.core.system.network.netlink import (
     text,
 )
 
-__all__ = [
-    "ACCEPT",
-    "DROP",
-    "batch",
-    "chain",
-    "connection",
-    "delete_table",
-    "different",
-    "equal",
-    "fib_type",
-    "fill_set",
-    "flush_chain",
-    "flush_set",
-    "generation",
-    "is_in",
-    "is_rule",
-    "load",
-    "masked",
-    "meta",
-    "network_order",
-    "new_set",
-    "new_table",
-    "not_in",
-    "queue",
-    "queue_of_iptables",
-    "rule",
-    "rules_of",
-    "socket_group",
-    "trial",
-]
-
 NETLINK_NETFILTER = 12
 NFNL_SUBSYS_NFTABLES, NFNL_MSG_BATCH_BEGIN, NFNL_MSG_BATCH_END = 10, 16, 17
 NFPROTO_INET, NFPROTO_ARP = 1, 3

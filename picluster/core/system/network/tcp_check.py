@@ -18,8 +18,6 @@ import ifaddr
 from picluster.core.model.inventory import IPAddress
 from picluster.core.portable.sockets import probe_socket
 
-__all__ = ["answers", "open_doors"]
-
 
 def answers(address: IPAddress, port: int, most_s: float) -> bool | None:
     """None if it cannot be decided from here."""

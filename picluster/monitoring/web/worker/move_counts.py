@@ -12,8 +12,6 @@ from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 from picluster.errors import ControlError, PowerError
 from picluster.monitoring.web.settings import Http
 
-__all__ = ["COUNTERS", "Counting"]
-
 COUNTERS = "/counters.json"
 MOST_TRIES = 10
 """After the start. If no node has answered by then, the others serve no pages, or run an older version."""

@@ -28,8 +28,6 @@ from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import Talk
 from picluster.provision.remote.steps.files import put_file
 
-__all__ = ["STEPS", "disk_device", "mounted_for_now", "serve"]
-
 Request = dict[str, Any]
 SET_ASIDE = "_set-aside"
 SHARED = ("records.json", "records.new", "start.lists")

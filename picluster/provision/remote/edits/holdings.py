@@ -13,8 +13,6 @@ from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import STATE, Node
 from picluster.provision.remote.protocol import Talk
 
-__all__ = ["INVENTORY", "JOURNAL", "LEFT", "PLACE", "RECORDS", "has_files", "look", "mounts", "read", "serve"]
-
 INVENTORY = "/etc/picluster/cluster.toml"
 PLACE = "/var/lib/picluster-volumes"
 RECORDS = f"{PLACE}/records.json"

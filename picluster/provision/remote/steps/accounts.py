@@ -10,8 +10,6 @@ from collections.abc import Sequence
 from picluster.provision.remote.manifest import Entry
 from picluster.provision.remote.step_context import Work
 
-__all__ = ["remember_accounts", "remove_group", "remove_member", "remove_user"]
-
 LEFT_BESIDE = ("/etc/passwd-", "/etc/shadow-", "/etc/group-", "/etc/gshadow-", "/etc/.pwd.lock")
 
 

@@ -23,8 +23,6 @@ from picluster.provision.remote.step_context import Work
 from picluster.provision.remote.steps.dpkg import Packages, holder_of_lock
 from picluster.provision.remote.steps.system import stamp
 
-__all__ = ["APT_GET", "INSTALLING_S", "collect", "install", "remove_packages", "repair", "wait_for_lock"]
-
 LOCKED_S = 600.0
 LOOKING_S = 0.5
 """Between two checks of a lock."""

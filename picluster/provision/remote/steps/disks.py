@@ -18,8 +18,6 @@ from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.step_context import Work
 
-__all__ = ["content_of", "format_disk", "look_at_disks", "refusal_of"]
-
 Entry = dict[str, Any]
 COLUMNS = "PATH,TYPE,RO,SIZE,VENDOR,MODEL,SERIAL,FSUSED,MOUNTPOINT"
 """Of lsblk, also of older versions. Without the column NAME it lists partitions below their disk only with `--tree`."""

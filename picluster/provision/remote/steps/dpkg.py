@@ -10,8 +10,6 @@ import struct
 
 from picluster.provision.remote.node import Node
 
-__all__ = ["Packages", "holder_of_lock"]
-
 LOCKS = (
     "/var/lib/dpkg/lock-frontend",
     "/var/lib/dpkg/lock",

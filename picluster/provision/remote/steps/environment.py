@@ -25,8 +25,6 @@ from picluster.provision.remote.step_context import Work
 from picluster.provision.remote.steps.files import make_parents
 from picluster.provision.remote.steps.wheels import Wheel
 
-__all__ = ["make_environment", "part_of"]
-
 TRYING_S = 120.0
 FOR_CONTROLLERS = r"/picluster/(cards/|controller/|provision/(remote|software)/|(.+/)?install(/|\.py))"
 """Modules that no daemon loads. Compiling takes most of the time of this step, so these are compiled when they are used."""

@@ -21,20 +21,6 @@ from picluster.provision.remote.failure import Failure, unwritable
 from picluster.provision.remote.manifest import synced
 from picluster.provision.remote.step_context import Work
 
-__all__ = [
-    "beside",
-    "change_directory",
-    "change_link",
-    "make_parents",
-    "note",
-    "put_file",
-    "put_link",
-    "remove",
-    "set_about",
-    "write",
-    "write_content",
-]
-
 OWN_UNIT = re.compile(r"/etc/systemd/system/(picluster[^/]*\.(?:service|timer|path|slice))")
 UNIT_FILES = tuple(f"{place}/systemd/system/" for place in ("/etc", "/run", "/lib", "/usr/lib"))
 OTHERS_READ = 0o044

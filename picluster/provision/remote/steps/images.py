@@ -23,8 +23,6 @@ from picluster.provision.remote.manifest import Entry, private
 from picluster.provision.remote.step_context import Work
 from picluster.provision.remote.steps.files import put_link
 
-__all__ = ["delete_parts", "forget_image", "load_image", "remove_images"]
-
 LINKS = "images"
 LOADING_S = 1_800.0
 """A large image on a slow card."""

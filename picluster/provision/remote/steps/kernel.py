@@ -8,8 +8,6 @@ from pathlib import Path
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 
-__all__ = ["lacks_module", "set_setting", "setting"]
-
 SWAPPED = {ord("."): "/", ord("/"): "."}
 """Name to path and back: a dot in an interface's name is written as a slash."""
 

@@ -16,8 +16,6 @@ from picluster.provision.remote.manifest import Entry, synced
 from picluster.provision.remote.step_context import Work
 from picluster.provision.remote.steps.files import beside, note, put_file, put_link, set_about
 
-__all__ = ["restore", "restore_path"]
-
 WHOLLY_OURS = ("/var/lib/picluster-history", "/var/cache/picluster-backup")
 """Directories that are removed with their content."""
 

@@ -12,8 +12,6 @@ from picluster.provision.remote.steps.accounts import remember_accounts
 from picluster.provision.remote.steps.files import put_file, write_content
 from picluster.provision.remote.steps.kernel import set_setting, setting
 
-__all__ = ["change_host_name", "change_setting", "run", "stamp"]
-
 HOST_NAME, HOSTS = "/etc/hostname", "/etc/hosts"
 KERNELS_NAME = "/proc/sys/kernel/hostname"
 OWN_ADDRESS = "127.0.1.1"

@@ -18,7 +18,6 @@ from picluster.provision.remote.node import Node
 if TYPE_CHECKING:  # not needed at run time
     from picluster.provision.remote.step_context import Work
 
-__all__ = ["change_unit", "look_at_units", "refresh_unit", "reload_units", "restore_unit", "settle"]
 
 PROPERTIES = "--property=LoadState,UnitFileState,ActiveState,NeedDaemonReload"
 ENABLED = {"enabled", "static", "indirect", "generated", "alias"}

@@ -19,8 +19,6 @@ from pathlib import Path, PurePosixPath
 
 from picluster.provision.remote.failure import Failure, unwritable
 
-__all__ = ["Wheel", "receive"]
-
 UNSIGNED = ("RECORD", "RECORD.jws", "RECORD.p7s")
 """Files without a digest in RECORD."""
 EXECUTABLE = 0o111

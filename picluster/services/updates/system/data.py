@@ -24,8 +24,6 @@ from picluster.volumes.system.btrfs import PLACE
 from picluster.volumes.system.data_versions import MARK, mark_of
 from picluster.volumes.system.kept_data import BEFORE_UPDATE, KEPT_S
 
-__all__ = ["COPIES", "CopiedFiles", "Snapshots", "data_of", "version_for", "written_since"]
-
 COPIES = Path("/var/lib/picluster-updates")
 LARGEST_COPY_BYTES = 1_000_000_000
 """The service is stopped while its files are copied."""

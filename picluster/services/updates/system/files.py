@@ -32,8 +32,6 @@ from picluster.provision.versions import OFFERED, Version, stamp_name
 from picluster.services.updates.record import PROGRAM, Phase, Side, Update, offer_name, step_texts
 from picluster.volumes.system.data_versions import installed_version
 
-__all__ = ["RUN", "UpdateFiles", "is_of_inventory"]
-
 RUN = "/run/picluster-updates"
 OPEN, PREVIOUS = "open.json", "previous.json"
 OLD, KEPT = ".old", ".previous"

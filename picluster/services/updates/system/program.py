@@ -32,8 +32,6 @@ from picluster.services.updates.system.files import UpdateFiles, is_of_inventory
 from picluster.services.updates.system.units import state_of
 from picluster.services.updates.system.updater import ERRORS, Updater
 
-__all__ = ["finish", "main", "reversed_update"]
-
 FAILED = 255
 """From a start condition, lower codes would only skip the start (man 5 systemd.service)."""
 LOOK_S, UNIT_LOOKS = 0.1, 10

@@ -17,8 +17,6 @@ from picluster.services.system.health_checks import problem_of
 from picluster.services.updates.system.data import written_since
 from picluster.services.updates.trial import Trial, UnitState
 
-__all__ = ["StartProgress", "follow", "journal_since", "state_of", "systemctl", "trials_of"]
-
 PROPERTIES = ("ActiveState", "SubState", "InvocationID", "Result", "ExecMainStatus", "CanReload", "NRestarts")
 LOOK_S = 0.5
 SYSTEMD_S = 120.0

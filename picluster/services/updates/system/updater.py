@@ -33,8 +33,6 @@ from picluster.volumes.system.btrfs import PLACE
 from picluster.volumes.system.replicator_socket import ask_replicator
 from picluster.volumes.system.service_leases import lease_end_ns
 
-__all__ = ["ERRORS", "Updater", "services_of"]
-
 ERRORS = (PiclusterError, Failure, OSError)
 AGENT = Path("/run/picluster")
 BACKUP_S = 20_000.0

@@ -33,8 +33,6 @@ from picluster.sites.acme.system.lego import request_certificate
 from picluster.sites.haproxy import CERTIFICATES
 from picluster.volumes.system.replication_channel import ReplicationServer, call
 
-__all__ = ["answer", "renewers_of"]
-
 STATE, AGENT = Path("/var/lib/picluster-certificates"), Path("/run/picluster")
 RETRY_S, ANSWER_S = 1.0, 10.0
 

@@ -17,8 +17,6 @@ from picluster.sites.acme.rules.notes import note_of
 from picluster.sites.acme.rules.schedule import allowed_from_s, is_due
 from picluster.sites.acme.settings import Domain
 
-__all__ = ["Renewer", "View", "World"]
-
 EXCHANGE_S, SOON_S = 60.0, 3.0
 """Time between exchanges; the second while a certificate is due, or a living node has not answered."""
 PATIENCE_S = 120.0

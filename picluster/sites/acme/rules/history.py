@@ -10,8 +10,6 @@ from dataclasses import dataclass, field
 
 from picluster.sites.acme.settings import Domain
 
-__all__ = ["KEPT", "Attempt", "History", "Issued", "Outcome", "merged"]
-
 KEPT = 12
 """So many failed attempts are remembered, and as many others."""
 

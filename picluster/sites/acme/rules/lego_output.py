@@ -6,8 +6,6 @@ import re
 from collections.abc import Mapping
 from urllib.parse import quote_plus
 
-__all__ = ["problem_in", "without_secrets"]
-
 HARMLESS = ("_ALGORITHM", "_CERTIFICATES", "_INTERVAL", "_NAMESERVER", "_PATH", "_TIMEOUT", "_TTL")
 """Endings of variables that are no secrets, and help to understand an error."""
 SHORTEST_SECRET = 4

@@ -9,8 +9,6 @@ from picluster.sites.acme.rules.schedule import allowed_from_s, is_due, unsucces
 from picluster.sites.acme.settings import SERVICE, Domain
 from picluster.sites.certificates.renewal import WARNED_AT
 
-__all__ = ["ADVICE", "is_waiting", "lacks_certificate", "note_of", "notes_in"]
-
 ADVICE = f"picluster services logs {SERVICE}"
 NEAR_S = 60.0
 """A limit that ends within this time is not worth reporting."""

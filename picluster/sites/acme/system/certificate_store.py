@@ -11,8 +11,6 @@ from picluster.core.model.serialization import plain, rebuilt
 from picluster.core.system.files import force_names
 from picluster.sites.acme.rules.history import History
 
-__all__ = ["CertificateStore", "write_whole"]
-
 SERVED = "_public.{domain}.pem"
 """No site has such a name. HAProxy prefers a certificate for the exact name of a site, such as the user's own."""
 UNFINISHED = ".unfinished.key"

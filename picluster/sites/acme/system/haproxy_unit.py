@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from picluster.core.portable.processes import capture
 
-__all__ = ["reload_haproxy"]
-
 UNIT = "haproxy.service"
 NOT_INSTALLED = 5
 """The exit code of systemctl on a node that is no candidate of the front door."""

@@ -14,8 +14,6 @@ from picluster.sites.acme.rules.history import Issued
 from picluster.sites.acme.rules.lego_output import problem_in, without_secrets
 from picluster.sites.acme.settings import Domain, with_patience
 
-__all__ = ["request_certificate"]
-
 LONGEST_S = 2 * 3_600.0
 """lego waits up to an hour for the name servers of some providers."""
 
