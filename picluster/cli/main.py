@@ -21,11 +21,10 @@ from itertools import takewhile
 from typing import Protocol
 
 from picluster import __version__
-from picluster.cli.systems import NODE_LIBRARIES, refusal
 from picluster.cli.verbs import ANOTHER_WORD, EVERYDAY, GROUPS, VERBS, module_of, only_looks
 from picluster.core.console.parts import Part, described, part_help
 from picluster.core.portable.console import prepare_output
-from picluster.core.portable.host import WINDOWS, drop_closed_folders
+from picluster.core.portable.host import NAME, WINDOWS, drop_closed_folders
 from picluster.errors import InventoryError, PiclusterError
 
 PAGE = re.compile(r"docs/(?:[a-z]+/)?([a-z-]+)\.md|(hardware)\.md")
@@ -42,6 +41,28 @@ CONSOLE_LIBRARIES = {
 
 CONSOLE_PACKAGES = ("picluster.lab",)
 """Our own packages that nodes do not get (`picluster.provision.software.agent_wheels`)."""
+LINUX, UNIX = ("Linux",), ("Linux", "macOS")
+ON_NODES = "`picluster up` installs it on the Pis"
+LIMITED = {
+    "agent": (UNIX, ON_NODES),
+    "companion": (LINUX, ON_NODES),
+    "executor": (UNIX, ON_NODES),
+    "replicator": (LINUX, ON_NODES),
+    "notifier": (LINUX, "`picluster notify add` installs it on the Pis"),
+    "reload": (UNIX, "it is for a node, so run: picluster run --root -- picluster reload"),
+    "demo": (UNIX, "run it in WSL (`wsl --install`), where it needs no Pi and no network"),
+    "lab": (LINUX, "run it in a virtual machine with Debian"),
+    "spread": (UNIX, "run it in WSL, or on a Pi as the controller"),
+}
+"""By verb, its systems and the advice on others. The daemons that macOS has are those of the demo."""
+NODE_LIBRARIES = frozenset({"fcntl", "grp", "pwd", "termios"})
+"""Parts of Python that Windows lacks. Only options for nodes, such as `--run-dir`, load them."""
+
+
+def refusal(verb: str, system: str = NAME) -> str:
+    """Why the verb cannot work on this system, as the end of a sentence; empty where it can."""
+    systems, advice = LIMITED.get(verb, ((system,), ""))
+    return "" if system in systems else f"this does not work on {system}; {advice}"
 
 
 class Verb(Protocol):

@@ -13,7 +13,7 @@ import sys
 import time
 from collections.abc import Callable, Hashable
 from dataclasses import replace
-from typing import TextIO
+from typing import Protocol, TextIO
 
 from picluster.core.console.canvas import Line
 from picluster.core.console.diff_renderer import DiffRenderer
@@ -21,10 +21,10 @@ from picluster.core.console.glyphs import for_encoding
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.portable.terminal import Terminal
 from picluster.core.texts.workloads import workloads
-from picluster.dashboard.action_protocol import Onlooker, Operator
 from picluster.dashboard.asciicast import Recording
 from picluster.dashboard.export import plain
 from picluster.dashboard.navigation import Navigation
+from picluster.dashboard.panels.footer import Key
 from picluster.dashboard.screen import View, lines, selectable
 from picluster.lights.lamp_glyphs import at_moment
 
@@ -39,6 +39,51 @@ STILL_NS = 500_000_000
 """How long a drawing is reused, except for its lamps, while only ages and counters change."""
 NOTE_NS = 1_000_000_000
 """The interval of readings for the graphs."""
+
+
+class Operator(Protocol):
+    """The interface for keys that the dashboard itself does not handle."""
+
+    def turn(self) -> None:
+        """Called before each drawing, for work that needs no key."""
+        ...
+
+    @property
+    def keys(self) -> tuple[Key, ...]: ...
+
+    @property
+    def prompt(self) -> str:
+        """A question or a message, shown in place of the keys; empty if there is none."""
+        ...
+
+    @property
+    def report(self) -> tuple[str, ...]:
+        """The output of the last command, if one line is not enough."""
+        ...
+
+    @property
+    def asking(self) -> bool:
+        """Whether a question is open: then all keys are part of the answer."""
+        ...
+
+    def press(self, key: str, snapshot: ClusterSnapshot, chosen: str) -> None:
+        """`chosen` is the selected node, if any. Must return at once, since it blocks the screen."""
+        ...
+
+
+class Onlooker:
+    """Handles no keys: the dashboard is read-only."""
+
+    keys: tuple[Key, ...] = ()
+    prompt = ""
+    report: tuple[str, ...] = ()
+    asking = False
+
+    def turn(self) -> None:
+        """Nothing to do."""
+
+    def press(self, key: str, snapshot: ClusterSnapshot, chosen: str) -> None:
+        """Ignored."""
 
 
 def watch(source: Source, operator: Operator, tape: Recording | None = None) -> None:

@@ -27,7 +27,6 @@ from picluster.failover.effects import Answer, CopyData, Emit, EndRequests, LetG
 from picluster.failover.handover import PATIENCE_NS, Handover, decide_alone
 from picluster.failover.lease import Lease
 from picluster.failover.previous_holder import PreviousHolder
-from picluster.failover.release_schedule import Releases
 from picluster.failover.retry_limits import BARRED_NS, UNFIT_NS
 from picluster.failover.voter import Holder
 
@@ -39,6 +38,33 @@ OPTIONAL = (Cause.MOVED, Cause.STANDBY, Cause.FAILBACK)
 """Handovers that can be cancelled."""
 FAILBACK_PAUSE_NS, MOST_DOUBLINGS = 15_000_000_000, 8
 """After a cancelled handover the address does not fail back for so long; the pause doubles each time."""
+REPEATS = 2
+
+
+class Releases:
+    """The repetitions of one address's latest release: at once, and twice more. If it were lost, the successor would wait
+    for a whole lease. Idle until it begins."""
+
+    def __init__(self) -> None:
+        self.due_ns = NEVER_NS
+        self._waiting: list[tuple[int, Release]] = []
+
+    def begin(self, now_ns: int, pause_ns: int, release: Release) -> None:
+        """The release has just been sent for the first time."""
+        self._waiting = [(now_ns + (k + 1) * pause_ns, release) for k in range(REPEATS)]
+        self.due_ns = now_ns + pause_ns
+
+    def end(self) -> None:
+        """Another node has the address, or this node kept it."""
+        self._waiting.clear()
+        self.due_ns = NEVER_NS
+
+    def take_due(self, now_ns: int) -> list[Release]:
+        """The repetitions that are due now. Each is returned once."""
+        due = [release for due_ns, release in self._waiting if now_ns >= due_ns]
+        del self._waiting[: len(due)]
+        self.due_ns = self._waiting[0][0] if self._waiting else NEVER_NS
+        return due
 
 
 class Leaving:

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from picluster.core.model.vitals import SECURITY_UPDATES
 from picluster.provision.node_context import COMMAND_LINE, TIME_SERVERS, VENDOR_WATCHDOG, WATCHDOG, NodeContext
 from picluster.provision.resources import Line, Resource, Words, ours
 from picluster.provision.restarts import Effect, Service
-from picluster.provision.security_updates import APT_DROP_IN, apt_settings
 from picluster.provision.settings import Locale, Sysctl, TimeZone
 from picluster.provision.steps import ChangeUnit, Run
 
@@ -37,6 +37,30 @@ MEMORY_WORDS = ("cgroup_enable=memory", "cgroup_memory=1")
 """The device tree passes `cgroup_disable=memory` to a Pi's kernel; cmdline.txt is appended to it, and wins."""
 DEBIAN_COMMAND_LINE = "/etc/default/raspi-extra-cmdline"
 """Debian's raspi-firmware writes cmdline.txt from this file with each new kernel."""
+APT_DROP_IN = "/etc/apt/apt.conf.d/15picluster"
+"""Before 20auto-upgrades, so that the owner's choice there wins."""
+COUNT = (
+    "LC_ALL=C apt-get --simulate --with-new-pkgs upgrade 2>/dev/null | awk '"
+    "/^Inst .*[(].*-[Ss]ecurity/ {n++; next} "
+    "/^Inst / && $4 ~ /^[(]/ {old = substr($3, 2, length($3) - 2); new = substr($4, 2);"
+    " rebuilt = gsub(/[+]rpt[0-9]+/, none, new); gsub(/[+]rpt[0-9]+/, none, old);"
+    " n += $2 ~ /^raspberrypi-kernel$/ || (rebuilt && ($2 ~ /^linux-image-/ || (new ~ /deb[0-9]+u/ && new != old)))} "
+    "/ upgraded, / {ok=1} END {if (ok) print n+0}'"
+)
+"""As `picluster.provision.remote.updates` decides it. Prints nothing if apt fails. apt's settings allow no double quotes."""
+
+
+def apt_settings(file: str = SECURITY_UPDATES) -> str:
+    """apt's own timer refreshes the package lists daily, and apt then writes the count of security updates to a file, which
+    the companion reads.
+
+    An installation can only lower the count, so it is not repeated then if it is 0 (man 5 apt.conf)."""
+    write = f"(umask 022; {COUNT} >{file}) || true"
+    return (
+        'APT::Periodic::Update-Package-Lists "1";\n'
+        f'APT::Update::Post-Invoke-Success {{ "{write}"; }};\n'
+        f'DPkg::Post-Invoke {{ "test ! -e {file} || grep -qx 0 {file} || {write}"; }};\n'
+    )
 
 
 def resources(context: NodeContext) -> Iterator[Resource]:

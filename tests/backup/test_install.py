@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from picluster.controller.plan.node_plan import plan_for
+from picluster.controller.plan.node_planner import plan_for
 from picluster.inventory import load
 from picluster.provision.node_context import BackupMaterial
 from picluster.provision.steps import ChangeUnit, InstallPackages, MakeDirectory, Remove, Run, Write

@@ -69,7 +69,7 @@ def test_every_verb_explains_itself(verb: str) -> None:
 
 def test_every_module_of_the_command_line_is_a_verb() -> None:
     modules = {path.stem for path in (ROOT / "picluster" / "cli").glob("*.py")} - {"__init__"}
-    assert modules - {verb.replace("-", "_") for verb in VERBS} == {"inspection", "main", "systems", "verbs"}
+    assert modules - {verb.replace("-", "_") for verb in VERBS} == {"inspection", "main", "verbs"}
 
 
 def test_help_is_on_the_output_and_complaints_are_not() -> None:

@@ -5,8 +5,8 @@ import pytest
 from picluster.core.model.messages import Cause, Release
 from picluster.failover.announcement_schedule import Announcements
 from picluster.failover.ballot import NEVER_NS, Ballot
+from picluster.failover.leaving import Releases
 from picluster.failover.previous_holder import PreviousHolder
-from picluster.failover.release_schedule import Releases
 from picluster.failover.voter import Holder
 
 MS = 1_000_000

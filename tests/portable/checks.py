@@ -5,7 +5,7 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from picluster.cli.systems import refusal
+from picluster.cli.main import refusal
 from picluster.cli.verbs import VERBS
 from tests.images_made import TRIXIE, Mtools, file_system_errors, make_image
 

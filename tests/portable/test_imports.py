@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import picluster
-from picluster.cli.systems import LIMITED
+from picluster.cli.main import LIMITED
 from picluster.cli.verbs import VERBS, module_of
 from picluster.features import FEATURES
 from tests.portable.node_modules import LEFT_OUT, is_left_out

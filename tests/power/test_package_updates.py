@@ -10,7 +10,7 @@ import pytest
 from picluster.errors import ProvisionError
 from picluster.lab.booted import apt_repository
 from picluster.power.package_updates import Package, Updates, ask_updates
-from picluster.provision.security_updates import apt_settings
+from picluster.provision.system import apt_settings
 from tests.controller.shells import Answering
 from tests.provision.remote.stage import Session
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from picluster.controller.plan.node_plan import plan_for
+from picluster.controller.plan.node_planner import plan_for
 from picluster.core.model.inventory import Inventory, Node
 from picluster.inventory import load
 from picluster.provision.facts import AgentFact, Facts, FileFact, InterfaceFact, UnitFact

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.companion.event_history import History
-from picluster.agent.companion.sensor_reporter import report_sensors
 from picluster.agent.companion.workers import Part, Worker, begin, end
 from picluster.agent.configuration import Place
+from picluster.agent.requests import SensorReadings
 from picluster.agent.system.beside_agent import client_of, read_settled, reloading
 from picluster.agent.system.history_file import HistoryFile
 from picluster.agent.system.sensors import Sensors
@@ -18,10 +19,22 @@ from picluster.agent.system.sensors.calls import is_synchronised
 from picluster.core.model.vitals import Vitals
 from picluster.core.signal_orders import Order
 from picluster.core.system.daemon import Daemon
+from picluster.errors import ControlError
 from picluster.failover.system.boot_state import this_boot
 from picluster.features import parts
 
 Look = Callable[[], Vitals]
+PERIOD_S = 5.0
+"""Interval between reports. The agent drops readings that are older than half a minute."""
+
+
+def report_sensors(sensors: Callable[[], Vitals], watch: AgentClient, period_s: float = PERIOD_S) -> None:
+    """Report until the companion stops. If no agent answers, that reading is dropped."""
+    while not watch.ended:
+        vitals = sensors()
+        with suppress(ControlError):
+            watch.ask(SensorReadings(vitals))
+        watch.rest(period_s)
 
 
 def run_companion(path: Path, history: Path | None = None) -> None:

@@ -21,7 +21,7 @@ from __future__ import annotations
 import argparse
 import json
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -33,7 +33,6 @@ from picluster.agent.commands.own_machine import add_own_machine, own_agreed
 from picluster.backup.install import PAPER_FILES
 from picluster.backup.places import CLUSTER_FILES
 from picluster.backup.secrets import Makers, backup_material
-from picluster.controller.commands.sudo_offer import offer_to_end_password
 from picluster.controller.edits.guard import EditGuard
 from picluster.controller.plan import report as report_text
 from picluster.controller.plan.desired_state import PARTS
@@ -44,15 +43,17 @@ from picluster.controller.plan.up import Survey, Up
 from picluster.controller.plan.wait import Arrivals, NodeWaiter, absent_plan, absent_report, expected, together
 from picluster.core.console.dialogue import confirmed, show_lines, show_message
 from picluster.core.console.time_arguments import length_s
-from picluster.core.model.inventory import FloatingAddress, Inventory
+from picluster.core.model.inventory import FloatingAddress, Inventory, Role
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.core.system.files import create_file
+from picluster.core.system.files import create_file, renew_file
 from picluster.core.system.network.tcp_check import answers
 from picluster.errors import Mistake, PiclusterError
+from picluster.inventory import load
 from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
 from picluster.inventory.commands.region_warnings import doubtful_places
 from picluster.inventory.files import read_document, read_for_nodes
 from picluster.inventory.loader import warnings_of
+from picluster.inventory.toml.editor import TomlEditor
 from picluster.power.commands.outlet_options import plug_secrets
 from picluster.provision.commands.chosen_nodes import add_limit, chosen, names
 from picluster.provision.commands.console import watcher_for
@@ -84,6 +85,33 @@ REACH_S = 8.0
 REDRAFTS = 5
 """How often the inventory may change during one run."""
 LONGEST_WAIT_S = 86_400
+
+
+def offer_to_end_password(path: Path, inventory: Inventory, asking: Collection[str], arguments: argparse.Namespace) -> bool:
+    """Offers once to end the questions for sudo's password. The inventory keeps the answer.
+
+    `asking` are the nodes on which sudo wanted a password. Returns whether the inventory was changed.
+
+    `--yes` does not agree to this, and a run for a part of the cluster cannot bring the answer to all nodes.
+    """
+    nodes = [node for node in inventory.nodes if node.name in asking and node.role is Role.MEMBER]
+    is_partial = arguments.limit or arguments.only or arguments.wait
+    if not nodes or nodes[0].access.sudo_password is not None or is_partial or arguments.yes or arguments.dry_run:
+        return False
+    user = nodes[0].access.user
+    show_message(
+        f"sudo on {', '.join(node.name for node in nodes)} wants a password, so each command that changes something asks."
+    )
+    show_message(f"picluster can turn that off, as on the cards that it writes. Then whoever logs in as {user}, or has")
+    show_message(f"{path.with_suffix('.secrets')}, is root on the Pis without a password. `picluster reset` undoes it.")
+    keeps = not confirmed("Use sudo without a password from now on?", arguments)
+    document = read_document(path)
+    editor = TomlEditor(document.text)
+    editor.set(("access", "sudo_password"), str(keeps).lower())
+    load(editor.text, str(path))
+    renew_file(path, document.encode(editor.text))
+    show_message(f"{path} has your answer: sudo_password = {str(keeps).lower()} in [access]")
+    return True
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

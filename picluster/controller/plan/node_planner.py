@@ -8,13 +8,15 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Protocol
 
-from picluster.controller.plan.desired_state import questions
-from picluster.controller.plan.node_plan import plan_for, unasked
+from picluster.controller.plan.desired_state import questions, wanted
+from picluster.controller.plan.preflight import notes, obstacle, too_full
 from picluster.core.model.inventory import Inventory, Node
-from picluster.provision.facts import Facts, Question
-from picluster.provision.node_context import Material, NodeImage
+from picluster.provision.compare import compare, question
+from picluster.provision.facts import Facts, Question, covers, merged
+from picluster.provision.node_context import Material, NodeContext, NodeImage
 from picluster.provision.plan import NodePlan
 from picluster.provision.steps import Blob
+from picluster.services.install import desired_services
 from picluster.services.install.slurm_limits import slurm_notes
 
 Images = Callable[[Mapping[str, Facts]], Mapping[str, Mapping[str, NodeImage | str]]]
@@ -22,6 +24,30 @@ Images = Callable[[Mapping[str, Facts]], Mapping[str, Mapping[str, NodeImage | s
 available."""
 Software = Callable[[Mapping[str, Facts]], Mapping[str, tuple[Blob, ...]]]
 """Returns the wheels that run on each of these nodes, by name. Raises ProvisionError if some are not available."""
+
+
+def unasked(inventory: Inventory, node: Node, material: Material, facts: Facts, asked: Question) -> Question | None:
+    """A second question, if the facts show that more must be known; None where the first one was enough."""
+    needed = question(wanted(inventory, node, material, facts, now_s=0.0))
+    # Known blobs only save sending them, so they need no second question.
+    return None if covers(asked, replace(needed, blobs=())) else merged([asked, needed])
+
+
+def plan_for(
+    inventory: Inventory, node: Node, material: Material, facts: Facts, *, now_s: float, asked: Question | None = None
+) -> NodePlan:
+    """The plan for this node. `now_s` is the controller's time when it received the facts; `asked` is the question that it
+    asked, by default `questions`."""
+    context = NodeContext(inventory, node, material, facts, now_s)
+    known = tuple(notes(context))
+    if problem := obstacle(context):
+        return NodePlan(node.name, problem=problem, notes=known)
+    if unasked(inventory, node, material, facts, asked or questions(inventory, node, material)) is not None:
+        return NodePlan(node.name, problem="its facts are incomplete: ask the question of `unasked`", notes=known)
+    plan = compare(node.name, wanted(inventory, node, material, facts, now_s=now_s), facts)
+    if problem := too_full(context, plan.changes):
+        return NodePlan(node.name, problem=problem, notes=known)
+    return replace(plan, notes=known, unable=desired_services.unable(context))
 
 
 class Blueprint(Protocol):

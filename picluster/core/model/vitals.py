@@ -10,7 +10,7 @@ from dataclasses import dataclass
 JOB_FILES = "/dev/shm/picluster-jobs-"  # noqa: S108  in memory, and every user may write there
 """How the names of files begin whose length is the number of a job's pieces on this node."""
 SECURITY_UPDATES = "/var/lib/apt/periodic/picluster-security-updates"
-"""The file with their count, which apt writes (`picluster.provision.security_updates`)."""
+"""The file with their count, which apt writes (`picluster.provision.system`)."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import base64
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from html import escape
+from itertools import accumulate
 
 from picluster.core.conditions.cluster import problems
 from picluster.core.model.events import Severity
@@ -23,10 +25,8 @@ from picluster.core.texts.workloads import Workload, workloads
 from picluster.core.units import DAY_S
 from picluster.core.vitals import Reading, Verdict, judge, worst
 from picluster.lights.colour_fallback import panel
-from picluster.lights.state_colours import Light
+from picluster.lights.state_colours import Light, Pattern
 from picluster.monitoring.web.files import shipped
-from picluster.monitoring.web.lamp_styles import lamp_kind, lamp_styles
-from picluster.monitoring.web.markup import Markup, element, together
 
 KINDS = {Severity.INFO: "good", Severity.WARNING: "warning", Severity.BAD: "bad"}
 SERVICE_LAMPS = {Severity.INFO: "green", Severity.WARNING: "amber", Severity.BAD: "red"}
@@ -35,6 +35,56 @@ ICON = (
     "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16'%3E"
     "%3Crect width='16' height='16' rx='4' fill='%23121920'/%3E%3Ccircle cx='8' cy='8' r='4' fill='%2334e07a'/%3E%3C/svg%3E"
 )
+UNLIT = 0.12
+"""The opacity of a lamp that is off, so that it stays visible."""
+VOID = ("br", "link", "meta")
+"""Elements without content (HTML Living Standard, section 13.1.2)."""
+
+
+class Markup(str):
+    """Text that is already HTML. `element` escapes all else, so text is always escaped once."""
+
+    __slots__ = ()
+
+
+def element(name: str, /, *inside: str | None, **attributes: str | None) -> Markup:
+    """`element("p", "pi1 < pi2", kind="note")` is `<p class="note">pi1 &lt; pi2</p>`: `kind` is the attribute `class`, a
+    keyword in Python, and underscores become hyphens. None is left out."""
+    words = [name]
+    for key, value in attributes.items():
+        if value is not None:
+            words.append(f'{"class" if key == "kind" else key.replace("_", "-")}="{escape(value)}"')
+    opened = f"<{' '.join(words)}>"
+    return Markup(opened if name in VOID else f"{opened}{together(*inside)}</{name}>")
+
+
+def together(*pieces: str | None) -> Markup:
+    """The pieces joined, text escaped."""
+    return Markup("".join(piece if isinstance(piece, Markup) else escape(piece) for piece in pieces if piece is not None))
+
+
+def lamp_kind(light: Light) -> str:
+    """The classes of a lamp that shows this."""
+    return f"lamp {light.colour.value} {light.pattern.name.lower()}" if light.colour else "lamp dark"
+
+
+def lamp_styles() -> str:
+    """The CSS rules for all patterns."""
+    return "".join(_blinking(pattern) for pattern in Pattern if pattern.blinks)
+
+
+def _blinking(pattern: Pattern) -> str:
+    name = pattern.name.lower()
+    steps = "".join(f"{share:.4g}%{{opacity:{1 if lit else UNLIT}}}" for share, lit in _changes(pattern))
+    rule = f".lamp.{name}::before{{animation:{name} {pattern.period_ms}ms step-end infinite}}"
+    return f"@keyframes {name}{{{steps}}}\n{rule}\n"
+
+
+def _changes(pattern: Pattern) -> Iterator[tuple[float, bool]]:
+    """When it changes, in percent of its period, and whether it is lit from then on."""
+    starts_ms = (0, *accumulate(pattern.value[:-1]))
+    for phase, start_ms in enumerate(starts_ms):
+        yield 100 * start_ms / pattern.period_ms, phase % 2 == 0
 
 
 def whole_page(main: Markup) -> str:

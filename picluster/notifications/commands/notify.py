@@ -11,22 +11,27 @@ from __future__ import annotations
 import argparse
 import json
 import os
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from picluster.core.console.dialogue import show_lines, show_message
 from picluster.core.console.parts import Part
-from picluster.core.model.inventory import Inventory
+from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.serialization import rebuilt
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import add_inventory_option
 from picluster.inventory.value_reader import suggestion
 from picluster.notifications.commands.new_receiver import new_receiver, show_subscription
-from picluster.notifications.commands.over_ssh import ask_notifiers
 from picluster.notifications.commands.stored_settings import store, stored
 from picluster.notifications.overview import overview
+from picluster.notifications.places import SETTINGS
 from picluster.notifications.settings import Kind, Receiver, Settings
+from picluster.notifications.status import Status
 from picluster.provision.commands.chosen_nodes import opened
-from picluster.provision.commands.ssh_session import add_yes, alone
+from picluster.provision.commands.run import Kept
+from picluster.provision.commands.ssh_session import add_yes, alone, session
+from picluster.provision.nodes.run_command import run_everywhere
 
 KINDS = [kind.value for kind in Kind]
 VERB_PARTS = {
@@ -45,6 +50,40 @@ VERB_PARTS = {
     "versions": Part("on|off", "switch the weekly message about new versions of images", "--no-up --yes"),
     "remove": Part("[NAME]", "remove a receiver", "--no-up --yes"),
 }
+TEST_S = 60
+NOT_INSTALLED = "it has no notifier. Install it: picluster up"
+ASK = f"if test -e {SETTINGS}; then /opt/picluster/bin/picluster notifier {{option}} 2>&1; else echo '{NOT_INSTALLED}'; fi"
+
+
+def ask_notifiers(path: Path, inventory: Inventory, *, test: bool) -> tuple[dict[str, Status | str], str]:
+    """By node its status or why it gave none, and the node that sent the test."""
+    output = Kept(inventory.nodes)
+    with session(path, inventory, output) as opened:
+
+        def ask(nodes: Sequence[Node], option: str) -> dict[str, Status | str]:
+            output.lines.clear()
+            line, question = ASK.format(option=option), ("notifier", option) if option == "--status" else ()
+            outcomes = run_everywhere(opened.pool, nodes, line, root=True, question=question, timeout_s=2 * TEST_S)
+            return {
+                name: str(outcome.failure) if outcome.failure else _read(output.lines.get(name, ["no answer"])[-1])
+                for name, outcome in outcomes.items()
+            }
+
+        tested: dict[str, Status | str] = {}
+        tester = ""
+        for node in inventory.nodes if test else ():
+            tested |= ask([node], f"--test {TEST_S}")
+            if isinstance(tested[node.name], Status):
+                tester = node.name
+                break
+        return tested | ask([node for node in inventory.nodes if node.name not in tested], "--status"), tester
+
+
+def _read(line: str) -> Status | str:
+    try:
+        return rebuilt(Status, json.loads(line))
+    except (TypeError, ValueError):
+        return line.removeprefix("picluster notifier: ")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

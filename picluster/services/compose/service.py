@@ -9,7 +9,6 @@ import stat
 from picluster.inventory.survival import keeps_no_data
 from picluster.inventory.value_reader import quoted
 from picluster.services.compose.amounts import file_mode
-from picluster.services.compose.command_words import split_command
 from picluster.services.compose.draft import Keys, Shared, Stack, joined
 from picluster.services.compose.environment import has_password, has_secret, is_secret, read_environment, with_new_addresses
 from picluster.services.compose.health_check import read_health_check
@@ -45,6 +44,37 @@ WITHOUT_NEED = (
 )
 """The journal has the logs, services reach each other at all ports, and nobody types into a container."""
 NAME = re.compile(r"\w[\w.-]*")
+PIECE = re.compile(
+    r"""(?P<blank>[ \t\r\n]+) | (?P<operator>[;&|<>]) | '(?P<literal>[^']*+)' | "(?P<quoted>(?:[^"\\]|\\.)*+)"
+    | (?P<plain> `(?:[^`\\]|\\.)*+` | \$\((?:[^()\\]|\\.)*+\) | \\. | [^'"`()\\])""",
+    re.VERBOSE | re.DOTALL,
+)
+ESCAPES = {"n": "\n", "t": "\t"}
+
+
+def split_command(text: str) -> tuple[list[str], str]:
+    """The words, and the operator such as `&` or `>` at which Compose drops the rest, if there is one. Raises ValueError
+    for a quote without an end, or a parenthesis outside quotes. Compose's rules differ from a shell's."""
+    words: list[list[str]] = [[]]
+    at, operator = 0, ""
+    while at < len(text) and not operator:
+        piece = PIECE.match(text, at)
+        if piece is None:
+            raise ValueError("a quote has no end" if text[at] not in "()" else "a parenthesis stands outside quotes")
+        at, operator = piece.end(), piece["operator"] or ""
+        if piece["blank"]:
+            words.append([])
+        elif piece["literal"] is not None:
+            words[-1].append(piece["literal"])
+        elif not operator:
+            words[-1].append(_unescaped(piece["plain"] or piece["quoted"]))
+        elif operator == ">" and "".join(words[-1]).isdecimal():
+            words.pop()  # the number of a file descriptor
+    return ["".join(word) for word in words if word], operator
+
+
+def _unescaped(text: str) -> str:
+    return re.sub(r"\\(.)", lambda escape: ESCAPES.get(escape[1], escape[1]), text, flags=re.DOTALL)
 
 
 def read_service(name: str, section: Section, keys: Keys, stack: Stack) -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from picluster.agent.system.sensors.calls import FIRMWARE
 from picluster.controller.plan.desired_state import PARTS, questions, wanted
-from picluster.controller.plan.node_plan import plan_for, unasked
+from picluster.controller.plan.node_planner import plan_for, unasked
 from picluster.inventory import load
 from picluster.lights.boards import wiring_of
 from picluster.provision.compare import question

@@ -12,8 +12,7 @@ import pytest
 from picluster.core.model.snapshot import NodeState
 from picluster.lights.state_colours import IDENTIFYING, LIGHTS, Pattern, lit
 from picluster.monitoring.web.files import shipped
-from picluster.monitoring.web.lamp_styles import lamp_kind, lamp_styles
-from picluster.monitoring.web.markup import VOID, Markup, element
+from picluster.monitoring.web.status_page import VOID, Markup, element, lamp_kind, lamp_styles
 from tests.dashboard.example import HEALTHY, NO_QUORUM, SCENES, SILENT
 from tests.monitoring.web.scene import HOT, site_of
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.controller.plan.node_plan import plan_for
+from picluster.controller.plan.node_planner import plan_for
 from picluster.inventory import load
 from picluster.provision.node_context import CONTROLLERS, NodeImage, Source
 from picluster.provision.steps import Blob, LoadImage, MakeDirectory, RefreshUnit, RemoveImages, Write

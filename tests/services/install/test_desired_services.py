@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.controller.plan.desired_state import questions
-from picluster.controller.plan.node_plan import unasked
+from picluster.controller.plan.node_planner import unasked
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import slice_of, start_condition
 from picluster.inventory import load

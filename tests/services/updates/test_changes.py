@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.agent.install.agent import INVENTORY as INSTALLED
-from picluster.controller.plan.node_plan import plan_for
+from picluster.controller.plan.node_planner import plan_for
 from picluster.inventory import load
 from picluster.inventory.groups import groups_of
 from picluster.provision.facts import FileFact, UnitFact

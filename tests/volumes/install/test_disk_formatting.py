@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.controller.plan.node_plan import plan_for
+from picluster.controller.plan.node_planner import plan_for
 from picluster.inventory import load
 from picluster.provision.facts import DiskFact
 from picluster.provision.node_context import services_of

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.controller.plan.desired_state import questions
-from picluster.controller.plan.node_plan import plan_for
+from picluster.controller.plan.node_planner import plan_for
 from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.provision.steps import ChangeUnit, InstallPackages, Write

@@ -9,11 +9,11 @@ import os
 import re
 import time
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
 from picluster.agent.system.sensors.calls import Calls
-from picluster.agent.system.sensors.traffic import Count, bytes_per_s
 from picluster.core.model.vitals import JOB_FILES, SECURITY_UPDATES, Vitals
 
 Value = TypeVar("Value")
@@ -26,6 +26,29 @@ MOST_PIECES = 9_999
 SLURM_STEPS = "/run/slurmd"
 """Slurm's SlurmdSpoolDir, as the recipe `inventory/services/slurm.toml` sets it."""
 SLURM_STEP = re.compile(r".+_(\d+)\.\d+(?:\.\d+)?")
+
+
+@dataclass(frozen=True, slots=True)
+class Count:
+    """The counters of one interface at one moment."""
+
+    interface: int
+    """Its index: an interface that is plugged in again has a new one, and its counters restart."""
+    at_ns: int
+    received: int
+    sent: int
+
+
+def bytes_per_s(before: Count | None, now: Count) -> tuple[int, int] | None:
+    """Received and sent between two counts. None without an earlier count of the same interface, and if a counter has
+    become smaller, since it wrapped or restarted."""
+    if before is None or before.interface != now.interface or now.at_ns <= before.at_ns:
+        return None
+    received, sent = now.received - before.received, now.sent - before.sent
+    if received < 0 or sent < 0:
+        return None
+    seconds = (now.at_ns - before.at_ns) / 1e9
+    return round(received / seconds), round(sent / seconds)
 
 
 class Sensors:

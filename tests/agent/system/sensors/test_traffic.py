@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from picluster.agent.system.sensors.traffic import Count, bytes_per_s
+from picluster.agent.system.sensors.board import Count, bytes_per_s
 
 SECOND_NS = 1_000_000_000
 BEFORE = Count(interface=2, at_ns=0, received=4_294_960_000, sent=1_000)
