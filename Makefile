@@ -77,7 +77,7 @@ programs:
 	@$(PROGRAMS) all
 
 quick: $(VENV)/dev
-	@$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow and not scenario and not machine" $(ARGS)
+	@$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow and not scenario and not machine and not timed" $(ARGS)
 
 test: $(VENV)/dev
 	@$(PROGRAMS) --if-root test
