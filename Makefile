@@ -8,9 +8,10 @@
 #   make scenarios what goes wrong in networks and machines, played on virtual Pis: who answers is counted;
 #                  and all else that takes seconds for a test
 #   make machines  the same on Pis that really boot (systemd-nspawn), with the agent as a service; needs root
-#   make emulated  cards and a kernel for arm64; minutes; needs root, qemu-user-static, qemu-system-arm and arch-test
+#   make emulated  cards and a kernel for arm64; minutes; needs root
 #   make cuts      a mirrored volume whose writer loses its power or network, or freezes, 100 times: 35 minutes; needs root
 #   make household Home Assistant and other real programs under seeded faults, judged from outside: 20 minutes; needs root
+#   make release-check          every test, on the last commit; it goes on where it stopped; hours; needs root
 #   make check     format, lint, types; those of the controller also for macOS and Windows
 #   make format    mend what format and lint can mend
 #   make simulate  the failover rules under seeded faults        make simulate SEEDS=2000
@@ -37,6 +38,7 @@ WORKERS ?= $(shell expr 2 \* $(CORES))
 # A stack has all its Pis on this machine. Several side by side need root, which grants their agents the priority that they
 # have on a board.
 STACKS  ?= $(shell [ "$$(id -u)" -eq 0 ] && expr $(CORES) + 1 || echo 1)
+LABS   ?= $(CORES)
 VENV   := .venv
 BIN    := $(VENV)/bin
 SEEDS  ?= 200
@@ -51,7 +53,7 @@ WITHOUT_ENSUREPIP := $(PYTHON) -m venv --without-pip $(VENV) && cd $(VENV) && ap
 # Programs are started here by the hundred: Python is to keep what it has compiled, whatever this shell says.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: bench-planned-work programs cuts household help demo quick test scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
+.PHONY: release-check bench-planned-work programs cuts household help demo quick test scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
 help:
 	@sed -n 's/^#   //p' Makefile
 
@@ -85,20 +87,23 @@ test: $(VENV)/dev
 
 scenarios: $(VENV)/dev
 	@$(PROGRAMS) --if-root all
-	@$(BIN)/python -m pytest -n $(STACKS) --dist worksteal -m scenario $(ARGS)
+	@$(BIN)/python -m pytest -n $(STACKS) --dist worksteal -m 'scenario and not timed' $(ARGS)
 
 machines: $(VENV)/dev
 	@$(PROGRAMS) --if-root all
-	@$(BIN)/python -m pytest tests/machines -n $(CORES) --dist loadgroup -m 'machine and not emulated and not rare' $(ARGS)
+	@$(BIN)/python -m pytest tests/machines -n $(LABS) --dist loadgroup -m 'machine and not emulated and not rare and not alone' $(ARGS)
 
-# Minutes for a test: it is not part of anything else.
+release-check:
+	@$(PYTHON) -B -m tests.tiers.release $(ARGS)
+
 emulated: $(VENV)/dev
+	@$(PROGRAMS) --if-root all emulated
 	@$(BIN)/python -m pytest tests/machines -m emulated $(ARGS)
 
 # No confirmed write may be lost: the node that writes loses its power or its network, again and again.
 cuts: $(VENV)/dev
 	@$(PROGRAMS) --if-root all
-	@CUTS=$(CUTS) $(BIN)/python -m pytest tests/machines/services/test_mirrors.py tests/machines/services/test_shared_folder.py -m machine --capture=no $(ARGS)
+	@CUTS=$(CUTS) $(BIN)/python -m pytest tests/machines/services/test_mirrors.py::test_no_confirmed_write_is_lost -m machine --capture=no $(ARGS)
 
 household: $(VENV)/dev
 	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd

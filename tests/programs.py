@@ -3,7 +3,7 @@
 A test names what it needs, `@pytest.mark.needs("restic", "root")`, and a fixture or helper calls
 `tests.needs.need("restic")`. Where something is missing, the test is left out.
 
-    python3 -m tests.programs [--if-root] test|all|PROGRAM...
+    python3 -m tests.programs [--if-root] test|all|emulated|PROGRAM...
 
 installs what is missing, and neither starts nor enables a daemon. It runs before there is a virtual environment, so it
 uses the standard library alone.
@@ -76,7 +76,13 @@ FOR_LONGER_TARGETS = {
     "wine": "wine wine64",
 }
 """What `make scenarios`, `make machines` and the rest of CI need besides."""
-PACKAGES = {**FOR_TEST, **FOR_LONGER_TARGETS}
+FOR_EMULATED = {
+    "arch-test": "arch-test",
+    "qemu-aarch64-static": "qemu-user-static",
+    "qemu-system-aarch64": "qemu-system-arm",
+}
+"""Only `make emulated` installs these."""
+PACKAGES = {**FOR_TEST, **FOR_LONGER_TARGETS, **FOR_EMULATED}
 
 PATH = os.pathsep.join(dict.fromkeys([*os.get_exec_path(), "/usr/sbin", "/sbin"]))
 """Debian keeps daemons where an ordinary user does not look."""
@@ -163,9 +169,9 @@ def nothing_enabled(etc: Path) -> Iterator[None]:
 def main() -> int:
     parser = argparse.ArgumentParser(description="Install the programs that the tests need.")
     parser.add_argument("--if-root", action="store_true", help="succeed also where they cannot be installed")
-    parser.add_argument("names", nargs="+", choices=["test", "all", *PACKAGES], metavar="test|all|PROGRAM")
+    parser.add_argument("names", nargs="+", choices=["test", "all", "emulated", *PACKAGES], metavar="GROUP|PROGRAM")
     arguments = parser.parse_args()
-    groups = {"test": FOR_TEST, "all": PACKAGES}
+    groups = {"test": FOR_TEST, "all": FOR_TEST | FOR_LONGER_TARGETS, "emulated": FOR_EMULATED}
     packages = missing_packages(name for word in arguments.names for name in groups.get(word, [word]))
     if not packages:
         return 0

@@ -377,7 +377,7 @@ def fresh(
 def as_test(
     body: Callable[[AnyStage], None], played: Callable[[], None], most_s: float, hardware: Hardware = USUAL
 ) -> Callable[[], None]:
-    """The play of that body, for pytest. Those that may take long begin first (`conftest`)."""
+    """The play of that body, for pytest. Those that may take long begin first (`tests.tiers.plugin`)."""
 
     def test() -> None:
         if refused(memory=False):

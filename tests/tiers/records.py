@@ -1,0 +1,46 @@
+"""What the repository records of earlier runs: how long things take, and the commit that passed the release check."""
+
+import math
+from collections import Counter
+
+from tests.tiers import ROOT
+
+DURATIONS = ROOT / ".ci/durations"
+PROVEN = ROOT / ".ci/proven"
+
+
+def read_durations(file=DURATIONS):
+    """Seconds by the name of a stage or story."""
+    return {name: int(seconds) for seconds, name in (line.split(maxsplit=1) for line in _lines(file))}
+
+
+def write_durations(durations, file=DURATIONS):
+    heading = "# Seconds on two cores, with the usual workers. Written by make release-check and .ci/run --record.\n"
+    lines = (f"{math.ceil(seconds):5d}  {name}\n" for name, seconds in sorted(durations.items()))
+    file.write_text(heading + "".join(lines), encoding="utf-8")
+
+
+def story_durations(results):
+    """Of the stories whose tests have all passed: one that failed has ended early."""
+    seconds = Counter()
+    for result in results:
+        seconds[result.story] += result.seconds
+    broken = {result.story for result in results if result.outcome != "passed"}
+    return {story: total for story, total in seconds.items() if story and story not in broken}
+
+
+def read_proven(file=PROVEN):
+    """The commit since which changes are counted; empty if none has passed."""
+    return next(iter(_lines(file)), "")
+
+
+def write_proven(commits, file=PROVEN):
+    heading = "# make release-check passed on this commit."
+    if len(commits) > 1:
+        heading = "# make release-check began on the first commit, and was resumed on the others. Each test passed on one."
+    file.write_text("\n".join([heading, *commits, ""]), encoding="utf-8")
+
+
+def _lines(file):
+    lines = file.read_text(encoding="utf-8").splitlines() if file.exists() else []
+    return [line for line in lines if line.strip() and not line.startswith("#")]
