@@ -15,7 +15,6 @@ All Pis share this machine's kernel: their clocks cannot be wrong, and they have
 
 from __future__ import annotations
 
-import signal
 import socket
 import time
 from collections.abc import Callable, Mapping
@@ -75,11 +74,6 @@ class FreshWorld(MachineWorld):
             return super().state(name)
         except KeyError:
             return "named otherwise"
-
-    def count(self, *, going: bool) -> None:
-        """Start or suspend the client's requests to the floating address."""
-        self.is_counting = going
-        self.client.process.send_signal(signal.SIGCONT if going else signal.SIGSTOP)
 
     def flash(self, name: str, card: Card | None = None) -> None:
         """Put a new card into a Pi, of the same kind if none is given. The content of the old one is lost. The Pi has no

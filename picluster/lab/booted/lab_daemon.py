@@ -14,6 +14,8 @@ control socket:
     {"do": "wheels"}                            → {"ok": true, "directories": […]}: the libraries for the Pis' Python
     {"do": "down"}                              → {"ok": true}, and the lab ends
 
+The client takes a sixth of a core at real-time priority, so it asks only for requests that show who answers.
+
 All programs that it starts run in a PID namespace below it, so they end with it, even if it is killed.
 """
 
@@ -50,6 +52,10 @@ STEP_S = 0.02
 AFTERMATH_S = 1.1
 """How long the effects of a request are counted, at least."""
 MOST_AFTERMATH_S = 8.0
+WAKING_S = 0.3
+"""How long a client that has rested is given for its first answer."""
+COUNTING_S = 2.0
+"""It goes on for so long after a request."""
 
 
 class LabDaemon:
@@ -60,6 +66,7 @@ class LabDaemon:
         self._callers = callers
         self._director = Director(world)
         self._ending = False
+        self._counts_until_s = 0.0
         self._desk = ControlGroup(f"{secrets.token_hex(4)}-{CONTROLLER}")
         """The group of one process in the controller's network namespace, by which other programs enter that namespace."""
 
@@ -82,7 +89,17 @@ class LabDaemon:
             self._callers.flush()
             self._world.client.pump()
             self._world.tend()
+            if self._world.is_counting and time.monotonic() > self._counts_until_s:
+                self._world.count(going=False)
         return 0
+
+    def _holder(self) -> str:
+        """The Pi that answers now. Wakes the client, and keeps it awake for `COUNTING_S`."""
+        self._counts_until_s = time.monotonic() + COUNTING_S
+        if self._world.is_counting:
+            return self._director.holder
+        self._world.count(going=True)
+        return self._director.awaited_holder(WAKING_S)
 
     def _answer(self, line: bytes) -> dict[str, Plain]:
         try:
@@ -148,8 +165,8 @@ class LabDaemon:
         """The client's results for this action, once a Pi answers again or `MOST_AFTERMATH_S` have passed. Nothing is waited
         for where no Pi has power, or where none had the address, unless the action `revives` one and there was a holder
         earlier."""
-        ledger, since_ns = self._world.client.ledger, time.monotonic_ns()
-        held, double_ms = self._director.holder, ledger.double_ms
+        held, ledger = self._holder(), self._world.client.ledger
+        since_ns, double_ms = time.monotonic_ns(), ledger.double_ms
         operation()
         if self._world.powered and (held or (revives and ledger.answered)):
             self._director.wait(lambda: False, AFTERMATH_S)
@@ -157,7 +174,7 @@ class LabDaemon:
         outage = ledger.within(since_ns, time.monotonic_ns())
         return {
             "held": held,
-            "then": self._director.holder if self._world.powered else "",
+            "then": self._holder() if self._world.powered else "",
             "outage_ms": round(outage.outage_ms, 1),
             "lost": outage.lost,
             "double_ms": ledger.double_ms - double_ms,
@@ -167,7 +184,7 @@ class LabDaemon:
         return {
             "pis": [self._status_of(name) for name in self._world.stack.names],
             "addresses": dict(self._world.stack.floating),
-            "answering": self._director.holder,
+            "answering": self._holder(),
             "double_ms": self._world.client.ledger.double_ms,
         }
 
@@ -187,8 +204,6 @@ def main(arguments: Sequence[str]) -> int:
     wanted = json.loads(arguments[0])
 
     def keep(world: MachineWorld) -> int:
-        if isinstance(world, FreshWorld):
-            world.count(going=True)
         return LabDaemon(world, callers).run()
 
     try:

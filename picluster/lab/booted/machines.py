@@ -64,6 +64,7 @@ class MachineWorld(NamespaceWorld):
         enables each Pi's `eth0` and sets its addresses, as on Raspberry Pi OS."""
         self._token = secrets.token_hex(4)
         self.hardware = hardware
+        self.is_counting = True
         self._slow = hardware.slow
         self._storage: dict[str, CardStorage] = {}
         """Of each Pi's present card."""
@@ -84,6 +85,11 @@ class MachineWorld(NamespaceWorld):
     def layers(self, name: str) -> tuple[Path, ...]:
         """The layers below a Pi's own files, the topmost first."""
         return self._shared, root_system.place(self.hardware.system(name)) / "root"
+
+    def count(self, *, going: bool) -> None:
+        """Start or suspend the client's requests to the floating address."""
+        self.is_counting = going
+        self.client.process.send_signal(signal.SIGCONT if going else signal.SIGSTOP)
 
     def cut_all(self) -> None:
         """Cut the power of all Pis at once: none of them notices that another one is gone."""

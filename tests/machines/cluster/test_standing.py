@@ -48,6 +48,12 @@ def states() -> dict[str, str]:
     return {pi["name"]: pi["state"] or pi["power"] for pi in answer("status")["pis"]}
 
 
+def is_left_alone(pi: str) -> bool:
+    """Whether the service behind its floating address is not woken for a while."""
+    wakings = "grep ctxt_switches /proc/$(systemctl show --value --property=MainPID responder)/status"
+    return lab("shell", pi, "sh", "-ec", f'before=$({wakings}); sleep 0.3; [ "$before" = "$({wakings})" ]').returncode == 0
+
+
 @pytest.fixture
 def standing() -> Iterator[None]:
     if machines_refused():
@@ -70,7 +76,12 @@ def test_up_cut_plug_freeze_thaw_reboot_shell_down() -> None:
     assert lab("shell", held, "cat", "/etc/hostname").stdout == f"{held}\n"
     assert lab("shell", held, "systemctl", "is-active", "picluster").stdout == "active\n"
 
+    until(lambda: is_left_alone(held), "the client rests")
+    held = answer("status")["answering"]
+    assert held, "the client wakes up for a question"
+    until(lambda: is_left_alone(held), "the client rests again")
     outcome = answer("cut", held)
+    assert outcome["lost"] > 0
     assert outcome["held"] == held
     assert outcome["then"] not in ("", held)
     assert outcome["double_ms"] == 0
