@@ -284,7 +284,7 @@ def founded_by_an_owner(stage):
         yield owner, founds(owner), images
 
 
-@fresh(4, powered=False, most_s=1_200.0)
+@fresh(4, powered=False, prepared=True, most_s=1_200.0)
 def test_the_data_is_served_after_pis_have_died(stage):
     with founded_by_an_owner(stage) as (owner, _sheet, _images):
         two_pis_die(owner)
@@ -292,7 +292,7 @@ def test_the_data_is_served_after_pis_have_died(stage):
         the_newest_copy_dies(owner)
 
 
-@fresh(4, powered=False, most_s=1_200.0)
+@fresh(4, powered=False, prepared=True, most_s=1_200.0)
 def test_the_data_is_served_after_the_laptop_all_pis_and_the_router_were_lost(stage):
     with founded_by_an_owner(stage) as (owner, sheet, images):
         for desk in ("second", "third"):

@@ -71,7 +71,7 @@ def copy_data(stage, told):
         subprocess.run(["sh", "-ec", script], cwd=stage.desk, env=stage.environment, check=True, timeout=60)
 
 
-@fresh(3, powered=False, most_s=300.0)
+@fresh(3, powered=False, prepared=True, most_s=300.0)
 def test_services_of_a_compose_file_reach_each_other(stage):
     new(stage)
     put_cards_in(stage, *stage.names)

@@ -114,7 +114,7 @@ def check_order(pi):
     assert "Traceback" not in pi.run("journalctl", "--output=cat", f"--unit={migrate}", f"--unit={app}")
 
 
-@fresh(3, powered=False, most_s=900.0)
+@fresh(3, powered=False, prepared=True, most_s=900.0)
 def test_an_app_with_a_database_starts_in_order_and_survives_a_pulled_plug(stage):
     new(stage)
     put_cards_in(stage, *stage.names)

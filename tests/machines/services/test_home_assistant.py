@@ -23,7 +23,7 @@ def report(home, service):
 
 
 @pytest.mark.rare
-@fresh(3, powered=False, most_s=900.0)
+@fresh(3, powered=False, prepared=True, most_s=900.0)
 def test_a_counter_survives_a_takeover_and_a_broken_configuration_is_mended(stage):
     registry = images.Registry(images.HOME_ASSISTANT, images.ZIGBEE2MQTT)
     home, assistant = Home(stage, registry), clients.HomeAssistant(ASSISTANT)

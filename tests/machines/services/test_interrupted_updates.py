@@ -78,7 +78,7 @@ def settled(stage):
     return found[0]["runs_on"][0], found[0]["if_it_died"].split()[0]
 
 
-@fresh(3, powered=False, most_s=900.0)
+@fresh(3, powered=False, prepared=True, most_s=900.0)
 def test_ctrl_c_a_power_cut_and_a_rollback_leave_no_mixture(stage):
     new(stage)
     put_cards_in(stage, *stage.names)

@@ -61,7 +61,7 @@ def writing(home, store, numbers):
 
 
 @pytest.mark.rare
-@fresh(3, powered=False, most_s=1200.0)
+@fresh(3, powered=False, prepared=True, most_s=1200.0)
 def test_home_assistant_outlives_versions_that_crash_hang_and_rewrite_its_data(stage):
     home, numbers = Home(stage, images.Registry(PROGRAM)), itertools.count(1)
     describe(home)

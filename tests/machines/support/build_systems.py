@@ -6,8 +6,9 @@ A test builds what it misses, but meanwhile all others that need the same wait, 
 from concurrent.futures import ThreadPoolExecutor
 
 from picluster.lab.booted.hardware import USUAL, Hardware
-from picluster.lab.booted.root_system import CARD, root_system
+from picluster.lab.booted.root_system import CARD, LAB, root_system
 from tests.household import images
+from tests.machines.support.prepared_cards import prepared_layer
 
 SIDE_BY_SIDE = 3
 
@@ -21,6 +22,7 @@ def main() -> None:
         ]
     for build in builds:
         build.result()
+    prepared_layer(LAB)
 
 
 if __name__ == "__main__":

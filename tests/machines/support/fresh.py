@@ -38,14 +38,16 @@ from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.errors import ControlError
 from picluster.lab.booted.control_groups import processes
 from picluster.lab.booted.disk import copy_picluster
-from picluster.lab.booted.fresh_pis import FreshWorld, run_fresh
+from picluster.lab.booted.fresh_pis import FreshWorld
 from picluster.lab.booted.hardware import USUAL, Hardware
 from picluster.lab.booted.machine import Machine
+from picluster.lab.booted.machines import run_world
 from picluster.lab.booted.software import wheel_directories
 from picluster.lab.booted.stock_system import Card
 from picluster.lab.booted.stock_system import card_of as lab_card_of
 from picluster.lab.processes import environment
 from tests.machines.support.journals import excerpts
+from tests.machines.support.prepared_cards import PreparedWorld
 from tests.machines.support.snapshots import Snapshot, snapshot
 from tests.machines.support.stage import refused
 from tests.machines.support.terminal import Answer, Said, typed
@@ -352,11 +354,16 @@ def fresh(
     *,
     cards: Mapping[str, Card] | None = None,
     powered: bool = True,
+    prepared: bool = False,
     hardware: Hardware = USUAL,
     most_s: float = WHOLE_S,
 ) -> Callable[[Body], Callable[[], None]]:
     """Decorates a test. `cards`: what is different from the ordinary fresh card, by Pi; `powered`: whether the Pis have
-    booted when it begins, which is of no use where other cards are put in first; `most_s`: how long it may take."""
+    booted when it begins, which is of no use where other cards are put in first; `prepared`: whether all cards have the
+    packages of `prepared_cards`; `most_s`: how long it may take."""
+
+    def make(place: Path, built: Hardware) -> FreshWorld:
+        return (PreparedWorld if prepared else FreshWorld)(Setting(size), place, built, cards or {})
 
     def decorate(body: Body) -> Callable[[], None]:
         def act(world: FreshWorld) -> None:
@@ -366,7 +373,7 @@ def fresh(
 
         return as_test(
             body,
-            lambda: play(lambda inside: run_fresh(Setting(size), inside, print, cards, hardware), act, most_s),
+            lambda: play(lambda inside: run_world(make, inside, print, hardware), act, most_s),
             most_s,
             hardware,
         )
