@@ -1,10 +1,13 @@
 """Clients of a service that runs everywhere notice no planned work, however slowly it starts."""
 
+import pytest
+
 from tests.machines.support import planned_work
 from tests.machines.support.dns_client import RESOLVER_MS
 from tests.machines.support.fresh import fresh
 
 
+@pytest.mark.timed
 @fresh(3, powered=False, most_s=840.0)
 def test_a_slow_program_answers_throughout_restarts_updates_and_reboots(stage):
     planned_work.install(stage)

@@ -16,6 +16,7 @@ from picluster.lab.booted.stock_system import PASSWORD, Card
 from tests.machines.support.founded import founded
 from tests.machines.support.fresh import PROMPT, YES, FreshStage, card_of, count, holder, holding
 from tests.machines.support.versions import newer
+from tests.support.real_time import promised
 
 KEY = "/etc/picluster/cluster.key"
 EPOCH = (
@@ -60,7 +61,7 @@ def meanwhile(stage: FreshStage, *words: str, code: int = 0, cut_s: float | None
     seen = client.ledger.within(since_ns, time.monotonic_ns())
     stage.world.count(going=False)
     assert seen.requests > 0
-    assert seen.outage_ms < LONGEST_MS
+    assert seen.outage_ms < promised(LONGEST_MS)
     assert cut_s is None or seen.lost == 0, f"{seen.lost} requests were lost though nothing had to move"
     return said
 

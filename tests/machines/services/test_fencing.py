@@ -7,6 +7,8 @@ import re
 from contextlib import contextmanager
 from dataclasses import dataclass
 
+import pytest
+
 from picluster.lab.booted import disk
 from picluster.lab.booted.machines import CONTROLLER
 from picluster.provision.software.unit_files import unit_files
@@ -14,6 +16,7 @@ from tests.machines.support.fresh import fresh, holding, new, put_cards_in
 from tests.machines.support.service_lab import INVENTORY, LISTENER, ServicesWorld, services
 from tests.power.system.power_devices import LaterShelly, served
 from tests.scenarios.stage import Setting, both_ways
+from tests.support.real_time import promised
 
 COMPANION = "picluster-companion.service"
 PLUGS = (LISTENER[0], 80)
@@ -81,6 +84,7 @@ def last_outage_ms(stage, holder):
     return float(re.findall(r"web .* taken from \w+ \(silence\), ([\d.]+) ms after its last sign", log)[-1])
 
 
+@pytest.mark.timed
 @services(SETTING, FencedWorld)
 def test_after_a_power_cut_nobody_waits_for_the_lease(stage):
     with strip(stage) as plugs:
@@ -90,6 +94,7 @@ def test_after_a_power_cut_nobody_waits_for_the_lease(stage):
         assert taken_after_ms(stage) < LEASE_MS
 
 
+@pytest.mark.timed
 @services(SETTING, FencedWorld)
 def test_who_is_only_cut_off_loses_its_power_before_anybody_takes_over(stage):
     with strip(stage) as plugs:
@@ -138,4 +143,4 @@ def test_up_brings_all_that_it_takes(stage):
         stage.world.cut(held)
         stage.until(lambda: holding(stage) not in ("", held), "another Pi has it")
         assert played.switched_off == [held]
-        assert last_outage_ms(stage, holding(stage)) < LEASE_MS
+        assert last_outage_ms(stage, holding(stage)) < promised(LEASE_MS)

@@ -66,6 +66,7 @@ def successor_knows_start_files(home):
     return all("homeassistant/bootstrap" in paths or "__pycache__/bootstrap" in paths for paths in found)
 
 
+@pytest.mark.timed
 @fresh(3, powered=False, prepared=True, most_s=1200.0)
 def test_a_household_of_real_programs_survives_a_pulled_plug(stage):
     registry = images.Registry(*images.PROGRAMS)

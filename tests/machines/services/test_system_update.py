@@ -8,6 +8,7 @@ from tests.machines.services.test_dns import system_update
 from tests.machines.support.dns_client import DNS, RESOLVER_MS, Asker
 from tests.machines.support.fresh import fresh, new, put_cards_in
 from tests.machines.support.package_updates import ADD_SOURCE, publish
+from tests.support.real_time import promised
 
 BROKER = "10.77.0.63"
 
@@ -81,4 +82,4 @@ def test_data_moves_and_a_bad_update_stops_at_the_first_pi(stage):
         assert 2 in versions(stage, "dnsmasq-base").values()
         ended = time.monotonic()
         stage.until(lambda: asker.answered[-1] > ended, "an answer")
-        assert asker.longest_ms(since) < RESOLVER_MS
+        assert asker.longest_ms(since) < promised(RESOLVER_MS)

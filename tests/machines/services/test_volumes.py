@@ -9,6 +9,7 @@ from itertools import pairwise
 
 from tests.loops import loop_device, write_lsblk
 from tests.machines.support.fresh import fresh, new, put_cards_in
+from tests.support.real_time import promised
 
 KEEP_S, LEASE_S = 4, 4
 BUSY_S = 3
@@ -106,7 +107,8 @@ def follow(stage, ssd):
     stage.picluster("up", "--yes", "--erase", "SSD1", most_s=200.0)
     stage.until(lambda: writes(stage, "pi1"), "it writes on the first node", 60.0)
     stage.picluster("services", "stop", "reader")
-    assert writes(stage, "pi1"), "its data stays open"
+    stopped = time.time()
+    stage.until(lambda: lines(stage, "pi1")[-1] > stopped, "its data stays open")
     stage.picluster("services", "start", "reader")
     stage.settled("diary")
     assert "pi2 takes over" in stage.picluster("services", code=None).text
@@ -117,8 +119,8 @@ def follow(stage, ssd):
     stage.world.cut("pi1")
     stage.until(lambda: writes(stage, "pi2"), "it writes on the second node", 40.0)
     kept = lines(stage, "pi2")
-    assert cut - max(line for line in kept if line < cut) < KEEP_S + BUSY_S
-    assert longest_pause(kept) < KEEP_S + LEASE_S + BUSY_S
+    assert cut - max(line for line in kept if line < cut) < promised(KEEP_S + BUSY_S)
+    assert longest_pause(kept) < promised(KEEP_S + LEASE_S + BUSY_S)
 
     assert stage.pi("pi2").inside("/srv/diary/earlier").read_text() == "from before"
 
@@ -130,11 +132,13 @@ def follow(stage, ssd):
     stage.until(lambda: "diary continued elsewhere" in stage.picluster("events", code=None).text, "the events name it")
 
     # A planned move loses nothing.
+    written = lines(stage, "pi2")
     stage.picluster("move", "web", "--to", "pi1")
     stage.until(lambda: writes(stage, "pi1"), "it writes on the first node again", 40.0)
     now = lines(stage, "pi1")
     assert now[: len(kept)] == kept
-    assert longest_pause(now[len(kept) :]) < BUSY_S
+    assert now[: len(written)] == written
+    assert longest_pause(now[len(kept) :]) < promised(BUSY_S)
 
     replace_hung_replicator(stage)
 
