@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
+from tests.machines.support.drills import check_survived
 from tests.machines.support.founded import founded
 from tests.machines.support.fresh import FreshStage
 from tests.no_reboot import expect_apart
@@ -96,7 +97,7 @@ def test_the_holder_is_cut_another_one_takes_over_and_it_comes_back(stage: Fresh
     for name in stage.names:
         expect_apart(stage.pi(name))
     code, said = finished(stage, "drill", "--yes")
-    assert code in {0, 1}, said  # how long it takes is not for a test to judge on a machine that is busy
+    check_survived(stage.desk, said, code)
     for words in ("the first request without an answer", "the next answer", "is back", "a majority receives its heartbeats"):
         assert words in said
     [(holder, cut)] = re.findall(r"(\S+) holds web: taken from (\S+) \(silence\)", said)
@@ -113,7 +114,7 @@ def test_the_holder_loses_its_power_by_the_device_that_the_inventory_names_and_g
     before = answered(stage, "drill", "--dry-run")
     assert (before["by"], before["troubles"]) == ("power", [])
     code, said = finished(stage, "drill", "--yes", meanwhile=plugs.tend)
-    assert code in {0, 1}, said
+    check_survived(stage.desk, said, code)
     cut = before["cut"]
     assert plugs.orders == [(cut, "off"), (cut, "on")]
     for words in (

@@ -9,6 +9,7 @@ import tempfile
 import pytest
 
 from picluster.core.portable.network import neighbours
+from tests.machines.support.drills import check_survived
 from tests.machines.support.fresh import WEB, count, fresh, put_cards_in, until_named
 from tests.no_reboot import expect_apart
 from tests.portable import macos, windows
@@ -134,6 +135,7 @@ def check_cluster(stage, controller):
         expect_apart(stage.pi(name))
     # The length of the outage is not for a test to judge on a busy machine.
     said = controller.picluster("drill", "home", "--yes", "--force", codes=(0, 1))
+    check_survived(stage.desk, said)
     for words in ("the first request without an answer", "the next answer", "is back"):
         assert words in said
     drill = json.loads((stage.desk / "home.secrets/history.jsonl").read_text().splitlines()[-1])

@@ -7,11 +7,13 @@ from pathlib import Path
 
 from picluster.lab.booted.stock_system import PASSWORD
 from picluster.provision.nodes.privileges import INSPECT
+from tests.machines.support.drills import check_survived
 from tests.machines.support.fresh import PROMPT, YES, fresh
 from tests.machines.support.image_server import PORT, Images, serving
 from tests.machines.support.terminal import typed
 from tests.no_reboot import expect_apart
 from tests.notifications.receiver import receiving
+from tests.support import real_time
 
 README = Path(__file__).parents[3] / "README.md"
 COMPOSE = f"""\
@@ -82,11 +84,10 @@ def test_the_lines_of_the_readme_lead_to_a_survived_drill(stage):
         assert inbox.titles
         for name in stage.names:
             expect_apart(stage.pi(name))
-        # The length of the outage is not for a test to judge on a busy machine.
         confirmation = (r"Type \S+ to cut it: ", lambda question: question.split()[1])
-        said = type_line(stage, *lines["drill"], answers=[confirmation], codes=(0, 1))
+        said = type_line(stage, *lines["drill"], answers=[confirmation], codes=(0,) if real_time.is_judged() else (0, 1))
+        check_survived(stage.desk, said)
         assert f"{folder.name}-server was away for" in said
-        assert "a majority receives its heartbeats" in said
         check_looking(stage, folder.name, inbox.url)
 
 

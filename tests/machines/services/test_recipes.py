@@ -15,6 +15,7 @@ import pytest
 
 from picluster.lab.booted.machines import CONTROLLER
 from tests.machines.cluster.test_drill import Plugs, finished
+from tests.machines.support.drills import check_survived
 from tests.machines.support.fresh import fresh, new, put_cards_in
 from tests.machines.support.image_server import ENDS, PORT, Images, serving
 
@@ -113,7 +114,7 @@ def test_containers_get_what_their_recipes_say(stage):
     for name, address, port in (("home-assistant", home, 8123), ("pihole", names, 8053)):
         stage.until(lambda: stage.picluster("status", code=None).code == 0, "all are well", 90.0)
         code, said = finished(stage, "drill", name, "--yes", meanwhile=plugs.tend)
-        assert code in {0, 1}, said  # how long it takes is not for a test to judge on a machine that is busy
+        check_survived(stage.desk, said, code)
         stage.until(lambda address=address, port=port: shown(stage, address, port, "/variables"), f"{name} answers", 40.0)
     check_parts(stage, "home-assistant", {"address", "volume", "container"})
     assert finished(stage, "drill", "zigbee2mqtt", "--yes")[0] == 2
@@ -160,7 +161,7 @@ def test_real_programs_are_added_survive_a_drill_and_go(stage):
         until_movable(stage, *names)  # the Pi that is cut has others too
         stage.until(lambda: stage.picluster("status", code=None).code == 0, "all are well", 90.0)
         code, said = finished(stage, "drill", name, "--yes", meanwhile=plugs.tend)
-        assert code in {0, 1}, said  # how long it takes is not for a test to judge on a machine that is busy
+        check_survived(stage.desk, said, code)
         assert f"{name} was away for" in said
         assert name != "mosquitto" or re.search(r"^  the volume is opened +\d+\.\d\d s  \S+$", said, re.MULTILINE), said
     check_parts(stage, "mosquitto", {"address", "volume", "unit"})
