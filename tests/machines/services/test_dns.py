@@ -6,37 +6,42 @@ import time
 from contextlib import contextmanager
 from dataclasses import replace
 
+import pytest
+
 from picluster.lab.booted.machines import CONTROLLER
 from tests.machines.cluster.test_doctor import troubles
 from tests.machines.support.dns_client import DNS, EVERY_S, RESOLVER_MS, Asker, holding, knows
 from tests.machines.support.fresh import card_of, fresh, new, put_cards_in
 from tests.machines.support.package_updates import ADD_SOURCE, publish
+from tests.scenarios.core_pauses import CorePauses
+from tests.scenarios.stage import PAUSE_MS
 
 BUSY_MS = 100
 """What this machine may add to an outage while it boots another Pi."""
+TAKEOVER_MS, MOST_TIMES = 165, 8
+"""What the manual promises at the default lease, and by how much a pause of the machine may lengthen that lease."""
 
 
-def longest_lease_ms(stage):
-    """That the voters have granted: the default, unless renewals came late on a busy machine."""
-    records = (stage.pi(name).run("cat", "/run/picluster/longest-term") for name in stage.world.running)
-    return max(int(record.split()[1]) for record in records) / 1e3
-
-
+@pytest.mark.timed
+@pytest.mark.alone
 @fresh(5, powered=False, most_s=300.0)
 def test_three_plugs_are_pulled_in_a_row_and_nobody_notices(stage):
     """What a person types on the first evening: docs/start/first-cluster.md. Cards are flashed in advance."""
     new(stage)
     put_cards_in(stage, *stage.names)
     stage.picluster("services", "add", "dns", "--yes", "--set", f"address={DNS}")
+    cores = CorePauses()
     stage.picluster("up", "--yes")
     with Asker(stage.world.machine(CONTROLLER)).asking() as asker:
         stage.until(lambda: asker.answered, "an answer")
         for _ in range(3):
             held, since = holding(stage), time.monotonic()
             stage.world.cut(held)
-            stage.until(lambda since=since: asker.answered[-1] > since + 1, "answers from another Pi")
-            _, lost = asker.count(since, since + 1)
-            assert lost * EVERY_S * 1e3 < longest_lease_ms(stage) + BUSY_MS
+            stage.until(lambda since=since: asker.answered[-1] > since + RESOLVER_MS / 1e3, "answers from another Pi")
+            _, lost = asker.count(since, since + RESOLVER_MS / 1e3)
+            pause_ms = cores.longest_ms(since_ns=0)
+            print(f"{held}: {lost} questions lost; longest pause of a core so far: {pause_ms:.0f} ms", flush=True)
+            assert lost * EVERY_S * 1e3 < TAKEOVER_MS * (MOST_TIMES if pause_ms >= PAUSE_MS else 1) + BUSY_MS
             assert asker.longest_ms(since) < RESOLVER_MS
             stage.world.plug(held)
             stage.until(lambda: stage.picluster("status", code=None).code == 0, "all are well again", 60.0)
