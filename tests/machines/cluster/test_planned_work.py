@@ -10,7 +10,7 @@ from tests.machines.support.fresh import fresh
 @pytest.mark.timed
 @fresh(3, powered=False, most_s=840.0)
 def test_a_slow_program_answers_throughout_restarts_updates_and_reboots(stage):
-    planned_work.install(stage)
+    planned_work.install(stage, start_s=RESOLVER_MS // 1_000 + 1)
     restarted = {}
     for cost in planned_work.costs(stage):
         print(cost, flush=True)

@@ -1,6 +1,5 @@
 """The names of the house go on answering: dnsmasq on every Pi, asked all the time, while a plug is pulled."""
 
-import json
 import subprocess
 import time
 from contextlib import contextmanager
@@ -12,7 +11,6 @@ from picluster.lab.booted.machines import CONTROLLER
 from tests.machines.cluster.test_doctor import troubles
 from tests.machines.support.dns_client import DNS, EVERY_S, RESOLVER_MS, Asker, holding, knows
 from tests.machines.support.fresh import card_of, fresh, new, put_cards_in
-from tests.machines.support.package_updates import ADD_SOURCE, publish
 from tests.scenarios.core_pauses import CorePauses
 from tests.scenarios.stage import PAUSE_MS
 
@@ -50,61 +48,6 @@ def test_three_plugs_are_pulled_in_a_row_and_nobody_notices(stage):
         stage.until(lambda: holding(stage) not in ("", taken), "the address goes where dnsmasq is well", 60.0)
         since = time.monotonic()
         stage.until(lambda: asker.answered[-1] > since, "answers")
-
-
-def system_update(stage):
-    """Its exit code and output."""
-    with stage.begun("system-update", "--yes") as process:
-        return stage.ended(process, 300.0), process.stdout.read()
-
-
-def asked_by(pi):
-    """The DNS servers that a Pi itself asks, in their order."""
-    lines = pi.run("cat", "/etc/resolv.conf").splitlines()
-    return [line.split()[1] for line in lines if line.startswith("nameserver")]
-
-
-@fresh(3, powered=False, most_s=400.0)
-def test_a_name_is_added_and_answered_throughout_an_update_of_all_systems(stage):
-    """As in docs/start/first-cluster.md. The router gives out only the new DNS server, also to the Pis."""
-    new(stage)
-    for name in stage.names:
-        stage.world.flash(name, replace(card_of(stage, name), network_manager=name == "pi1"))
-    stage.world.boot_all()
-    pi = stage.pi("pi1")
-    pi.run("nmcli", "connection", "modify", "Wired connection 1", "ipv4.dns", DNS)
-    pi.run("nmcli", "device", "reapply", "eth0")
-    stage.until(lambda: asked_by(pi) == [DNS], "NetworkManager has written its choice")
-    stage.picluster("services", "add", "dns", "--yes", "--set", f"address={DNS}")
-    stage.picluster("up", "--yes")
-    stage.until(lambda: asked_by(pi) == [DNS, "9.9.9.9", "1.1.1.1"], "it asks on the internet, too")
-    network = stage.world.machine(CONTROLLER)
-    stage.until(lambda: holding(stage), "somebody has the address")
-    assert not knows(network, "printer.lan")
-    settings = stage.desk / "dns/dnsmasq.conf"
-    settings.write_text(settings.read_text() + "host-record=printer.lan,10.77.0.20\n")
-    stage.picluster("up", "--yes")
-    assert knows(network, "printer.lan")
-
-    # The package of dnsmasq's program does not restart it, so each Pi has to reboot.
-    publish(stage.world, 1, "dnsmasq-base")
-    for name in stage.names:
-        stage.pi(name).run("sh", "-c", ADD_SOURCE)
-    listed = json.loads(stage.picluster("system-update", "--dry-run", "--json").text)["nodes"]["pi2"]
-    assert [(package["name"], package["security"]) for package in listed["packages"]] == [("dnsmasq-base", True)]
-    assert not listed["installed"]
-    waiting = "security updates wait: 1 on pi1, 1 on pi2, 1 on pi3"
-    stage.until(lambda: waiting in stage.picluster("status", code=None).text, "status shows them")
-    assert troubles(stage.picluster("doctor", "--json", code=None).text)["security updates"]["seen"] == "one waits"
-    with Asker(network).asking() as asker:
-        stage.until(lambda: asker.answered, "an answer")
-        since = time.monotonic()
-        code, said = system_update(stage)
-        ended = time.monotonic()
-        stage.until(lambda: asker.answered[-1] > ended, "an answer")
-    assert (code, said.count("installed 1 package, 1 for security; rebooted")) == (0, 3), said
-    assert asker.longest_ms(since) < RESOLVER_MS
-    assert "security updates" not in stage.picluster("status", code=None).text
 
 
 @contextmanager

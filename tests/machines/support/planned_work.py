@@ -32,7 +32,7 @@ service = "names"
 port = 8053
 """
 UNIT = "[Service]\nExecStart=/bin/sh /usr/local/bin/names\n[Install]\nWantedBy=multi-user.target\n"
-PROGRAM = f"""sleep {START_S}
+PROGRAM = f"""\
 python3 -m http.server --directory /usr/share/common-licenses 8053 2>/dev/null &
 exec /usr/sbin/dnsmasq --keep-in-foreground --conf-file=/dev/null --no-resolv --bind-dynamic --host-record=dns.lan,{DNS}
 """
@@ -50,14 +50,14 @@ class Cost:
     """On so many Pis the program has a new process."""
 
 
-def install(stage: FreshStage) -> None:
+def install(stage: FreshStage, start_s: int = START_S) -> None:
     new(stage)
     put_cards_in(stage, *stage.names)
     with (stage.desk / "home.toml").open("a") as inventory:
         inventory.write(INVENTORY)
     (stage.desk / "names").mkdir()
     (stage.desk / "names/unit").write_text(UNIT)
-    (stage.desk / "names/run").write_text(PROGRAM)
+    (stage.desk / "names/run").write_text(f"sleep {start_s}\n{PROGRAM}")
     stage.picluster("up", "--yes", most_s=COMMAND_S)
     stage.settled("names")
 
@@ -81,7 +81,8 @@ def _commands(stage):
     other = next(name for name in stage.names if f" {DNS}/" not in stage.pi(name).run("ip", "-o", "-4", "address"))
     yield "move", "dns", "--to", other
     yield "services", "restart", "names"
-    (stage.desk / "names/run").write_text(f"# changed\n{PROGRAM}")
+    with (stage.desk / "names/run").open("a") as program:
+        program.write("# changed\n")
     yield "up", "--yes"
     yield "reboot", "--rolling", "--yes"
     publish(stage.world, 1, "dnsmasq-base")
