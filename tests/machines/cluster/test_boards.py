@@ -12,8 +12,7 @@ BOOT_ID = "/proc/sys/kernel/random/boot_id"
 MEBIBYTE = 1 << 20
 
 
-@machines()
-def test_the_holders_power_is_cut_and_returns(stage: MachineStage) -> None:
+def the_holders_power_is_cut_and_returns(stage: MachineStage) -> None:
     held = stage.awaited_holder()
     pi = stage.pi(held)
     boot = pi.run("cat", BOOT_ID)
@@ -25,8 +24,7 @@ def test_the_holders_power_is_cut_and_returns(stage: MachineStage) -> None:
     assert pi.run("ls", "/var/lib/mine") == "/var/lib/mine", "it boots from another disk"
 
 
-@machines()
-def test_the_power_of_the_whole_stack_fails_and_returns(stage: MachineStage) -> None:
+def the_power_of_the_whole_stack_fails_and_returns(stage: MachineStage) -> None:
     names = stage.world.stack.names
 
     def cut_all() -> None:
@@ -39,8 +37,7 @@ def test_the_power_of_the_whole_stack_fails_and_returns(stage: MachineStage) -> 
     stage.all_well()
 
 
-@machines()
-def test_the_holder_reboots(stage: MachineStage) -> None:
+def the_holder_reboots(stage: MachineStage) -> None:
     held = stage.awaited_holder()
     expect_apart(stage.pi(held))
     stage.play("reboot of the holder", lambda: stage.machines.reboot(held), moves=True)
@@ -48,8 +45,7 @@ def test_the_holder_reboots(stage: MachineStage) -> None:
     assert "running" in stage.pi(held).run("systemctl", "is-system-running", "--wait", check=False)
 
 
-@machines()
-def test_the_holder_hangs_as_a_whole_for_longer_than_its_watchdog(stage: MachineStage) -> None:
+def the_holder_hangs_as_a_whole_for_longer_than_its_watchdog(stage: MachineStage) -> None:
     """Its systemd hangs too, and its kernel goes on answering ARP. Whether the watchdog bites after that is a race between
     systemd and the agent, which either may win."""
     held = stage.awaited_holder()
@@ -58,15 +54,13 @@ def test_the_holder_hangs_as_a_whole_for_longer_than_its_watchdog(stage: Machine
     stage.wait_for(held)
 
 
-@machines()
-def test_another_pi_hangs_as_a_whole(stage: MachineStage) -> None:
+def another_pi_hangs_as_a_whole(stage: MachineStage) -> None:
     other = stage.others()[0]
     stage.play("another Pi hangs for 2 s", lambda: stage.world.freeze(other, whole=True), moves=False, for_s=2.0)
     stage.play("it goes on", lambda: stage.world.thaw(other), moves=False)
 
 
-@machines()
-def test_the_root_of_the_holder_cannot_be_written_to(stage: MachineStage) -> None:
+def the_root_of_the_holder_cannot_be_written_to(stage: MachineStage) -> None:
     held = stage.awaited_holder()
     pi = stage.pi(held)
     stage.play("the holder's root turns read-only", lambda: pi.run("mount", "-o", "remount,bind,ro", "/"), moves=False)
@@ -129,3 +123,15 @@ def test_an_agent_without_a_carrier_starts_and_takes_part_once_it_has_one(stage:
     stage.until(lambda: stage.holder in others, "the others hold the address")
     stage.play("the last Pi gets its cable", lambda: stage.machines.carrier(late, up=True), moves=False)
     stage.all_well()
+
+
+@machines()
+def test_one_fault_of_a_whole_pi_after_the_other(stage: MachineStage) -> None:
+    stage.in_turn(
+        the_holders_power_is_cut_and_returns,
+        the_holder_reboots,
+        another_pi_hangs_as_a_whole,
+        the_holder_hangs_as_a_whole_for_longer_than_its_watchdog,
+        the_power_of_the_whole_stack_fails_and_returns,
+        the_root_of_the_holder_cannot_be_written_to,
+    )

@@ -18,8 +18,7 @@ FAST = ("WatchdogSec=1s",)
 ONCE = ("Restart=no",)
 
 
-@machines()
-def test_the_unit_boots_to_ready(stage: MachineStage) -> None:
+def the_unit_boots_to_ready(stage: MachineStage) -> None:
     for name in stage.world.stack.names:
         pi = stage.pi(name)
         booted = pi.run("systemctl", "is-system-running", "--wait", check=False)
@@ -30,8 +29,7 @@ def test_the_unit_boots_to_ready(stage: MachineStage) -> None:
         assert stage.shown(name, "StatusText")
 
 
-@machines()
-def test_the_unit_as_it_is_confines_the_agent(stage: MachineStage) -> None:
+def the_unit_as_it_is_confines_the_agent(stage: MachineStage) -> None:
     """Without what stands in for limits where those cannot be raised; then it runs, and says what is refused."""
     name = stage.others()[0]
     pi = stage.pi(name)
@@ -56,8 +54,7 @@ def capabilities(stage: MachineStage, name: str, pid: str) -> dict[str, int]:
     return {kind: int(value, 16) for kind, value in re.findall(r"^(CapPrm|CapEff|CapBnd):\s+(\w+)$", status, re.MULTILINE)}
 
 
-@machines()
-def test_the_agent_is_urgent(stage: MachineStage) -> None:
+def the_agent_is_urgent(stage: MachineStage) -> None:
     name = stage.awaited_holder()
     pid = stage.shown(name, "MainPID")
     policies = stage.pi(name).run("chrt", "--all-tasks", "--pid", pid)
@@ -68,8 +65,7 @@ def test_the_agent_is_urgent(stage: MachineStage) -> None:
     assert "refused" not in stage.pi(name).run("journalctl", "--unit=picluster", f"_PID={pid}")
 
 
-@machines()
-def test_a_frozen_agent_is_killed_by_the_watchdog_and_nothing_of_it_stays(stage: MachineStage) -> None:
+def a_frozen_agent_is_killed_by_the_watchdog_and_nothing_of_it_stays(stage: MachineStage) -> None:
     held = stage.awaited_holder()
     stage.drop_in(held, *FAST, *ONCE)
     stage.pi(held).run("systemctl", "restart", "picluster")
@@ -97,8 +93,7 @@ def bring_back(stage: MachineStage, name: str) -> str:
     return name
 
 
-@machines()
-def test_a_frozen_agent_is_killed_and_starts_again_by_itself(stage: MachineStage) -> None:
+def a_frozen_agent_is_killed_and_starts_again_by_itself(stage: MachineStage) -> None:
     held = stage.awaited_holder()
 
     def freeze() -> None:
@@ -109,8 +104,7 @@ def test_a_frozen_agent_is_killed_and_starts_again_by_itself(stage: MachineStage
     stage.wait_for(held)
 
 
-@machines()
-def test_a_killed_agent_leaves_nothing_and_starts_again_by_itself(stage: MachineStage) -> None:
+def a_killed_agent_leaves_nothing_and_starts_again_by_itself(stage: MachineStage) -> None:
     held = stage.awaited_holder()
     stage.drop_in(held, *ONCE)
 
@@ -128,8 +122,7 @@ def test_a_killed_agent_leaves_nothing_and_starts_again_by_itself(stage: Machine
     stage.wait_for(held)
 
 
-@machines()
-def test_a_stopped_agent_hands_over_and_leaves_nothing_but_its_voters_record(stage: MachineStage) -> None:
+def a_stopped_agent_hands_over_and_leaves_nothing_but_its_voters_record(stage: MachineStage) -> None:
     held = stage.awaited_holder()
     pi = stage.pi(held)
     stage.play("systemctl stop on the holder", lambda: stage.machines.end_agent(held), moves=True)
@@ -139,8 +132,7 @@ def test_a_stopped_agent_hands_over_and_leaves_nothing_but_its_voters_record(sta
     stage.play("systemctl start", lambda: stage.machines.start_agent(held), moves=False)
 
 
-@machines()
-def test_while_the_agent_runs_a_clean_up_touches_nothing(stage: MachineStage) -> None:
+def while_the_agent_runs_a_clean_up_touches_nothing(stage: MachineStage) -> None:
     held = stage.awaited_holder()
 
     def clean_up() -> None:
@@ -151,8 +143,7 @@ def test_while_the_agent_runs_a_clean_up_touches_nothing(stage: MachineStage) ->
     assert WEB in stage.remains(held)
 
 
-@machines()
-def test_each_agent_is_upgraded_under_load(stage: MachineStage) -> None:
+def each_agent_is_upgraded_under_load(stage: MachineStage) -> None:
     for name in (stage.awaited_holder(), *stage.others()):
         held = stage.awaited_holder()
         version = stage.pi(name).root / "opt/picluster/lib/picluster/__init__.py"
@@ -170,8 +161,7 @@ def versions(stage: MachineStage) -> dict[str, str]:
     return {node["name"]: node["version"] for node in answer["status"]["cluster"]["nodes"]}
 
 
-@machines()
-def test_a_new_key_is_read_without_a_restart(stage: MachineStage) -> None:
+def a_new_key_is_read_without_a_restart(stage: MachineStage) -> None:
     names = stage.world.stack.names
     pids = [stage.shown(name, "MainPID") for name in names]
     fresh = "0123456789abcdef" * 4
@@ -192,3 +182,25 @@ def test_a_new_key_is_read_without_a_restart(stage: MachineStage) -> None:
         stage.pi(name).run("systemctl", "reload", "picluster")
     stage.play("all seal with a new key", lambda: stage.go_on(0.5), moves=False)
     assert [stage.shown(name, "MainPID") for name in names] == pids
+
+
+@machines()
+def test_the_unit_through_planned_work(stage: MachineStage) -> None:
+    stage.in_turn(
+        the_unit_boots_to_ready,
+        the_agent_is_urgent,
+        while_the_agent_runs_a_clean_up_touches_nothing,
+        a_new_key_is_read_without_a_restart,
+        a_stopped_agent_hands_over_and_leaves_nothing_but_its_voters_record,
+        each_agent_is_upgraded_under_load,
+        the_unit_as_it_is_confines_the_agent,
+    )
+
+
+@machines()
+def test_the_unit_through_failures_of_the_agent(stage: MachineStage) -> None:
+    stage.in_turn(
+        a_frozen_agent_is_killed_and_starts_again_by_itself,
+        a_frozen_agent_is_killed_by_the_watchdog_and_nothing_of_it_stays,
+        a_killed_agent_leaves_nothing_and_starts_again_by_itself,
+    )

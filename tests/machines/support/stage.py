@@ -23,7 +23,7 @@ from tests.machines.support.journals import excerpts
 from tests.own_network import outside
 from tests.scenarios.stage import AFTERMATH_S, WEB, SceneWorld, Setting, Stage, act, conclude
 
-WHOLE_S = 90.0
+WHOLE_S = 270.0
 DROP_IN = f"/run/systemd/system/{UNIT}.d/test.conf"
 
 
@@ -63,6 +63,13 @@ class MachineStage(Stage):
         """Until its agent is back, and well in everybody's eyes."""
         self.until_shown(name, "ActiveState", "active")
         self.all_well()
+
+    def in_turn(self, *parts: Body) -> None:
+        """Short plays that share the boot of one stack. Each begins when all are well."""
+        for part in parts:
+            part(self)
+            self.all_well()
+            self.go_on(AFTERMATH_S)
 
 
 Body = Callable[[MachineStage], None]
