@@ -41,6 +41,7 @@ STACKS  ?= $(shell [ "$$(id -u)" -eq 0 ] && expr $(CORES) + 1 || echo 1)
 LABS   ?= $(CORES)
 VENV   := .venv
 BIN    := $(VENV)/bin
+BINFMT := /proc/sys/fs/binfmt_misc
 SEEDS  ?= 200
 CUTS   ?= 100
 ARGS   ?=
@@ -98,6 +99,9 @@ release-check:
 
 emulated: $(VENV)/dev
 	@$(PROGRAMS) --if-root all emulated
+	@# Without a running systemd, nothing has told the kernel of the emulator.
+	@test -e $(BINFMT)/register || mount -t binfmt_misc binfmt_misc $(BINFMT)
+	@test -e $(BINFMT)/qemu-aarch64 || cat /usr/lib/binfmt.d/qemu-aarch64.conf >$(BINFMT)/register
 	@$(BIN)/python -m pytest tests/machines -m emulated $(ARGS)
 
 # No confirmed write may be lost: the node that writes loses its power or its network, again and again.

@@ -8,6 +8,7 @@ import pytest
 from tests.needs import NO_HISTORY, need
 
 PROJECT = Path(__file__).parents[2]
+RELEASES = {"0.1.0": "afcb0a0", "0.2.0": "36c181c", "0.3.0": "f1050b3e", "0.4.0": "947c8bcc"}
 GIT = ("git", "-c", "safe.directory=*", "-C", str(PROJECT))
 
 
@@ -18,8 +19,10 @@ def need_history(commit: str) -> None:
         pytest.skip(NO_HISTORY)
 
 
-def unpack_release(commit: str, place: Path) -> None:
-    """Writes `picluster` into that directory."""
+def unpack_release(commit: str, place: Path, *, whole: bool = False) -> None:
+    """Writes `picluster` into that directory; with `whole` also the folders that it links to."""
     need_history(commit)
-    packed = subprocess.run([*GIT, "archive", commit, "picluster"], stdout=subprocess.PIPE, check=True).stdout
+    packed = subprocess.run(
+        [*GIT, "archive", commit, "." if whole else "picluster"], stdout=subprocess.PIPE, check=True
+    ).stdout
     subprocess.run(["tar", "-x", "-C", place], input=packed, check=True)
