@@ -155,7 +155,7 @@ def standing_lines(status: Mapping[str, Any]) -> str:
     lines = [f"{pi['name']:<6}{pi['power']:<8}{pi['state']:<12}{'  '.join(pi['addresses'])}" for pi in status["pis"]]
     address = status["addresses"]["web"]
     lines.append(
-        f"{status['answering'] or 'nobody'} answers for {address}; two at once: {status['double_ms']:.0f} ms during lab commands"
+        f"{status['answering'] or 'nobody'} answers for {address}; two at once: {status['double_ms']:.0f} ms when asked"
     )
     return "\n".join(lines)
 

@@ -38,7 +38,8 @@ def prepared_layer(system):
         return layer
     with tempfile.TemporaryDirectory(dir=place(system)) as scratch:
         command = ["unshare", "--mount", "--net", "--pid", "--fork", "sh", "-ec", INSTALL]
-        subprocess.run(command, cwd=scratch, env=ENVIRONMENT, stdout=subprocess.DEVNULL, umask=0o022, check=True)
+        done = subprocess.run(command, cwd=scratch, env=ENVIRONMENT, capture_output=True, umask=0o022, check=False)
+        assert done.returncode == 0, f"cannot prepare the cards: {done.stderr.decode()}"
         try:
             Path(scratch, "layer").rename(layer)
         except OSError:
