@@ -30,13 +30,21 @@ def _kernel():
     kernel()
 
 
+def takeover_log(board):
+    """It shows whether the time went into the lease, the start, or the wait for locks."""
+    return board.run(
+        "journalctl", "--since=-2min", "--lines=150", "--output=short-monotonic", "--unit=picluster*", "--unit=file-server"
+    )
+
+
 def rest(stage, seconds):
     """A question to a board takes a whole processor of this machine, which the takeover would lack."""
     end = time.monotonic() + seconds
     stage.until(lambda: time.monotonic() >= end, "the time has passed", 2 * seconds)
 
 
-@pytest.mark.rare
+@pytest.mark.timed
+@pytest.mark.alone
 @fresh(4, powered=False, most_s=420.0 + 120.0 * CUTS)
 def test_who_writes_to_the_shared_folder_only_waits(stage):
     new(stage)
@@ -78,7 +86,7 @@ def test_who_writes_to_the_shared_folder_only_waits(stage):
         print(
             f"{serving.name} lost its power: {len(times)} confirmed writes, none lost; longest {longest:.1f} s", flush=True
         )
-        assert longest <= MOST_S
+        assert longest <= MOST_S, takeover_log(other)
         serving.plug()
         serving.wait()
         serving, other = other, serving
