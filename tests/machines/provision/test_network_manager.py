@@ -12,6 +12,7 @@ from functools import partial
 
 from picluster.lab.booted.machine import Machine
 from tests.machines.support.stage import WEB, MachineStage, machines
+from tests.support.real_time import promised
 
 PROFILE = "Wired connection 1"
 TAKEOVER_LOST = 1_000
@@ -49,7 +50,7 @@ def stays(stage: MachineStage, title: str, action: Callable[[], object], *, take
     held = stage.awaited_holder()
     before, network = restored(stage, held), own_network(stage.pi(held))
     outage = stage.play(title, action, moves=False)
-    assert outage.lost <= STAYS_LOST
+    assert outage.lost <= promised(STAYS_LOST)
     assert restored(stage, held) == before + takes_it
     assert own_network(stage.pi(held)) == network
     stage.all_well()
@@ -62,10 +63,10 @@ def test_the_holder_has_no_carrier_for_ten_seconds(stage: MachineStage) -> None:
     network = own_network(pi)
     without = partial(stage.machines.carrier, held, up=False)
     outage = stage.play("no carrier at the holder for 10 s", without, moves=True, for_s=DARK_S)
-    assert outage.lost <= TAKEOVER_LOST
+    assert outage.lost <= promised(TAKEOVER_LOST)
     stage.until(lambda: len(own_network(pi)[0]) == 1, "NetworkManager has taken every address away")
     outage = stage.play("it has a carrier again", lambda: stage.machines.carrier(held, up=True), moves=False)
-    assert outage.lost <= STAYS_LOST
+    assert outage.lost <= promised(STAYS_LOST)
     stage.wait_for(held)
     assert own_network(pi) == network
     assert not holds(stage, held)
@@ -88,7 +89,7 @@ def test_the_holders_connection_is_brought_up_again(stage: MachineStage) -> None
     network, before = own_network(pi), restored(stage, held)
     up = partial(pi.run, "nmcli", "connection", "up", PROFILE)
     outage = stage.play("nmcli connection up on the holder", up, moves=None)
-    assert outage.lost <= TAKEOVER_LOST
+    assert outage.lost <= promised(TAKEOVER_LOST)
     stage.wait_for(held)
     assert own_network(pi) == network
     assert restored(stage, held) > before
@@ -103,12 +104,12 @@ def test_the_holders_interface_is_disconnected_and_connected(stage: MachineStage
     known = profiles(pi)
     disconnect = partial(pi.run, "nmcli", "device", "disconnect", "eth0")
     outage = stage.play("nmcli device disconnect on the holder", disconnect, moves=True)
-    assert outage.lost <= TAKEOVER_LOST
+    assert outage.lost <= promised(TAKEOVER_LOST)
     stage.until(lambda: not holds(stage, held), "the address is off the old holder")
     assert profiles(pi) == known, "it has made a profile of the floating address"
     connect = partial(pi.run, "nmcli", "device", "connect", "eth0")
     outage = stage.play("nmcli device connect", connect, moves=False)
-    assert outage.lost <= STAYS_LOST
+    assert outage.lost <= promised(STAYS_LOST)
     stage.wait_for(held)
     assert own_network(pi) == network
     assert pi.run("nmcli", "--get-values", "GENERAL.CONNECTION", "device", "show", "eth0") == PROFILE
@@ -121,9 +122,9 @@ def test_network_manager_is_restarted_and_switched_off_on_the_holder(stage: Mach
     stays(stage, "NetworkManager restarts", lambda: pi.run("systemctl", "restart", "NetworkManager"), takes_it=False)
     stays(stage, "NetworkManager reloads", lambda: pi.run("systemctl", "reload", "NetworkManager"), takes_it=False)
     outage = stage.play("nmcli networking off", lambda: pi.run("nmcli", "networking", "off"), moves=True)
-    assert outage.lost <= TAKEOVER_LOST
+    assert outage.lost <= promised(TAKEOVER_LOST)
     outage = stage.play("nmcli networking on", lambda: pi.run("nmcli", "networking", "on"), moves=False)
-    assert outage.lost <= STAYS_LOST
+    assert outage.lost <= promised(STAYS_LOST)
     stage.wait_for(held)
     assert not holds(stage, held)
 
