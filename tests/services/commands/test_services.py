@@ -16,7 +16,7 @@ from picluster.agent.system.control import ControlSocket
 from picluster.cli.main import main
 from picluster.core.model.executor_messages import Restart
 from picluster.core.model.serialization import plain
-from picluster.core.model.services import Run, ServiceOrder, ServiceState
+from picluster.core.model.services import Run, ServiceOrder, ServiceReport, ServiceState
 from picluster.core.model.snapshot import ServiceNodeView, ServiceView
 from picluster.provision.commands.console import Prefixed
 from picluster.provision.nodes.pool import NodePool
@@ -45,6 +45,8 @@ class Node:
             while not verb.done():
                 readable, _, _ = select.select(self._socket.filenos(), self._socket.waiting(), [], 0.02)
                 self._control.serve(readable)
+                if Restart("home") in self.bench.executor.asked:
+                    self.bench.executor.say(ServiceReport("home", ServiceState.RUNNING, for_s=0))
                 self.bench.run(50)
             return verb.result()
 
