@@ -8,12 +8,14 @@ import subprocess
 import sys
 from collections import Counter
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
 
 import picluster
 from picluster.provision.remote.steps.environment import FOR_CONTROLLERS
+from tests.support.syntax import statements
 
 HOUSE = Path(picluster.__file__).parent
 MODULES = sorted(HOUSE.rglob("*.py"))
@@ -96,13 +98,14 @@ def place(path: Path) -> str:
     return path.relative_to(HOUSE).as_posix()
 
 
+@cache
 def parts_of(path: Path) -> tuple[str, ...]:
     return path.relative_to(HOUSE).with_suffix("").parts
 
 
-def imports(path: Path) -> Iterator[str]:
+def imports(path: Path, nodes: list[ast.AST]) -> Iterator[str]:
     """The full names of all modules that it imports, wherever in it."""
-    for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+    for node in nodes:
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -128,9 +131,29 @@ def test_the_page_lists_every_package() -> None:
     assert len(PACKAGES) <= 20
 
 
-@pytest.mark.parametrize("path", MODULES, ids=place)
-def test_imports_point_down_and_touch_only_what_the_role_allows(path: Path) -> None:
-    parts, imported = parts_of(path), set(imports(path))
+@pytest.mark.parametrize("package", sorted({parts_of(path)[0] for path in MODULES}))
+def test_every_module_keeps_the_rules(package: str) -> None:
+    broken = []
+    for path in (path for path in MODULES if parts_of(path)[0] == package):
+        nodes = list(statements(ast.parse(path.read_text(encoding="utf-8"))))
+        for check in (check_imports, check_docstring_and_lengths):
+            try:
+                check(path, nodes)
+            except AssertionError as error:
+                broken.append(f"{place(path)}: {error}")
+    assert not broken, "\n".join(broken)
+
+
+def check_docstring_and_lengths(path: Path, nodes: list[ast.AST]) -> None:
+    assert not path.stat().st_size or ast.get_docstring(nodes[0]) or path.name == "__init__.py", "it has no docstring"
+    for node in nodes:
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            assert (node.end_lineno or 0) - node.lineno < LONGEST_FUNCTION, node.name
+
+
+def check_imports(path: Path, nodes: list[ast.AST]) -> None:
+    """They point down, and touch only what the module's role allows."""
+    parts, imported = parts_of(path), set(imports(path, nodes))
     below = PACKAGES[PACKAGES.index(parts[0]) :] if len(parts) > 1 else []
     ours = [name.split(".")[1:] for name in imported if name.startswith("picluster.")]
     assert [name for name in ours if name[0] in PACKAGES and name[0] not in below] == []
@@ -144,16 +167,6 @@ def test_no_folder_has_too_many_modules() -> None:
     files = (*MODULES, *(HOUSE.parent / "tests").rglob("*.py"))
     folders = Counter(file.parent for file in files if file.name != "__init__.py")
     assert {folder: count for folder, count in folders.items() if count > MOST_FILES} == {}
-
-
-@pytest.mark.parametrize("path", MODULES, ids=place)
-def test_every_module_teaches_and_no_function_gets_too_long(path: Path) -> None:
-    text = path.read_text(encoding="utf-8")
-    tree = ast.parse(text)
-    assert not text or ast.get_docstring(tree) or path.name == "__init__.py", f"{place(path)} has no docstring"
-    for node in ast.walk(tree):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            assert (node.end_lineno or 0) - node.lineno < LONGEST_FUNCTION, f"{place(path)}: {node.name}"
 
 
 def test_only_packages_list_their_names() -> None:

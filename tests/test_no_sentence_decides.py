@@ -19,6 +19,7 @@ WITHOUT_REPORTS = ("cards/", "jobs/", "provision/")
 FIELDS = {"note", "notice", "notices", "hindrance", "cure", "advice"}
 TEXT_OF = {"event", "condition", "found", "problem", "alert", "finding"}
 SEARCHES = {"startswith", "endswith", "partition", "rpartition", "split", "find", "index", "removeprefix", "removesuffix"}
+FUNCTIONS = (ast.FunctionDef, ast.Lambda)
 PATTERNS = {"search", "match", "fullmatch", "findall", "finditer"}
 
 
@@ -83,9 +84,10 @@ def offences(source, *, has_reports=True):
     tree = ast.parse(source)
     constants = {getattr(node.targets[0], "id", "?"): node.value for node in tree.body if isinstance(node, ast.Assign)}
     lines = set()
-    for function in (node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef | ast.Lambda)):
-        names = sentence_names(function)
-        for line, text, sought in searches(function):
+    for function in (node for node in ast.walk(tree) if isinstance(node, FUNCTIONS)):
+        found = list(searches(function))
+        names = sentence_names(function) if found and has_reports else set()
+        for line, text, sought in found:
             if (has_reports and is_sentence(text, names)) or any(quotes_a_sentence(part, constants) for part in sought):
                 lines.add(line)
     return sorted(lines)

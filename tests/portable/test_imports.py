@@ -11,6 +11,7 @@ from picluster.cli.main import LIMITED
 from picluster.cli.verbs import VERBS, module_of
 from picluster.features import FEATURES
 from tests.portable.node_modules import LEFT_OUT, is_left_out
+from tests.support.syntax import statements
 
 PACKAGE = Path(picluster.__file__).parent
 FILES = {
@@ -31,8 +32,8 @@ def imports(module):
     """Those at its top level and outside of an `if`, with its package; and those inside its functions."""
     text = FILES[module].read_text(encoding="utf-8")
     tree = ast.parse(text)
-    functions = [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef)] if "    from pic" in text else []
-    inner = [node for function in functions for node in ast.walk(function)]
+    functions = [node for node in statements(tree) if isinstance(node, ast.FunctionDef)] if "    from pic" in text else []
+    inner = [node for function in functions for node in statements(function)]
     return [module.rpartition(".")[0], *named(tree.body)], list(named(inner))
 
 
