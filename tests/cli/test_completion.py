@@ -14,6 +14,7 @@ from picluster.cli.verbs import VERBS
 from picluster.lab.processes import environment
 from tests.cli.test_verbs import EXAMPLES, ROOT, picluster
 from tests.needs import need
+from tests.support.verbs import call
 
 pytestmark = pytest.mark.slow
 
@@ -38,7 +39,7 @@ def test_a_completion_script_is_one(shell: str, check: str, tmp_path: Path) -> N
 
 @cache
 def completion(shell: str) -> str:
-    return picluster("completion", shell).stdout
+    return call("completion", shell).stdout
 
 
 def completed(*words: str, where: Path = ROOT) -> list[str]:

@@ -23,6 +23,7 @@ from picluster.cli.verbs import EVERYDAY, GROUPS, VERBS, module_of
 from picluster.failover.wire import Keyring
 from picluster.lab.processes import environment
 from tests.machines.support.terminal import typed
+from tests.support.verbs import call
 
 pytestmark = pytest.mark.slow
 
@@ -319,16 +320,16 @@ def test_a_verb_loads_nothing_heavy_before_it_is_needed(verb: str) -> None:
 
 @pytest.mark.parametrize("path", EXAMPLES, ids=lambda path: path.stem)
 def test_check_says_what_an_example_means(path: Path) -> None:
-    done = picluster("check", str(path))
+    done = call("check", str(path))
     assert (done.returncode, done.stderr) == (0, "")
     assert path.stem.split("-")[0] in done.stdout
     assert "after a power cut an address answers again" in done.stdout
     assert "datagrams a second" in done.stdout, "what it costs"
-    assert picluster("check", str(path), "--json").stdout.startswith("{")
+    assert call("check", str(path), "--json").stdout.startswith("{")
 
 
 def test_check_tells_all_mistakes_with_their_lines(place: Path) -> None:
-    done = picluster("check", "broken.toml", cwd=place)
+    done = call("check", "broken.toml", cwd=place)
     mistakes = done.stderr.splitlines()
     for line in (3, 5, 7):
         assert any(f"broken.toml:{line}: " in mistake for mistake in mistakes), line
@@ -339,13 +340,13 @@ def test_check_tells_all_mistakes_with_their_lines(place: Path) -> None:
 
 def test_a_key_is_secret_and_never_overwritten(tmp_path: Path) -> None:
     file = tmp_path / "home.key"
-    made = picluster("key", str(file))
+    made = call("key", str(file))
     assert made.returncode == 0
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     content = file.read_text()
     assert len(Keyring.parse(content).keys) == 1
     assert Keyring.parse(content).keys[0].hex() not in made.stdout
-    again = picluster("key", str(file))
+    again = call("key", str(file))
     assert again.returncode == 2
     assert "already exists and is kept" in again.stderr
     assert file.read_text() == content
@@ -353,11 +354,11 @@ def test_a_key_is_secret_and_never_overwritten(tmp_path: Path) -> None:
 
 def test_a_key_is_changed_in_three_steps_each_of_which_leaves_a_key_that_everybody_believes(tmp_path: Path) -> None:
     file = tmp_path / "home.key"
-    picluster("key", str(file))
+    call("key", str(file))
 
     def step(name: str) -> tuple[bytes, ...]:
         before = Keyring.parse(file.read_text())
-        assert picluster("key", str(file), "--rotate", name).returncode == 0
+        assert call("key", str(file), "--rotate", name).returncode == 0
         after = Keyring.parse(file.read_text())
         # Nodes get the file one after the other: whoever has it and whoever does not must believe each other.
         assert before.keys[0] in after.keys
@@ -376,11 +377,11 @@ def test_a_key_is_changed_in_three_steps_each_of_which_leaves_a_key_that_everybo
 @pytest.mark.parametrize(("taken", "wrong", "mend"), [((), "swap", "add"), ((), "drop", "add"), (("add",), "add", "swap")])
 def test_a_step_that_is_not_its_turn_is_refused(tmp_path: Path, taken: tuple[str, ...], wrong: str, mend: str) -> None:
     file = tmp_path / "home.key"
-    picluster("key", str(file))
+    call("key", str(file))
     for step in taken:
-        picluster("key", str(file), "--rotate", step)
+        call("key", str(file), "--rotate", step)
     content = file.read_text()
-    refused = picluster("key", str(file), "--rotate", wrong)
+    refused = call("key", str(file), "--rotate", wrong)
     assert refused.returncode == 2
     assert f"--rotate {mend}" in refused.stderr
     assert file.read_text() == content
@@ -399,7 +400,7 @@ def told(answer: bytes, *words: str) -> tuple[object, subprocess.CompletedProces
     asked: list[object] = []
     with tempfile.TemporaryDirectory(prefix="picluster-") as name, ThreadPoolExecutor(1) as pool:
         agent = ControlSocket(Path(name))
-        verb = pool.submit(picluster, *words, "--run-dir", name)
+        verb = pool.submit(call, *words, "--run-dir", name)
         while not verb.done():
             readable, _, _ = select.select(agent.filenos(), agent.waiting(), [], 0.1)
             for caller, line in agent.requests(readable):

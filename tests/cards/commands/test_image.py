@@ -19,6 +19,7 @@ from picluster.cards.builtin_recipes import recipes
 from picluster.lab.processes import environment
 from tests.cards.flashing.test_fetch import sha256
 from tests.patience import until
+from tests.support.verbs import call
 from tests.support.web_server import Page, Server, serving
 
 pytestmark = pytest.mark.slow
@@ -68,16 +69,7 @@ def place(tmp_path: Path, server: Server) -> Path:
 
 
 def picluster(place: Path, *words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [*PICLUSTER, *words],
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
-        cwd=place,
-        stdin=subprocess.DEVNULL,
-        env=surroundings(place),
-    )
+    return call("image", *words, cwd=place, **surroundings(place))
 
 
 def surroundings(place: Path) -> Mapping[str, str]:

@@ -32,6 +32,7 @@ from tests.discovery.system.surroundings_scene import (
     switch_with_boards,
 )
 from tests.support.isolation import isolated
+from tests.support.verbs import call
 
 pytestmark = pytest.mark.slow
 
@@ -40,10 +41,7 @@ ANSWERS = ["192.168.1.0/24", "192.168.1.1", "pi1 pi2=192.168.1.22 pi3", "192.168
 
 
 def new(place: Path, *words: str) -> subprocess.CompletedProcess[str]:
-    command = [*PICLUSTER, "new", *words, "--no-look"]
-    return subprocess.run(
-        command, cwd=place, capture_output=True, text=True, stdin=subprocess.DEVNULL, check=False, timeout=60
-    )
+    return call("new", *words, "--no-look", cwd=place)
 
 
 def test_what_is_said_needs_no_question(tmp_path: Path) -> None:

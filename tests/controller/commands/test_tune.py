@@ -13,8 +13,8 @@ from picluster.controller.commands import tune
 from picluster.core.model.serialization import plain
 from picluster.failover.tuning.measurement import Measurement
 from picluster.inventory.files import read_inventory
-from tests.cli.test_verbs import picluster
 from tests.failover.tuning.test_advice import measured
+from tests.support.verbs import call
 
 pytestmark = pytest.mark.slow
 
@@ -53,7 +53,7 @@ class NodeFiles:
         return str(path)
 
     def tune(self, *words: str) -> tuple[int, str, str]:
-        ran = picluster("tune", "--config", str(self.config), *words)
+        ran = call("tune", "--config", str(self.config), *words)
         return ran.returncode, ran.stdout, ran.stderr
 
 

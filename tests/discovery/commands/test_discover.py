@@ -9,14 +9,14 @@ import pytest
 
 from picluster.discovery.commands.discover import write
 from picluster.discovery.scan.matching import Offer, Sign
-from tests.cli.test_verbs import picluster
+from tests.support.verbs import call
 
 
 @pytest.mark.parametrize(
     "words", [["--seconds", "0"], ["--seconds", "nan"], ["--seconds", "61"], ["no.toml"], ["--watch", "--write"]]
 )
 def test_what_cannot_be_done_is_explained(words: list[str]) -> None:
-    done = picluster("discover", *words)
+    done = call("discover", *words)
     assert (done.returncode, done.stdout) == (2, "")
     assert done.stderr
     assert "Traceback" not in done.stderr

@@ -16,7 +16,7 @@ from picluster.lab.processes import environment
 from tests.cli.test_verbs import PICLUSTER
 from tests.patience import until
 from tests.power.system.power_devices import LaterShelly, served
-from tests.provision.commands.test_ssh_session import in_directory
+from tests.support.verbs import call
 
 pytestmark = pytest.mark.slow
 
@@ -55,7 +55,7 @@ def home(tmp_path: Path, port: int) -> Path:
 
 
 def power(home: Path, *words: str) -> subprocess.CompletedProcess[str]:
-    return in_directory(home.parent, "power", *words, HOME=str(home.parent))
+    return call("power", *words, cwd=home.parent, HOME=str(home.parent))
 
 
 def state(home: Path, name: str) -> str:
@@ -156,7 +156,7 @@ def test_a_plug_is_opened_with_the_password_from_the_secrets_which_nobody_sees(h
 
 def test_a_shutdown_says_what_brings_the_nodes_back(home: Path) -> None:
     def asked(*nodes: str) -> str:
-        return in_directory(home.parent, "shutdown", "--limit", ",".join(nodes), HOME=str(home.parent)).stderr
+        return call("shutdown", "--limit", ",".join(nodes), cwd=home.parent, HOME=str(home.parent)).stderr
 
     assert "Shut down pi1, pi2? `picluster power pi1,pi2 cycle` brings them back." in asked("pi1", "pi2")
     assert "Shut down pi1, pi3? They have to be switched on by hand." in asked("pi1", "pi3")
