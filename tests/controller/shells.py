@@ -167,7 +167,7 @@ class ChildShell(Exchanging):
     def __init__(self, node: Pretended, program: Program, command: Sequence[str] = (sys.executable,)) -> None:
         """`command` begins that of its Python."""
         self._root, self._program = node.root, program
-        self._session = Session({"PATH": str(node.programs)}, command=command)
+        self._session = Session({"PATH": str(node.programs)}, command=command, compiled=command == (sys.executable,))
         self.requests: list[Mapping[str, object]] = []
 
     def talk(self, request: Mapping[str, object], blobs: Sequence[Blob] = ()) -> Iterator[Answer]:

@@ -14,10 +14,12 @@ import shutil
 import subprocess
 import sys
 import zipfile
+import zlib
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
 
+from picluster.provision import remote
 from picluster.provision.remote import COMMAND, payload
 from picluster.provision.remote.apply import DOES
 from picluster.provision.remote.commands import Commands
@@ -248,13 +250,30 @@ def everything(root: Path) -> dict[str, object]:
     return found
 
 
+FILE_LOADER = f"""
+def arrive(_sources):
+    sys.dont_write_bytecode = {sys.dont_write_bytecode}
+    for name in ("picluster", "picluster.provision", "picluster.provision.remote"):
+        sys.modules[name] = type(sys)(name)
+        sys.modules[name].__path__ = []
+    sys.modules[name].__path__ = {list(remote.__path__)!r}
+"""
+FROM_FILES = zlib.compress(json.dumps({"picluster.provision.remote.module_loader": FILE_LOADER}).encode())
+"""In place of the payload, which every session has to compile anew."""
+
+
 class Session:
     """The real thing: a Python of its own that is sent the program over pipes."""
 
     def __init__(
-        self, environment: Mapping[str, str], directory: Path | None = None, command: Sequence[str] = (sys.executable,)
+        self,
+        environment: Mapping[str, str],
+        directory: Path | None = None,
+        command: Sequence[str] = (sys.executable,),
+        *,
+        compiled: bool = False,
     ) -> None:
-        """`command` begins that of its Python."""
+        """`command` begins that of its Python. `compiled`: it imports the program from this machine's files."""
         self.process = subprocess.Popen(
             [*command, *COMMAND[1:]],
             stdin=subprocess.PIPE,
@@ -266,7 +285,8 @@ class Session:
         assert self.process.stdout is not None
         self.incoming, self.outgoing = self.process.stdout, self.process.stdin
         assert self.incoming.readline() == b"picluster ready\n"
-        self.outgoing.write(f"{len(payload())}\n".encode() + payload())
+        sent = FROM_FILES if compiled else payload()
+        self.outgoing.write(f"{len(sent)}\n".encode() + sent)
 
     def __enter__(self) -> Self:
         return self
