@@ -159,12 +159,13 @@ def test_several_read_at_once(tmp_path: Path) -> None:
 def test_who_stops_reading_leaves_nothing_behind(form: Format, packed: dict[Format, bytes], tmp_path: Path) -> None:
     container = examine(put(tmp_path / "file", packed[form]))
     before = set(Path("/proc/self/fd").iterdir())
+    others = set(children())
     stream = container.open()
     assert stream.read(MIB) == CONTENT[:MIB]
     stream.close()
     stream.close()
     assert set(Path("/proc/self/fd").iterdir()) == before
-    assert not children(), "the program that decompressed has ended"
+    assert set(children()) <= others, "the program that decompressed has ended"
 
 
 def children() -> list[str]:
