@@ -68,7 +68,7 @@ def test_no_sign_of_life_where_no_watchdog_waits_for_this_process(address: str, 
 def test_a_supervisor_that_does_not_read_keeps_nobody_waiting_and_hears_the_next_sign_of_life(address: str) -> None:
     meant = environment(address, WATCHDOG_USEC="5000000")
     with manager(address) as own, closing(Supervisor(meant)) as supervisor:
-        for _ in range(100_000):
+        for _ in range(int(Path("/proc/sys/net/unix/max_dgram_qlen").read_text()) + 100):
             supervisor.status("full " * 90)
         supervisor.alive(10**10)
         assert "WATCHDOG=1" not in heard(own)

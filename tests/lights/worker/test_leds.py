@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -85,6 +86,7 @@ def played(agent: AgentOfOneNode, wiring: Wiring, pins: MockFactory, span_ns: in
     return changes
 
 
+@cache
 def expected(pattern: Pattern, span_ms: int = 4_000) -> list[int]:
     """The moments at which a lamp of this pattern changes, dark before."""
     seen = [False, *(lit(pattern, moment * MILLISECOND_NS) for moment in range(span_ms))]
