@@ -17,10 +17,13 @@ from pathlib import Path
 import pytest
 
 from picluster.agent.companion.agent_client import AgentClient
+from picluster.agent.companion.entry import report_sensors
 from picluster.agent.companion.workers import QUIET_S
+from picluster.agent.requests import SensorReadings
 from picluster.agent.system.control import ask, follow
 from picluster.cli.main import main
 from picluster.core.model.snapshot import NodeView
+from picluster.core.model.vitals import Vitals
 from picluster.errors import ControlError
 from picluster.failover.wire import Keyring
 from picluster.lab.processes import environment
@@ -104,6 +107,7 @@ def seen(watch: AgentClient) -> NodeView:
     return view
 
 
+@pytest.mark.scenario
 def test_the_agent_is_told_how_the_board_feels_however_often_it_is_restarted(
     board: Board, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -175,3 +179,19 @@ def test_an_agent_of_another_version_is_no_view() -> None:
     assert watch.view() is None
     with pytest.raises(ControlError, match="another version"):
         watch.picture()
+
+
+def test_readings_go_on_after_an_agent_did_not_answer() -> None:
+    asked = []
+
+    def agent(request):
+        asked.append(request)
+        if len(asked) == 2:
+            raise ControlError("no agent runs")
+        if len(asked) == 3:
+            watch.end()
+        return {}
+
+    watch, readings = AgentClient(agent, iter), [Vitals(load_percent=load) for load in (1, 2, 3)]
+    report_sensors(iter(readings).__next__, watch, period_s=0)
+    assert asked == [SensorReadings(vitals) for vitals in readings]

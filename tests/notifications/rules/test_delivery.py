@@ -143,7 +143,7 @@ def test_one_node_pings_every_minute_as_long_as_there_is_a_majority():
     assert house.pings == before
 
 
-@pytest.mark.parametrize("seed", [0, 1, 2, 33, 135])
+@pytest.mark.parametrize("seed", [33, 135, *(pytest.param(seed, marks=pytest.mark.scenario) for seed in range(3))])
 def test_seeded_faults_satisfy_the_judge_of_the_household(seed):
     check_seed(seed)
 

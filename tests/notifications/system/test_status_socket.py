@@ -4,13 +4,16 @@ import json
 import signal
 from contextlib import ExitStack
 
+import pytest
+
 from picluster.cli.main import main
 from picluster.notifications.settings import Kind, Receiver, Settings, settings_text
 from tests.agent.companion.test_companion import Board
 from tests.notifications.receiver import receiving
 
 
-def test_it_tells_its_status_and_sends_tests_also_after_a_reload(tmp_path, capsys):
+@pytest.mark.parametrize("counts", [(1,), pytest.param((1, 2), marks=pytest.mark.scenario)], ids=["once", "twice"])
+def test_it_tells_its_status_and_sends_tests_also_after_a_reload(tmp_path, capsys, counts):
     asking = ["notifier", "--run-dir", str(tmp_path / "notifier")]
     assert main([*asking, "--status"]) == 2
     assert "systemctl status picluster-notifier" in capsys.readouterr().err
@@ -22,7 +25,7 @@ def test_it_tells_its_status_and_sends_tests_also_after_a_reload(tmp_path, capsy
         board.until_there(board.watch())
         files = ("--settings", str(tmp_path / "notify.json"), "--state-dir", str(tmp_path))
         notifier = board.start(*asking, *files)
-        for count in (1, 2):
+        for count in counts:
             assert main([*asking, "--test", "60"]) == 0
             assert json.loads(capsys.readouterr().out)["receivers"][0]["waiting"] == []
             assert inbox.titles.count("one: Notifications work") == count

@@ -139,10 +139,11 @@ def test_the_second_run_has_nothing_to_do(services: tuple[str, ...]) -> None:
     assert what(planned(after, *services)) == []
 
 
-def test_cut_off_after_any_step_it_arrives_and_can_be_taken_back() -> None:
+@pytest.mark.parametrize("every", [7, pytest.param(1, marks=pytest.mark.scenario)])
+def test_cut_off_after_any_step_it_arrives_and_can_be_taken_back(every: int) -> None:
     steps = planned(BOOKWORM, HOME, NAMES).steps
     whole = settled(apply_steps(BOOKWORM, steps))
-    for count in range(len(steps)):
+    for count in range(0, len(steps), every):
         half = apply_steps(BOOKWORM, steps[:count])
         assert settled(apply_steps(half, planned(half, HOME, NAMES).steps)) == whole, f"cut off after {count} steps"
         left = done(half)
