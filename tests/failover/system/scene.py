@@ -32,7 +32,7 @@ from tests.patience import until
 
 MS = 1_000_000
 SHORT_MS = 250
-"""A lease that a test waits for the end of: longer than the call that asks for it takes on a busy machine."""
+"""A lease that a test waits for the end of."""
 PI, CLIENT, INTRUDER = "dc:a6:32:00:00:01", "dc:a6:32:00:00:09", "dc:a6:32:00:00:66"
 FLOATING = FloatingAddress("web", ipaddress.ip_address("10.77.0.100"), "eth0", (Candidate("pi1"),))
 FLOATING6 = FloatingAddress("web6", ipaddress.ip_address("fd77::100"), "eth0", (Candidate("pi1"),))
@@ -244,11 +244,16 @@ class Scene:
             time.sleep(0.001)
         return [number for number in self.client.pongs(floating.address.version) if self.client.sent_ns[number] >= end_ns]
 
+    def hold_shortly(self, keeper: KernelAddressKeeper, floating: FloatingAddress, lease_ms: int = SHORT_MS) -> int:
+        """The end of a short lease that is held now. On a machine that takes longer to set it up, it is longer."""
+        while not keeper.hold(floating, until_ns := self.lease(lease_ms)):
+            assert self.clock.now_ns() >= until_ns, "it was refused before its end"
+            lease_ms *= 2
+        return until_ns
+
     def let_lease_end(self, keeper: KernelAddressKeeper, floating: FloatingAddress) -> None:
         """Renewed for the last time; the lease is over then, and the address is still configured."""
-        until_ns = self.lease(SHORT_MS)
-        assert keeper.hold(floating, until_ns)
-        self.wait_until(until_ns)
+        self.wait_until(self.hold_shortly(keeper, floating))
         assert host_route(floating) in self.configured()
 
     def wait_until(self, moment_ns: int) -> None:

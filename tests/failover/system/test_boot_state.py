@@ -86,7 +86,7 @@ def test_the_uptime_is_the_boot_clocks(tmp_path: Path) -> None:
     clock = BootClock()
     before = clock.now_ns()
     assert before <= record(tmp_path).uptime_ns() <= clock.now_ns()
-    assert clock.now_ns() >= time.monotonic_ns() - 1_000_000_000
+    assert time.monotonic_ns() <= clock.now_ns()
 
 
 def test_a_longer_term_of_one_address_is_that_of_no_other(tmp_path):

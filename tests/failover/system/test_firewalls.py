@@ -85,8 +85,7 @@ def test_what_was_open_when_the_rules_went_is_opened_again_for_the_rest_of_its_o
         keeper = scene.keeper()
         for floating in (FLOATING, FLOATING6):  # adding an address may wait for the kernel for longer than the short lease
             assert keeper.hold(floating, scene.lease(60_000))
-        until_ns = scene.lease(300)
-        assert keeper.hold(FLOATING6, until_ns)
+        until_ns = scene.hold_shortly(keeper, FLOATING6, 300)
         flush_ruleset()
         scene.take(keeper, FLOATING)
         scene.wait_until(until_ns)

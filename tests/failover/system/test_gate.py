@@ -62,8 +62,9 @@ def check_lock(open_until: Callable[[Gate, FloatingAddress, int], int]) -> None:
 @isolated
 def test_the_wall_clock_ends_it_though_the_timeout_was_started_much_too_late() -> None:
     def open_until(gate: Gate, floating: FloatingAddress, end_ns: int) -> int:
-        now_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
-        opened(gate, floating, time.time_ns() + end_ns - now_ns - MS, YEAR_NS)
+        # In this order, a pause between the two readings shortens the lease.
+        wall_ns, now_ns = time.time_ns(), time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+        opened(gate, floating, wall_ns + end_ns - now_ns - MS, YEAR_NS)
         return end_ns
 
     check_lock(open_until)

@@ -18,8 +18,8 @@ import time
 import pytest
 
 from picluster.failover.system.address_keeper import KernelAddressKeeper
-from tests.failover.system.scene import BOTH, FLOATING, INTRUDER, MS, PI, SHORT_MS, Scene, ScriptedClock, forked, host_route
-from tests.patience import PATIENCE_S
+from tests.failover.system.scene import BOTH, FLOATING, INTRUDER, MS, PI, Scene, ScriptedClock, forked, host_route
+from tests.patience import PATIENCE_S, until
 from tests.support.isolation import isolated
 
 pytestmark = pytest.mark.slow
@@ -31,8 +31,7 @@ def test_the_kernel_stops_by_itself_when_the_lease_ends_although_the_address_is_
         keeper = scene.keeper()
         for floating in BOTH:
             scene.take(keeper, floating)
-            until_ns = scene.lease(SHORT_MS)
-            assert keeper.hold(floating, until_ns)
+            until_ns = scene.hold_shortly(keeper, floating)
             assert scene.answered_late(floating, until_ns) == []
             assert host_route(floating) in scene.configured()
             assert keeper.hold(floating, scene.lease(10_000))
@@ -58,7 +57,7 @@ def test_after_the_lease_no_interface_answers_arp_and_no_service_speaks() -> Non
             assert who_has() == set()
         assert keeper.hold(FLOATING, scene.lease(60_000))
         with scene.client.namespace.entered():
-            assert PI in who_has()
+            until(lambda: PI in who_has(), "the Pi answers ARP")
             request = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         service = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         service.settimeout(PATIENCE_S)
@@ -112,8 +111,8 @@ def test_a_process_frozen_at_any_moment_of_its_renewals_never_outlives_its_lease
 @isolated
 def test_frozen_between_looking_at_the_clock_and_being_done_it_shuts_at_once_and_says_so() -> None:
     with Scene() as scene:
-        keeper = KernelAddressKeeper(ScriptedClock(at=2, later_ns=5_000 * MS))
-        assert not keeper.hold(FLOATING, scene.lease(3_000))
+        keeper = KernelAddressKeeper(ScriptedClock(at=2, later_ns=100_000 * MS))
+        assert not keeper.hold(FLOATING, scene.lease(60_000))
         assert host_route(FLOATING) not in scene.configured()
         assert not scene.client.answered(FLOATING.address)
         keeper.close()
@@ -134,11 +133,11 @@ def test_a_lease_that_has_passed_is_not_taken_and_ends_what_is_held() -> None:
 @isolated
 def test_announcing_ends_with_the_lease() -> None:
     with Scene() as scene:
-        keeper = KernelAddressKeeper(ScriptedClock(at=3, later_ns=5_000 * MS))
+        keeper = KernelAddressKeeper(ScriptedClock(at=3, later_ns=100_000 * MS))
         with scene.client.namespace.entered():
             ear = scene.client.neighbours()
             ear.listen("eth0", [FLOATING.address, ipaddress.ip_address("10.77.0.66")])
-        assert keeper.hold(FLOATING, scene.lease(3_000))  # two readings
+        assert keeper.hold(FLOATING, scene.lease(60_000))  # two readings
         keeper.announce(FLOATING)
         with scene.intruder.namespace.entered():
             scene.intruder.neighbours().announce("eth0", ipaddress.ip_address("10.77.0.66"))

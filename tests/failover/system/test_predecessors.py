@@ -50,7 +50,7 @@ def test_between_a_killed_predecessors_gate_and_its_successors_there_is_no_momen
 
         def hold_shortly() -> None:
             predecessor = scene.keeper()
-            predecessor.hold(FLOATING, scene.lease(500))
+            scene.hold_shortly(predecessor, FLOATING, 500)
             signal.pause()
 
         with forked(hold_shortly):
