@@ -96,6 +96,7 @@ class Web:
     pause: Callable[[float], None] = time.sleep
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     """More headers for each request. `Authorization` is only sent to the server that the address names."""
+    now_s: Callable[[], float] = time.monotonic
 
     def get(self, url: str, most: int) -> bytes:
         """A short document. Raises ImageError if it is not available, or has more than `most` bytes."""
@@ -187,10 +188,10 @@ class Web:
 
     def _pieces(self, answer: http.client.HTTPResponse) -> Iterator[bytes]:
         """Pieces as they arrive, each from a single read, so that a slow server is detected."""
-        since_s, come = time.monotonic(), 0
+        since_s, come = self.now_s(), 0
         while piece := answer.read1(PIECE):
             come += len(piece)
-            now_s = time.monotonic()
+            now_s = self.now_s()
             if now_s - since_s > self.patience_s:
                 if come < FEWEST:
                     raise _BrokenError(f"only {come} bytes arrived in {self.patience_s:g} s")

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
 import random
+import re
 import socket
 import subprocess
 import sys
@@ -17,7 +19,7 @@ from picluster.cards.system.downloads import TRIES, Web
 from picluster.cards.system.image_cache import ImageCache
 from picluster.errors import ImageError
 from picluster.lab.processes import environment
-from tests.patience import PATIENCE_S
+from tests.patience import PATIENCE_S, until
 from tests.support.web_server import CERTIFICATE, Page, Server, serving
 
 DATA = random.Random(5).randbytes(300_000)
@@ -203,8 +205,13 @@ def impatient() -> Web:
 
 
 def test_a_server_that_stalls_is_given_up_and_what_came_is_kept(server: Server, cache: ImageCache) -> None:
-    with pytest.raises(ImageError, match=r"timed out.*bytes are kept"):
-        fetched(server, cache, Page(DATA, stalls_after=1000), impatient())
+    def has_stalled() -> bool:
+        """On a busy machine the short timeout may come before the first bytes."""
+        with pytest.raises(ImageError, match="timed out") as failure:
+            fetched(server, cache, Page(DATA, stalls_after=1000), impatient())
+        return bool(re.search(r"timed out.*bytes are kept", str(failure.value)))
+
+    until(has_stalled, "some bytes have come")
     with cache.part(NAME, f"{server.base}/{NAME}", nobody) as part:
         assert DATA.startswith(part.path.read_bytes())
         assert part.size >= 1000
@@ -235,9 +242,9 @@ def test_a_server_that_drips_is_given_up(cache: ImageCache) -> None:
         thread = threading.Thread(target=drip, args=(listener,), daemon=True)
         thread.start()
         url = f"http://127.0.0.1:{listener.getsockname()[1]}/{NAME}"
-        with cache.part(NAME, url, nobody) as part, pytest.raises(ImageError, match=r"only \d+ bytes arrived in 1 s"):
-            # It is also the socket's timeout, which a pause of the dripping thread must not reach.
-            Web(plain=True, patience_s=1.0, pause=lambda _: None).fetch(url, part, len(DATA), lambda _: None)
+        hurried = Web(plain=True, patience_s=60.0, pause=lambda _: None, now_s=itertools.count(step=20).__next__)
+        with cache.part(NAME, url, nobody) as part, pytest.raises(ImageError, match=r"only \d+ bytes arrived in 60 s"):
+            hurried.fetch(url, part, len(DATA), lambda _: None)
         stop.set()
         listener.shutdown(socket.SHUT_RDWR)
         thread.join()
