@@ -76,6 +76,7 @@ def test_sites_come_and_go_without_a_lost_request(tmp_path):
     assert {status for status, _ in answers} == {200}
 
 
+@pytest.mark.timed
 def test_requests_end_before_their_address_moves_and_new_ones_wait(tmp_path):
     answers, closed = [], []
 

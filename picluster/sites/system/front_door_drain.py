@@ -16,6 +16,7 @@ import signal
 import socket
 import sys
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
@@ -48,17 +49,29 @@ def drain(address: IPAddress, master: Path = MASTER, admin: Path = Path(SOCKET),
         if known := _heard(admin, "show servers state"):
             state.write_text(known, encoding="utf-8")
         _reload(master, leaving)
-        busy_s = time.monotonic()
-        end_s = busy_s + LONGEST_S
-        while leaving & _workers(master, "old workers") and time.monotonic() < min(end_s, busy_s + QUIET_S):
-            if not all(_is_idle(master, pid) for pid in leaving):
-                busy_s = time.monotonic()
-            time.sleep(LOOK_S)
+        wait_for_requests(
+            lambda: bool(leaving & _workers(master, "old workers")), lambda: all(_is_idle(master, pid) for pid in leaving)
+        )
         for pid in leaving & _workers(master, "old workers"):
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGTERM)
     finally:
         ignore_new_connections(address, AFTER_S)
+
+
+def wait_for_requests(
+    are_running: Callable[[], bool],
+    are_idle: Callable[[], bool],
+    pause: Callable[[float], None] = time.sleep,
+    now_s: Callable[[], float] = time.monotonic,
+) -> None:
+    """Until the old workers have ended, or have been idle for `QUIET_S`; at most `LONGEST_S`."""
+    busy_s = now_s()
+    end_s = busy_s + LONGEST_S
+    while are_running() and now_s() < min(end_s, busy_s + QUIET_S):
+        if not are_idle():
+            busy_s = now_s()
+        pause(LOOK_S)
 
 
 def _is_here(address: IPAddress) -> bool:
