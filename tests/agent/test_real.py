@@ -128,6 +128,7 @@ def test_what_people_ask_of_a_cluster() -> None:
         assert (down.returncode, json.loads(down.stdout)["health"]) == (2, "down")
 
 
+@pytest.mark.timed
 @isolated
 def test_a_newer_inventory() -> None:
     """A reload is a safe step or none at all."""
@@ -151,6 +152,7 @@ def test_a_newer_inventory() -> None:
         assert holder.log.count("taken") == 1, "and it never stopped holding"
 
 
+@pytest.mark.timed
 @isolated
 def test_an_address_from_dhcp_changes() -> None:
     """A Pi gets another address, and its peers follow it, with mDNS or without."""

@@ -48,6 +48,7 @@ def said(world: LoopbackWorld, name: str) -> str:
     return world.log(name).read_text(encoding="utf-8")
 
 
+@pytest.mark.timed
 @pytest.mark.parametrize("world", [LongLeases(3)], indirect=True, ids=["long leases"])
 def test_a_holder_cut_off_lets_go_before_another_takes_over(world: LoopbackWorld) -> None:
     Director(world).start()

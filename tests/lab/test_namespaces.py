@@ -23,6 +23,7 @@ pytestmark = pytest.mark.slow
 needs_filters = pytest.mark.skipif(bool(filters_refused()), reason=filters_refused() or "has them")
 
 
+@pytest.mark.timed
 @isolated
 def test_the_client_counts_a_cut_and_a_return() -> None:
     with stand_in_world() as world:
@@ -130,6 +131,7 @@ def test_an_agent_that_is_ended_on_purpose_has_not_crashed() -> None:
         world.until(lambda: world.crashed() == ("pi1",))
 
 
+@pytest.mark.timed
 @isolated
 def test_who_answers_is_known_after_a_time_in_which_nobody_listened() -> None:
     with stand_in_world() as world:

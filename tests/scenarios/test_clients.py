@@ -113,6 +113,7 @@ def healed(stage: Stage, what: str, part: Callable[[str, list[str], list[str]], 
     all_reach(stage, clients, "it heals")
 
 
+@pytest.mark.timed
 @scenario(BOTH)
 def test_clients_on_the_old_holders_side_of_a_partition(stage: Stage) -> None:
     def part(held: str, others: list[str], clients: list[str]) -> None:
@@ -121,6 +122,7 @@ def test_clients_on_the_old_holders_side_of_a_partition(stage: Stage) -> None:
     healed(stage, "partition, clients on the old holder's side", part, stage.world.heal)
 
 
+@pytest.mark.timed
 @scenario(BOTH)
 def test_clients_that_heard_both_sides_of_a_partition(stage: Stage) -> None:
     def part(held: str, others: list[str], _clients: list[str]) -> None:
@@ -129,6 +131,7 @@ def test_clients_that_heard_both_sides_of_a_partition(stage: Stage) -> None:
     healed(stage, "partition, clients reach both sides", part, stage.world.heal)
 
 
+@pytest.mark.timed
 @scenario(BOTH)
 def test_clients_after_the_old_holder_has_come_back(stage: Stage) -> None:
     def part(held: str, _others: list[str], _clients: list[str]) -> None:
@@ -138,6 +141,7 @@ def test_clients_after_the_old_holder_has_come_back(stage: Stage) -> None:
     healed(stage, "the holder's cable is out", part, lambda: stage.world.carrier(held, up=True))
 
 
+@pytest.mark.timed
 @scenario(BOTH)
 def test_a_takeover_corrects_the_clients_at_once(stage: Stage) -> None:
     """No heal: the clients are where the new holder is, and hear its announcement."""

@@ -137,6 +137,7 @@ def test_a_program_learns_the_visitor_where_the_site_says_so_and_never_what_the_
         ]
 
 
+@pytest.mark.timed
 @pytest.mark.scenario
 def test_slow_answers_idle_websockets_and_idle_database_connections_pass(tmp_path):
     """A second stands for five minutes: the answer takes twenty minutes, and the connections idle for more than an hour."""
@@ -167,3 +168,9 @@ def test_an_upload_of_five_gigabytes_arrives_whole(tmp_path):
     with opened(tmp_path) as door:
         length = {"Content-Length": str(pieces * len(PIECE))}
         assert asked(door, "plain.home", "PUT", (PIECE for _ in range(pieces)), **length) == pieces
+
+
+def test_the_timeouts_allow_slow_answers_and_idle_connections(tmp_path):
+    found = re.findall(r"timeout (server|tunnel) (\d+)([mhd])\b", Door(tmp_path, SITES).file.read_text())
+    for kind, least_s in (("server", 20 * 60), ("tunnel", 65 * 60)):
+        assert min(int(number) * UNITS_S[unit] for name, number, unit in found if name == kind) > least_s

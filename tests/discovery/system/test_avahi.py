@@ -76,6 +76,7 @@ def open_door(machine: NetworkNamespace) -> Iterator[None]:
         yield
 
 
+@pytest.mark.timed
 @with_avahi
 @pytest.mark.scenario
 def test_a_fresh_card_is_found_recognised_and_written_down() -> None:
@@ -113,6 +114,7 @@ def test_a_fresh_card_is_found_recognised_and_written_down() -> None:
     assert "--write" not in again.stderr
 
 
+@pytest.mark.timed
 @with_avahi
 @pytest.mark.scenario
 def test_a_copied_card_is_noticed_by_the_name_that_avahi_gives_it() -> None:
@@ -140,6 +142,7 @@ def test_an_avahi_that_wants_the_port_to_itself_is_told_of() -> None:
     assert "another program uses UDP port 5353 exclusively" in " ".join(done.stdout.split())
 
 
+@pytest.mark.timed
 @with_avahi
 def test_this_machine_hears_itself_and_others_on_every_interface() -> None:
     assert ears(0.1) == ()
@@ -183,6 +186,7 @@ def test_a_firewall_that_drops_answers_is_known_by_ones_own_question() -> None:
     assert "a query sent on eth0 was not looped back to this machine" in " ".join(done.stdout.split())
 
 
+@pytest.mark.timed
 @isolated
 @pytest.mark.scenario
 def test_a_pi_that_is_there_and_not_heard_speaks_against_the_network() -> None:
@@ -197,3 +201,9 @@ def test_a_pi_that_is_there_and_not_heard_speaks_against_the_network() -> None:
     assert said.startswith(f"mDNS seems blocked by the network: {PLACES[PI]} answers ARP with a Pi's MAC and accepts SSH")
     [said] = others["hindrances"]
     assert said.endswith("avahi-daemon is stopped, or Wi-Fi loses multicast")
+
+
+@isolated
+def test_without_a_firewall_ones_own_question_is_heard() -> None:
+    with switch_with_boards():
+        until(lambda: ears(1.0) == (Ear("eth0", Echo.HEARD),), "it is looped back")

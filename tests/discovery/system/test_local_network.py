@@ -61,6 +61,7 @@ def test_services_are_heard_with_their_addresses() -> None:
     assert b"model=Raspberry Pi 5" in heard["box.local"].text
 
 
+@pytest.mark.timed
 @isolated
 @pytest.mark.scenario
 def test_the_command_tells_the_fresh_from_ours_and_theirs() -> None:
@@ -105,6 +106,7 @@ def test_where_nobody_is_there_the_command_says_so() -> None:
     assert "no Pi was found" in done.stdout
 
 
+@pytest.mark.timed
 @isolated
 @pytest.mark.scenario
 def test_what_comes_and_goes_is_told_until_ctrl_c() -> None:

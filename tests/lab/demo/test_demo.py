@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import os
 import re
 import select
@@ -136,7 +137,8 @@ def test_ctrl_c_ends_it_quietly(place: Path, mode: str) -> None:
 
 @pytest.mark.scenario
 @pytest.mark.parametrize("mode", [ALL_MODES[0], "loopback"])
-def test_the_script_ends_well_and_no_two_nodes_ever_answer(tmp_path: Path, mode: str) -> None:
+@pytest.mark.parametrize("within_ms", [math.inf, pytest.param(25, marks=pytest.mark.timed)])
+def test_the_script_ends_well_and_no_two_nodes_ever_answer(tmp_path: Path, mode: str, within_ms: float) -> None:
     logs, picture = tmp_path / "logs", tmp_path / "dashboard.svg"
     command = demo("--json", "--mode", mode, "--keep-logs", str(logs), "--picture", str(picture))
     done = subprocess.run(command, capture_output=True, text=True, timeout=WHOLE_S, check=False, stdin=subprocess.DEVNULL)
@@ -153,7 +155,7 @@ def test_the_script_ends_well_and_no_two_nodes_ever_answer(tmp_path: Path, mode:
     assert cut["took_over"] not in (None, cut["held"])
     assert cut["lost"] > 0
     assert all(scene["skipped"] for scene in result["scenes"] if scene not in shown)
-    assert_drawn(picture, mode, cut)
+    assert_drawn(picture, mode, cut, within_ms)
     moved = [scene["scene"] for scene in shown if scene["took_over"] != scene["held"]]
     assert {"cut", *(scene["scene"] for scene in shown if scene["scene"] == "partition")} <= set(moved)
     if mode == "loopback":
@@ -168,13 +170,13 @@ def without_markup(svg):
     return re.sub(r"<[^>]*>|&#160;|\s", "", svg)
 
 
-def assert_drawn(picture: Path, mode: str, cut: dict[str, Any]) -> None:
+def assert_drawn(picture: Path, mode: str, cut: dict[str, Any], within_ms: float) -> None:
     """The dashboard as it stood after the power cut, with what the client said of it."""
     words = without_markup(picture.read_text(encoding="utf-8"))
     told = re.search(rf"{cut['held']}→{cut['took_over']}in(\d+)ms,[\d,]+of[\d,]+requestslost", words)
     assert told is not None
     # Two judges with the same books, of whom one began to look a little earlier: a request that was lost just before counts.
-    assert abs(int(told[1]) - cut["outage_ms"]) <= 25
+    assert abs(int(told[1]) - cut["outage_ms"]) <= within_ms
     assert f"answeredby{cut['took_over']}" in words
     assert "nopower" in words
     assert f"{mode}mode" in words

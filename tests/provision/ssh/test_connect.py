@@ -26,6 +26,8 @@ NEEDS_SSHD = pytest.mark.skipif(bool(reason_to_skip()), reason=reason_to_skip())
 
 SERVER_HANGS = r"its SSH server or the whole machine hangs\. .* switch its power off and on"
 HUNG_UP = "closes the connection during the key exchange"
+TIMED = pytest.mark.timed
+"""For a server that has to speak within the short timeout, which then ends the wait."""
 NO_RULES = "violates the SSH protocol .* check for a device in between that changes the data"
 
 HTTP = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n"
@@ -45,16 +47,18 @@ def controller(tmp_path: Path) -> Controller:
         pytest.param(saying(b""), f"accepts the connection, but sends nothing for 1 s: {SERVER_HANGS}", id="silent"),
         pytest.param(saying(b"", hangs_up=True), "connection and closes it; if it is booting, try again", id="hangs up"),
         pytest.param(saying(HTTP, hangs_up=True), '"HTTP/1.1 400 Bad Request", which is not an SSH server', id="HTTP"),
-        pytest.param(saying(b"220 mail\r\n"), '"220 mail", .*; check the port', id="mail, and waits"),
+        pytest.param(saying(b"220 mail\r\n"), '"220 mail", .*; check the port', id="mail, and waits", marks=TIMED),
         pytest.param(saying(b"\xff\x1b[2J\n"), '"\ufffd \\[2J", which', id="no text, and no control characters"),
-        pytest.param(trickling, '"x{20,}", which is not an SSH server', id="never ends a line"),
+        pytest.param(trickling, '"x{20,}", which is not an SSH server', id="never ends a line", marks=TIMED),
         pytest.param(saying(b"x\n" * 9_000), '"x", which is not an SSH server', id="never ends its greeting"),
         pytest.param(saying(FULL, hangs_up=True), r"too many connections.*\(Exceeded MaxStartups\); try again", id="full"),
         pytest.param(saying(GREETING[:12]), f"sends nothing for 1 s: {SERVER_HANGS}", id="half a name"),
         pytest.param(saying(b"SSH-1.5-old\r\n"), r"no secure SSH algorithms .*\(1\.5 instead of 2\.0\)", id="SSH 1"),
         pytest.param(saying(b"SSH-2.0\r\n"), NO_RULES, id="no name"),
-        pytest.param(saying(GREETING), f"exchanged no keys within 1 s: {SERVER_HANGS}", id="a name"),
-        pytest.param(saying(GREETING + KEYS), f"exchanged no keys within 1 s: {SERVER_HANGS}", id="a name, and no end"),
+        pytest.param(saying(GREETING), f"exchanged no keys within 1 s: {SERVER_HANGS}", id="a name", marks=TIMED),
+        pytest.param(
+            saying(GREETING + KEYS), f"exchanged no keys within 1 s: {SERVER_HANGS}", id="a name, and no end", marks=TIMED
+        ),
         pytest.param(saying(GREETING, hangs_up=True), HUNG_UP, id="a name, and hangs up"),
         pytest.param(saying(GREETING + KEYS, hangs_up=True), HUNG_UP, id="half of the keys"),
         pytest.param(saying(GREETING + goodbye("no host keys")), rf"{HUNG_UP} \(no host keys\)", id="says goodbye"),
@@ -62,9 +66,12 @@ def controller(tmp_path: Path) -> Controller:
         pytest.param(saying(GREETING + KEYS.replace(b"ecdh", b"\xff" * 4)), NO_RULES, id="names that are no text"),
     ],
 )
-def test_somebody_who_is_no_ssh_server_or_stops_in_the_middle(controller: Controller, manner: Manner, told: str) -> None:
+def test_somebody_who_is_no_ssh_server_or_stops_in_the_middle(
+    controller: Controller, manner: Manner, told: str, request: pytest.FixtureRequest
+) -> None:
+    times_out = SERVER_HANGS in told or request.node.get_closest_marker("timed")
     with impostor(manner) as port:
-        said = controller.why_not(port, IMPATIENCE)
+        said = controller.why_not(port, IMPATIENCE if times_out else HASTE)
     assert re.search(rf"^127\.0\.0\.1 port {port} .*{told}", said), said
     assert (controller.shown, controller.questions) == ([], []), "nobody was asked anything"
 
