@@ -20,12 +20,13 @@ from picluster.provision.ssh.shell import SshShell, connect
 from picluster.provision.ssh.transport import USUAL, Patience
 from picluster.provision.ssh.user_config import Configuration, Target
 from picluster.provision.trust.host_key import HostKey
+from tests.patience import PATIENCE_S
 from tests.provision.ssh.sshd import PI, Sshd
 
 ALONE = "IdentityFile none\nIdentityAgent none\n"
 """A ~/.ssh/config by which the keys of whoever runs the tests stay out of them."""
 
-HASTE = Patience(connect_s=1.0, handshake_s=10.0, login_s=10.0, silence_s=3.0, start_s=10.0)
+HASTE = Patience(connect_s=1.0, handshake_s=30.0)
 """Nobody there is noticed at once. Whoever is there has as much time as a busy machine may take."""
 IMPATIENCE = replace(HASTE, handshake_s=1.0)
 """For those who are there and never come to keys."""
@@ -78,7 +79,7 @@ class Controller:
     def why_not(self, port: int, patience: Patience = HASTE) -> str:
         """What is said, and soon, where nobody is let in."""
         with pytest.raises(AccessError) as refusal:
-            within(20, lambda: self.connect(port, patience=patience))
+            within(PATIENCE_S, lambda: self.connect(port, patience=patience))
         return str(refusal.value)
 
     def _confirm(self, node: str, fingerprint: str) -> bool:

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from picluster.errors import AccessError
-from tests.patience import until
+from tests.patience import PATIENCE_S, until
 from tests.provision.ssh.impostor import GREETING, KEYS, Manner, goodbye, impostor, saying, trickling
 from tests.provision.ssh.scene import HASTE, IMPATIENCE, Controller, within
 from tests.provision.ssh.server import Server
@@ -83,7 +83,7 @@ def test_a_port_where_nobody_listens(controller: Controller) -> None:
 
 def test_a_name_that_nobody_knows(controller: Controller) -> None:
     with pytest.raises(AccessError, match=r"found no address for pi1\.invalid"):
-        within(60, lambda: controller.connect(22, hosts=["pi1.invalid"], patience=HASTE))
+        within(PATIENCE_S, lambda: controller.connect(22, hosts=["pi1.invalid"], patience=HASTE))
 
 
 @NEEDS_SSHD
@@ -119,7 +119,7 @@ def test_a_server_that_never_judges_a_key(controller: Controller) -> None:
     over = threading.Event()
     with Server(["publickey"], ponders=lambda: over.wait(20)) as server:
         with pytest.raises(AccessError, match=f"did not answer the login of {PI} within 0.5 s; it may be busy"):
-            within(20, lambda: controller.connect(server.port, patience=replace(HASTE, login_s=0.5)))
+            within(PATIENCE_S, lambda: controller.connect(server.port, patience=replace(HASTE, login_s=0.5)))
         over.set()
 
 

@@ -6,6 +6,7 @@ import re
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 from signal import SIGKILL
 
@@ -14,6 +15,7 @@ import pytest
 from picluster.errors import AccessError, TrustError
 from picluster.provision.ssh.user_config import Configuration
 from picluster.provision.steps import Blob
+from tests.patience import PATIENCE_S
 from tests.provision.ssh.scene import ALONE, HASTE, IMPATIENCE, Controller, admitted, within
 from tests.provision.ssh.sshd import PI, Sshd, free_port, reason_to_skip, running
 from tests.support.python import PYTHON_WORD
@@ -63,13 +65,13 @@ def test_a_jump_host_of_the_users(tmp_path: Path, sshd: Sshd, jump_host: Sshd) -
     shell = controller.connect(sshd.port, patience=HASTE)
     said: list[str] = []
     blob = Blob(bytes(range(256)) * 4096)
-    assert within(20, lambda: shell.run("echo inside", said.append)) == 0
-    assert within(20, lambda: list(shell.talk({"do": "apply"}, [blob])))[0]["same"]
+    assert within(PATIENCE_S, lambda: shell.run("echo inside", said.append)) == 0
+    assert within(PATIENCE_S, lambda: list(shell.talk({"do": "apply"}, [blob])))[0]["same"]
     assert said == ["inside"]
     assert shell.host_key == sshd.host_keys["ssh-ed25519"]
     jump_host.send(SIGKILL)
     with pytest.raises(AccessError, match="broke"):
-        within(20, lambda: shell.run("true", said.append))
+        within(PATIENCE_S, lambda: shell.run("true", said.append))
     shell.close()
 
 
@@ -86,7 +88,7 @@ def test_a_jump_host_that_gets_no_answer(tmp_path: Path, sshd: Sshd, jump_host: 
             caller = waiting.enter_context(socket.socket())
             caller.setblocking(False)
             caller.connect_ex(full.getsockname())
-        said = controller.why_not(full.getsockname()[1])
+        said = controller.why_not(full.getsockname()[1], replace(HASTE, silence_s=3.0))
     assert re.search(r"the jump host door gets no answer from 127\.0\.0\.1 port \d+ within 3 s", said)
 
 
@@ -115,7 +117,7 @@ def test_two_jump_hosts_are_passed_in_their_order(tmp_path: Path, sshd: Sshd, ju
         file.write((jump_host.place / "authorized_keys").read_text())
     controller.configuration = Configuration.load(tmp_path / "config", tmp_path / "none")
     before = len(logins(sshd))
-    shell = within(20, lambda: controller.connect(sshd.port, patience=HASTE))
+    shell = within(PATIENCE_S, lambda: controller.connect(sshd.port, patience=HASTE))
     shell.close()
     assert len(logins(jump_host)) == 1
     assert len(logins(sshd)) == before + 2
@@ -129,7 +131,7 @@ def test_jump_hosts_that_lead_in_a_circle(tmp_path: Path, sshd: Sshd) -> None:
     text = "Host pi1\n  ProxyJump one\nHost one\n  ProxyJump two\nHost two\n  ProxyJump one\n"
     controller = Controller(tmp_path, configuration=Configuration(text + ALONE))
     with pytest.raises(AccessError, match=r"~/.ssh/config: the jump hosts .* in a circle"):
-        within(20, lambda: controller.connect(sshd.port))
+        within(PATIENCE_S, lambda: controller.connect(sshd.port))
 
 
 @pytest.mark.parametrize(
@@ -145,7 +147,7 @@ def test_a_jump_host_that_the_user_does_not_know(
     line = f"[127.0.0.1]:{jump_host.port} {sshd.host_keys['ssh-ed25519'].text}\n" if known else ""
     controller = through(tmp_path, sshd, jump_host, line)
     with pytest.raises(TrustError, match=told):
-        within(20, lambda: controller.connect(sshd.port))
+        within(PATIENCE_S, lambda: controller.connect(sshd.port))
     assert "Accepted" not in jump_host.log()
 
 
@@ -159,14 +161,14 @@ def test_a_jump_host_that_is_known_by_another_name_in_another_file(tmp_path: Pat
     config = (tmp_path / "config").read_text()
     more = f'Host door\n  HostKeyAlias door.lan\n  UserKnownHostsFile "{tmp_path}/of the lab"\n'
     controller.configuration = Configuration(more + config)
-    within(20, lambda: controller.connect(sshd.port)).close()
+    within(PATIENCE_S, lambda: controller.connect(sshd.port)).close()
     controller.configuration = Configuration(more.replace("door.lan", "attic.lan") + config)
     with pytest.raises(TrustError, match=r"the jump host attic\.lan is not in .*of the lab"):
-        within(20, lambda: controller.connect(sshd.port))
+        within(PATIENCE_S, lambda: controller.connect(sshd.port))
     (tmp_path / "of the lab").write_text(f"{lines}@revoked door.lan {key}\n")
     controller.configuration = Configuration(more + config)
     with pytest.raises(TrustError, match="the jump host door presents a host key that is marked as revoked"):
-        within(20, lambda: controller.connect(sshd.port))
+        within(PATIENCE_S, lambda: controller.connect(sshd.port))
 
 
 def test_a_proxy_command_of_the_users(tmp_path: Path, sshd: Sshd) -> None:
@@ -175,7 +177,7 @@ def test_a_proxy_command_of_the_users(tmp_path: Path, sshd: Sshd) -> None:
     controller = admitted(Controller(tmp_path, configuration=Configuration(text)), sshd)
     shell = controller.connect(sshd.port, hosts=["192.0.2.7"], patience=HASTE)
     said: list[str] = []
-    assert within(20, lambda: shell.run("echo inside", said.append)) == 0
+    assert within(PATIENCE_S, lambda: shell.run("echo inside", said.append)) == 0
     assert said == ["inside"]
     shell.close()
 

@@ -21,7 +21,7 @@ from picluster.provision.ssh.shell import SshShell
 from picluster.provision.ssh.user_config import Configuration
 from picluster.provision.trust.host_key import HostKey
 from tests.needs import need
-from tests.patience import until
+from tests.patience import PATIENCE_S, until
 from tests.provision.ssh.scene import Controller, log_of, within
 from tests.provision.ssh.server import Server
 from tests.provision.ssh.sshd import reason_to_skip, running
@@ -119,7 +119,7 @@ def test_a_password_that_stays_wrong_is_an_error_that_does_not_repeat_it(tmp_pat
         log_of() as log,
         pytest.raises(AccessError, match=r"the password of pi was refused") as refusal,
     ):
-        within(20, lambda: controller.connect(server.port, user="pi", hosts=["127.0.0.1", "localhost"]))
+        within(PATIENCE_S, lambda: controller.connect(server.port, user="pi", hosts=["127.0.0.1", "localhost"]))
     assert len(controller.questions) == 3, "and no other address is tried with it"
     assert "Auth" in log(), "paramiko does log"
     assert fish not in log()
@@ -130,20 +130,20 @@ def test_no_password_is_asked_for_where_none_is_taken(tmp_path: Path) -> None:
     controller = Controller(tmp_path, passwords=["raspberry"])
     wanted = r"put .*controller\.pub into ~pi/\.ssh/authorized_keys"
     with Server(["publickey"]) as server, pytest.raises(AccessError, match=wanted):
-        within(20, lambda: controller.connect(server.port, user="pi"))
+        within(PATIENCE_S, lambda: controller.connect(server.port, user="pi"))
     assert controller.questions == []
 
 
 def test_nobody_is_there_to_type(tmp_path: Path) -> None:
     controller = Controller(tmp_path)
     with Server(KEYS_OR_PASSWORD) as server, pytest.raises(AccessError, match="nobody is there to type"):
-        within(20, lambda: controller.connect(server.port))
+        within(PATIENCE_S, lambda: controller.connect(server.port))
 
 
 def test_an_empty_answer_is_no_password(tmp_path: Path) -> None:
     controller = Controller(tmp_path, passwords=[""])
     with Server(KEYS_OR_PASSWORD) as server, pytest.raises(AccessError, match="no password was given for pi on pi1"):
-        within(20, lambda: controller.connect(server.port, user="pi"))
+        within(PATIENCE_S, lambda: controller.connect(server.port, user="pi"))
     assert server.tries == [["publickey"], ["none"]]
 
 
@@ -222,7 +222,7 @@ def test_only_named_keys_of_the_agent_where_the_file_says_so(tmp_path: Path, age
     controller = Controller(tmp_path, configuration=Configuration(text))
     refused = pytest.raises(AccessError, match="any of the keys")
     with Server(["publickey"], keys=[HostKey.parse(keys[0])]) as server, refused:
-        within(20, lambda: controller.connect(server.port))
+        within(PATIENCE_S, lambda: controller.connect(server.port))
     assert server.tries == [["publickey", "publickey"], ["none"]]
 
 
@@ -242,7 +242,7 @@ def test_a_real_server_that_hangs_up_after_some_tries(tmp_path: Path, agent: tup
     controller = Controller(tmp_path, configuration=configuration)
     refused = pytest.raises(AccessError, match="any of the keys, and passwords are not accepted")
     with running(more="MaxAuthTries 3\n") as sshd, refused:
-        within(20, lambda: controller.connect(sshd.port))
+        within(PATIENCE_S, lambda: controller.connect(sshd.port))
 
 
 def test_secrets_do_not_show_themselves(tmp_path: Path) -> None:

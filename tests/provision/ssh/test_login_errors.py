@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from signal import SIGKILL, SIGSTOP, Signals
 
@@ -13,7 +14,7 @@ from picluster.errors import AccessError
 from picluster.provision.ssh.shell import SshShell
 from picluster.provision.steps import Blob
 from picluster.provision.trust.host_key import HostKey
-from tests.patience import until
+from tests.patience import PATIENCE_S, until
 from tests.provision.ssh.scene import HASTE, Controller, admitted, within
 from tests.provision.ssh.server import Server
 from tests.provision.ssh.sshd import PI, Sshd, reason_to_skip, running
@@ -21,13 +22,20 @@ from tests.provision.ssh.sshd import PI, Sshd, reason_to_skip, running
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(reason_to_skip()), reason=reason_to_skip())]
 
 ENDS = pytest.mark.parametrize(
-    ("end", "told"), [(SIGKILL, "the server closed it"), (SIGSTOP, r"nothing was received for \d s")], ids=["cut", "silent"]
+    ("end", "told", "shell"),
+    [
+        (SIGKILL, "the server closed it", PATIENCE_S),
+        pytest.param(SIGSTOP, r"nothing was received for \d s", 3.0, marks=pytest.mark.timed),
+    ],
+    ids=["cut", "silent"],
+    indirect=["shell"],
 )
 
 
 @pytest.fixture
-def shell(sshd: Sshd, controller: Controller) -> Iterator[SshShell]:
-    shell = controller.connect(sshd.port, patience=HASTE)
+def shell(sshd: Sshd, controller: Controller, request: pytest.FixtureRequest) -> Iterator[SshShell]:
+    """Its parameter is the silence after which a node counts as dead, in seconds."""
+    shell = controller.connect(sshd.port, patience=replace(HASTE, silence_s=getattr(request, "param", PATIENCE_S)))
     yield shell
     shell.close()
 
@@ -40,29 +48,32 @@ def test_a_connection_that_ends_in_the_middle_of_a_talk(
     assert next(answers)["kind"] == "begin"
     sshd.send(end)
     with pytest.raises(AccessError, match=rf"the connection to 127\.0\.0\.1 broke: {told}"):
-        within(20, lambda: list(answers))
+        within(PATIENCE_S, lambda: list(answers))
     with pytest.raises(AccessError, match=told):
-        within(20, lambda: list(shell.talk({"do": "facts"})))
+        within(PATIENCE_S, lambda: list(shell.talk({"do": "facts"})))
 
 
 @ENDS
 def test_a_connection_that_ends_in_the_middle_of_a_command(sshd: Sshd, shell: SshShell, end: Signals, told: str) -> None:
     with pytest.raises(AccessError, match=f"broke: {told}"):
-        within(20, lambda: shell.run("echo; sleep 600", lambda _: sshd.send(end)))
+        within(PATIENCE_S, lambda: shell.run("echo; sleep 600", lambda _: sshd.send(end)))
 
 
+@pytest.mark.parametrize("shell", [10.0], indirect=True)
 def test_a_connection_that_ends_while_blobs_are_sent(sshd: Sshd, shell: SshShell) -> None:
     """Into a node that no longer reads: what is on its way fills every buffer."""
     assert next(shell.talk({"do": "facts"}))["kind"] == "facts"
     sshd.send(SIGSTOP)
     with pytest.raises(AccessError, match="broke"):
-        within(30, lambda: list(shell.talk({"do": "apply"}, [Blob(bytes(32 << 20))])))
+        within(PATIENCE_S, lambda: list(shell.talk({"do": "apply"}, [Blob(bytes(32 << 20))])))
 
 
+@pytest.mark.scenario
+@pytest.mark.parametrize("shell", [10.0], indirect=True)
 def test_a_node_that_says_nothing_for_long_is_not_dead(shell: SshShell) -> None:
     """It is asked for signs of life, and gives them."""
     said: list[str] = []
-    assert within(20, lambda: shell.run("sleep 4; echo awake", said.append)) == 0
+    assert within(PATIENCE_S, lambda: shell.run("sleep 13; echo awake", said.append)) == 0
     assert said == ["awake"]
 
 
@@ -75,7 +86,7 @@ def test_whoever_waits_is_told_when_the_shell_is_closed(shell: SshShell) -> None
 
     threading.Thread(target=hang_up, daemon=True).start()
     with pytest.raises(AccessError, match="broke: it was closed from this side"):
-        within(20, lambda: shell.run("echo; while sleep 1; do printf .; done", lambda _: began.set()))
+        within(PATIENCE_S, lambda: shell.run("echo; while sleep 1; do printf .; done", lambda _: began.set()))
 
 
 def test_a_server_that_says_goodbye_is_quoted(tmp_path: Path) -> None:
@@ -84,7 +95,7 @@ def test_a_server_that_says_goodbye_is_quoted(tmp_path: Path) -> None:
         shell = controller.connect(server.port, patience=HASTE)
         server.say_goodbye("the power\x1b[2J goes")
         with pytest.raises(AccessError, match=r"broke: the server closed it \(the power \[2J goes\)"):
-            within(20, lambda: shell.run("true", print))
+            within(PATIENCE_S, lambda: shell.run("true", print))
         shell.close()
 
 
@@ -93,7 +104,7 @@ def test_a_server_that_opens_no_session(tmp_path: Path) -> None:
     with running(controller.public, more="MaxSessions 0\n") as sshd:
         shell = controller.connect(sshd.port, patience=HASTE)
         with pytest.raises(AccessError, match=rf"127\.0\.0\.1 opens no session for {PI}; check MaxSessions"):
-            within(20, lambda: shell.run("true", print))
+            within(PATIENCE_S, lambda: shell.run("true", print))
         shell.close()
 
 
@@ -102,7 +113,7 @@ def test_a_server_that_runs_no_command(tmp_path: Path) -> None:
     with Server(["publickey"], keys=[HostKey.parse(controller.public)], runs=False) as server:
         shell = controller.connect(server.port, patience=HASTE)
         with pytest.raises(AccessError, match=f"runs no command for {PI}; check ForceCommand"):
-            within(20, lambda: shell.run("true", print))
+            within(PATIENCE_S, lambda: shell.run("true", print))
         shell.close()
 
 
@@ -114,6 +125,6 @@ def test_a_command_that_ends_while_a_person_types_the_password_for_it(tmp_path: 
     controller.meanwhile = lambda: until(lambda: sshd.log().count("Close session") > before, sshd.log)
     shell = controller.connect(sshd.port, patience=HASTE)
     with pytest.raises(AccessError, match=rf"sudo refused {PI} on pi1 .*exit code 1.*gone"):
-        within(20, lambda: shell.run("true", print, root=True))
+        within(PATIENCE_S, lambda: shell.run("true", print, root=True))
     shell.close()
     sshd.rule()

@@ -18,7 +18,7 @@ from picluster.errors import AccessError
 from picluster.provision.ssh.shell import SshShell
 from picluster.provision.steps import Blob
 from tests.needs import need
-from tests.patience import until
+from tests.patience import PATIENCE_S, until
 from tests.provision.ssh.scene import Controller, log_of, within
 from tests.provision.ssh.sshd import PI, Sshd, reason_to_skip
 
@@ -57,7 +57,7 @@ def shell(sshd: Sshd, controller: Controller) -> Iterator[SshShell]:
 
 def lines(shell: SshShell, command: str, *, root: bool = False) -> tuple[list[str], int]:
     said: list[str] = []
-    code = within(20, lambda: shell.run(command, said.append, root=root))
+    code = within(PATIENCE_S, lambda: shell.run(command, said.append, root=root))
     return said, code
 
 
@@ -93,7 +93,7 @@ def test_output_comes_while_the_command_runs(shell: SshShell, place: Path) -> No
         said.append(line)
         flag.touch()
 
-    within(20, lambda: shell.run(f"echo first; while [ ! -e {flag} ]; do sleep 0.01; done; echo second", emit))
+    within(PATIENCE_S, lambda: shell.run(f"echo first; while [ ! -e {flag} ]; do sleep 0.01; done; echo second", emit))
     assert said == ["first", "second"]
 
 
@@ -111,7 +111,7 @@ def test_what_a_signal_ends_has_the_code_255(shell: SshShell) -> None:
 
 def test_a_command_that_takes_too_long_is_left(shell: SshShell) -> None:
     with pytest.raises(AccessError, match=r"longer than 0.2 s: sleep 60"):
-        within(20, lambda: shell.run("sleep 60", print, timeout_s=0.2))
+        within(PATIENCE_S, lambda: shell.run("sleep 60", print, timeout_s=0.2))
     assert lines(shell, "echo still there") == (["still there"], 0)
 
 
@@ -120,7 +120,7 @@ def test_an_error_of_who_listens_is_its_own(shell: SshShell) -> None:
         raise BrokenPipeError("the pager is gone")
 
     with pytest.raises(BrokenPipeError, match="pager"):
-        within(20, lambda: shell.run("echo one; sleep 60", emit))
+        within(PATIENCE_S, lambda: shell.run("echo one; sleep 60", emit))
 
 
 def test_the_program_answers_one_request_after_another_in_one_session(shell: SshShell) -> None:
@@ -141,31 +141,31 @@ def test_root_needs_no_sudo(sshd: Sshd, controller: Controller) -> None:
 def test_big_blobs_arrive_intact(shell: SshShell) -> None:
     blobs = [Blob(os.urandom(8 << 20), "a wheel"), Blob(b"", "nothing"), Blob(b"{}\n")]
     request = {"do": "apply", "blobs": {blob.digest: len(blob.data) for blob in blobs}}
-    answers = within(30, lambda: list(shell.talk(request, blobs)))
+    answers = within(PATIENCE_S, lambda: list(shell.talk(request, blobs)))
     assert [(answer["digest"], answer["size"], answer["same"]) for answer in answers] == [
         (hashlib.sha256(blob.data).hexdigest(), len(blob.data), True) for blob in blobs
     ]
 
 
 def test_an_apply_without_blobs_ends_too(shell: SshShell) -> None:
-    assert within(20, lambda: list(shell.talk({"do": "apply", "blobs": {}}))) == []
+    assert within(PATIENCE_S, lambda: list(shell.talk({"do": "apply", "blobs": {}}))) == []
 
 
 def test_a_program_that_stops_reading_is_heard_out(shell: SshShell) -> None:
     blob = Blob(bytes(16 << 20))
-    answers = within(30, lambda: list(shell.talk({"do": "apply", "full": True}, [blob])))
+    answers = within(PATIENCE_S, lambda: list(shell.talk({"do": "apply", "full": True}, [blob])))
     assert answers == [{"kind": "failed", "error": "disk full"}]
-    assert within(20, lambda: next(shell.talk({"do": "facts"})))["kind"] == "facts", "and is started again"
+    assert within(PATIENCE_S, lambda: next(shell.talk({"do": "facts"})))["kind"] == "facts", "and is started again"
 
 
 def test_what_is_no_answer_is_passed_over_and_long_answers_come_whole(shell: SshShell) -> None:
-    answers = within(20, lambda: list(shell.talk({"do": "noise", "length": 300_000})))
+    answers = within(PATIENCE_S, lambda: list(shell.talk({"do": "noise", "length": 300_000})))
     assert answers == [{"kind": "output", "text": "ä" * 300_000}]
 
 
 def test_a_program_that_dies_tells_why(shell: SshShell) -> None:
     with pytest.raises(AccessError, match=r"ended too early \(exit code 1\): Killed: out of memory"):
-        within(20, lambda: list(shell.talk({"do": "die"})))
+        within(PATIENCE_S, lambda: list(shell.talk({"do": "die"})))
 
 
 def test_whoever_stops_listening_ends_the_program(shell: SshShell, place: Path) -> None:
@@ -197,14 +197,15 @@ def another(controller: Controller, place: Path, passwords: list[str]) -> Contro
     return other
 
 
+@pytest.mark.scenario
 def test_a_person_may_take_longer_for_a_password_than_the_command_may(
     sshd: Sshd, tmp_path: Path, controller: Controller
 ) -> None:
     sshd.rule(password="right")
     other = another(controller, tmp_path, ["right"])
-    other.meanwhile = lambda: time.sleep(1.5)
+    other.meanwhile = lambda: time.sleep(10.5)
     shell = other.connect(sshd.port)
-    assert shell.run("true", print, root=True, timeout_s=1.0) == 0
+    assert shell.run("true", print, root=True, timeout_s=10.0) == 0
     assert len(other.questions) == 1
     shell.close()
 
@@ -231,7 +232,7 @@ def test_a_sudo_password_that_stays_wrong_is_an_error(
     other = another(controller, tmp_path, [f"sword{'fish'}-{number}" for number in range(1, 4)])
     shell = other.connect(sshd.port)
     with log_of() as log, pytest.raises(AccessError, match=f"sudo refused the password of {PI} on pi1") as refusal:
-        within(20, lambda: list(shell.talk({"do": "facts"})) if talks else lines(shell, "true", root=True))
+        within(PATIENCE_S, lambda: list(shell.talk({"do": "facts"})) if talks else lines(shell, "true", root=True))
     shell.close()
     assert "".join(("sword", "fish")) not in f"{log()}{refusal.getrepr(showlocals=True)}{sshd.log()}"
 
@@ -254,7 +255,7 @@ def test_what_is_missing_on_the_node_is_named(sshd: Sshd, shell: SshShell, missi
     program.rename(program.with_suffix(".away"))
     try:
         with pytest.raises(AccessError, match=told):
-            within(20, lambda: list(shell.talk({"do": "facts"})))
+            within(PATIENCE_S, lambda: list(shell.talk({"do": "facts"})))
     finally:
         program.with_suffix(".away").rename(program)
 
@@ -290,7 +291,7 @@ def test_a_command_stays_for_the_next_exchange_until_it_ends(shell: SshShell, ro
 
     def exchange(word: str) -> tuple[int, list[str]]:
         said: list[str] = []
-        return within(20, lambda: shell.exchange(command, word, said.append, root=root)), said
+        return within(PATIENCE_S, lambda: shell.exchange(command, word, said.append, root=root)), said
 
     code, (greeting, first) = exchange("pid")
     assert (code, greeting) == (0, "welcome")
@@ -303,5 +304,5 @@ def test_a_command_stays_for_the_next_exchange_until_it_ends(shell: SshShell, ro
 def test_a_late_answer_is_not_taken_for_that_of_the_next_exchange(shell: SshShell) -> None:
     command, said = """while read seconds; do sleep $seconds; echo '{"slept": '$seconds'}'; done""", list[str]()
     with pytest.raises(AccessError, match="no answer within"):
-        shell.exchange(command, "5", said.append, timeout_s=0.2)
-    assert (within(20, lambda: shell.exchange(command, "0", said.append)), said) == (0, ['{"slept": 0}'])
+        shell.exchange(command, "60", said.append, timeout_s=0.2)
+    assert (within(PATIENCE_S, lambda: shell.exchange(command, "0", said.append)), said) == (0, ['{"slept": 0}'])
