@@ -23,8 +23,6 @@ from tests.support.isolation import isolated
 pytestmark = pytest.mark.scenario
 
 WEB = "10.77.0.100/32"
-START_S = 10.0
-"""A bound for a machine that has much else to do; alone an agent starts in a third of a second."""
 
 QUARANTINE_S = 0.51
 """The lease of these stacks and its margin, rounded up."""
@@ -35,7 +33,7 @@ def test_power_cuts_and_clean_stops() -> None:
     """The agents find each other, one takes the address; it is killed, and another takes it; that one is stopped."""
     with RealBench() as bench:
         bench.pis["pi1"].start()
-        until(lambda: " started " in bench.pis["pi1"].log, "the first line of the log", START_S)
+        until(lambda: " started " in bench.pis["pi1"].log, "the first line of the log")
         for name in ("pi2", "pi3"):
             bench.pis[name].start()
         until(bench.healthy, "a healthy cluster")

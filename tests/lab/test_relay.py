@@ -20,6 +20,7 @@ from picluster.failover.wire import LONGEST_DATAGRAM
 from picluster.lab.loopback import HOST, free_ports
 from picluster.lab.processes import kill, started
 from picluster.lab.relay import Rules
+from tests.patience import PATIENCE_S
 
 LONGEST = b"x" * LONGEST_DATAGRAM
 
@@ -44,7 +45,7 @@ def endpoint(datagrams: SwitchedDatagrams) -> Endpoint:
     return Endpoint(HOST, datagrams.port)
 
 
-def heard(own: SwitchedDatagrams, last: bytes, most_s: float = 5.0) -> list[tuple[Endpoint, bytes]]:
+def heard(own: SwitchedDatagrams, last: bytes, most_s: float = PATIENCE_S) -> list[tuple[Endpoint, bytes]]:
     """Everything up to that datagram. The relay keeps the order, so whatever is missing by then was dropped."""
     arrived: list[tuple[Endpoint, bytes]] = []
     deadline = time.monotonic() + most_s
@@ -120,7 +121,7 @@ def test_frames_that_are_none_and_receivers_that_are_gone_harm_nobody(bench: Ben
 def test_the_relay_ends_with_its_input(bench: Bench) -> None:
     assert bench.relay.stdin is not None
     bench.relay.stdin.close()
-    assert bench.relay.wait(timeout=10) == 0
+    assert bench.relay.wait(timeout=PATIENCE_S) == 0
     bench.pis[0].send(endpoint(bench.pis[1]), b"into the void")
     assert bench.pis[1].receive() == []
 

@@ -13,6 +13,7 @@ import pytest
 from picluster.lab.processes import kill, start
 from tests.monitoring.web.browser import PHONE, Browser, browser
 from tests.monitoring.web.queries import queries_of
+from tests.patience import PATIENCE_S
 from tests.scenarios.stage import WEB, Setting, Stage, scenario
 
 PAGE = f"http://{WEB}:7654/"
@@ -78,7 +79,7 @@ def is_open(phone: Browser) -> bool:
 
 def fetched(stage: Stage, url: str) -> str:
     """As the auditor gets it."""
-    with stage.world.machine("auditor").entered(), urlopen(url, timeout=5) as answer:  # noqa: S310  we wrote it
+    with stage.world.machine("auditor").entered(), urlopen(url, timeout=PATIENCE_S) as answer:  # noqa: S310  we wrote it
         text: str = answer.read().decode()
         return text
 

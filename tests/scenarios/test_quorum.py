@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 import time
 
+from tests.patience import PATIENCE_S
 from tests.scenarios.stage import Setting, Stage, both_ways, scenario
 
 WITNESS = Setting(3, nodes={"pi3": 'role = "witness"'})
@@ -84,7 +85,7 @@ def test_two_addresses_live_apart_and_meet_on_the_last_that_is_fit(stage: Stage)
     stage.world.plug(held)
 
 
-def answerer(stage: Stage, address: str, most_s: float = 5.0) -> str:
+def answerer(stage: Stage, address: str, most_s: float = PATIENCE_S) -> str:
     """Who answers a client of this address; waits until somebody does."""
     with stage.world.machine("client").entered():
         asking = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)

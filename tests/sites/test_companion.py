@@ -18,6 +18,7 @@ from picluster.inventory import load
 from picluster.sites.haproxy import NAMES_PORT
 from picluster.sites.system import front_door
 from picluster.sites.worker import PART
+from tests.patience import PATIENCE_S
 from tests.sites.door import INVENTORY, alone
 
 NODES = "[nodes.pi1]\n[nodes.pi2]\n[nodes.pi3]\n"
@@ -50,7 +51,7 @@ class Companion:
         self.seen, self.watch._picture = seen, None
         for _ in range(100):
             try:
-                with socket.create_connection(("127.0.0.1", 7656), timeout=5) as link:
+                with socket.create_connection(("127.0.0.1", 7656), timeout=PATIENCE_S) as link:
                     link.sendall(f"{service}\n".encode())
                     return link.makefile().readline().strip()
             except ConnectionRefusedError:
@@ -87,7 +88,7 @@ def asked(name, kind=1):
     """The answer's code, and its address."""
     labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as link:
-        link.settimeout(5)
+        link.settimeout(PATIENCE_S)
         link.connect(("127.0.0.1", NAMES_PORT))
         link.send(b"x" * 5)  # no question: it has no answer
         link.send(struct.pack("!6H", 7, 0x100, 1, 0, 0, 0) + labels + b"\0" + struct.pack("!2H", kind, 1))

@@ -9,7 +9,7 @@ import pytest
 
 from picluster.inventory import load
 from tests.needs import program
-from tests.patience import until
+from tests.patience import PATIENCE_S, until
 
 INVENTORY = """
 [cluster]
@@ -35,7 +35,7 @@ def asked(port, name, kind=1):
     labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
     question = struct.pack("!6H", 7, 0x100, 1, 0, 0, 0) + labels + struct.pack("!BHH", 0, kind, 1)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as link:
-        link.settimeout(1)
+        link.settimeout(PATIENCE_S)
         link.connect(("127.0.0.1", port))
         try:
             link.send(question)

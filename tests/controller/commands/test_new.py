@@ -31,6 +31,7 @@ from tests.discovery.system.surroundings_scene import (
     service,
     switch_with_boards,
 )
+from tests.patience import PATIENCE_S
 from tests.support.isolation import isolated
 from tests.support.verbs import call
 
@@ -121,7 +122,7 @@ def conversation(place: Path, answers: list[str], *words: str) -> tuple[int, str
     reader = threading.Thread(target=drain, args=(ours, shown), daemon=True)
     reader.start()
     output, _ = child.communicate(timeout=60)
-    reader.join(timeout=10)
+    reader.join(timeout=PATIENCE_S)
     os.close(ours)
     return child.returncode, output, b"".join(shown).decode()
 

@@ -17,6 +17,7 @@ import pytest
 
 from picluster.core.system.files import create_file, renew_file, replace_file
 from picluster.core.system.network.namespaces import limit_memory, mount_memory
+from tests.patience import PATIENCE_S
 from tests.support.isolation import NOBODY, isolated, unprivileged
 
 LARGE = "x" * (1 << 20)
@@ -74,7 +75,7 @@ def test_of_many_at_once_one_makes_it(tmp_path: Path) -> None:
     path, all_ready, made = tmp_path / "home.key", threading.Barrier(8), []
 
     def make(text: str) -> None:
-        all_ready.wait(10)
+        all_ready.wait(PATIENCE_S)
         try:
             create_file(path, text, 0o600)
         except FileExistsError:
@@ -85,7 +86,7 @@ def test_of_many_at_once_one_makes_it(tmp_path: Path) -> None:
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(10)
+        thread.join(PATIENCE_S)
     assert made == [path.read_text()]
     assert names(tmp_path) == ["home.key"]
 

@@ -27,11 +27,11 @@ from picluster.discovery.sightings import SightingTable
 from picluster.discovery.system.beacon import MOST_WAITING, Mailbox, ZeroconfBeacon
 from picluster.discovery.system.mdns import Session, Sessions, question_pauses
 from tests.needs import need_ipv6
+from tests.patience import PATIENCE_S
 from tests.support.isolation import isolated
 
 pytestmark = pytest.mark.slow
 
-PATIENCE_S = 15.0
 NODES = ("pi1", "pi2", "pi3")
 HONEST = {"txtvers": "1", "cluster": "home", "node": "pi2", "role": "member", "version": "0.1.0", "run": "f" * 16}
 runs = itertools.count(1)

@@ -37,6 +37,7 @@ from tests.discovery.system.surroundings_scene import (
     service,
     switch_with_boards,
 )
+from tests.patience import PATIENCE_S
 from tests.support.isolation import isolated
 
 pytestmark = pytest.mark.slow
@@ -195,8 +196,8 @@ def test_a_machine_is_found_by_its_name_and_dialled_at_the_address_that_answers(
             parsed_addresses=["10.77.0.99", PLACES[PI]],
         )
         with door, announced(boards[PI], PI, both):
-            assert {*addresses_of("attic.local", 5.0)} == {"10.77.0.99", PLACES[PI]}
-            with dial("attic.local", 2_222, Patience(connect_s=5.0, name_s=5.0)) as connection:
+            assert {*addresses_of("attic.local", PATIENCE_S)} == {"10.77.0.99", PLACES[PI]}
+            with dial("attic.local", 2_222, Patience(connect_s=PATIENCE_S, name_s=PATIENCE_S)) as connection:
                 assert connection.getpeername() == (PLACES[PI], 2_222)
         assert addresses_of("nobody.local", 0.3) == ()
     assert addresses_of("attic.local", 0.3) == (), "without a network nobody is found"

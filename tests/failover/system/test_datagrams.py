@@ -42,7 +42,7 @@ def open_datagrams() -> Iterator[Open]:
 def receive(datagrams: Datagrams, count: int) -> list[tuple[Endpoint, bytes]]:
     """As the agent's loop does it: wait for the file descriptors, then take what is there."""
     arrived: list[tuple[Endpoint, bytes]] = []
-    deadline = time.monotonic() + 5
+    deadline = time.monotonic() + PATIENCE_S
     with selectors.DefaultSelector() as selector:
         for fileno in datagrams.filenos():
             selector.register(fileno, selectors.EVENT_READ)

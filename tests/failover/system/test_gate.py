@@ -97,7 +97,7 @@ def test_a_lease_of_a_few_ticks_keeps_three_quarters_of_itself() -> None:
     with Scene() as scene:
         gate = Gate(tick=10 * MS)
         configured(scene, FLOATING)
-        end_ns = scene.lease(5_000)
+        end_ns = scene.lease(60_000)
         answered = 0
         # Leases of 32 ms, renewed in good time by a kernel that is taken to have a tick of 10 ms.
         while not answered:

@@ -16,6 +16,7 @@ from picluster.core.ports import GatewayAnswered
 from picluster.core.system.clock import BootClock
 from picluster.errors import KernelError
 from picluster.failover.system.loopback_keeper import LoopbackAddressKeeper
+from tests.patience import PATIENCE_S
 
 FLOATING = FloatingAddress("web", ipaddress.ip_address("10.77.0.100"), "eth0", ())
 LONG_NS = 60_000_000_000
@@ -42,7 +43,7 @@ def port() -> int:
 def client(port: int) -> Iterator[socket.socket]:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking:
         asking.connect(("127.0.0.1", port))
-        asking.settimeout(10)
+        asking.settimeout(PATIENCE_S)
         yield asking
 
 

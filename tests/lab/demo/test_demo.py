@@ -31,7 +31,7 @@ from picluster.lab.loopback import LoopbackWorld
 from picluster.lab.namespaces import NamespaceWorld
 from picluster.lab.processes import started
 from tests.lab.stand_ins import filters_refused
-from tests.patience import until
+from tests.patience import PATIENCE_S, until
 from tests.scenarios.stage import WHOLE_S
 from tests.support.isolation import isolated, reason_to_skip
 
@@ -120,7 +120,7 @@ def test_nothing_is_left_behind_however_the_demo_is_ended(place: Path, mode: str
         read_until(process, b"ready after")
         assert len(marked(mark)) >= 5
         process.send_signal(number)
-        assert process.wait(timeout=10) in (-number, 128 + number, 128 + signal.SIGTERM)
+        assert process.wait(timeout=PATIENCE_S) in (-number, 128 + number, 128 + signal.SIGTERM)
         until_nothing_is_left(mark, place)
 
 
@@ -131,7 +131,7 @@ def test_ctrl_c_ends_it_quietly(place: Path, mode: str) -> None:
         os.killpg(process.pid, signal.SIGINT)
         assert process.stdout is not None
         said = process.stdout.read()
-        assert process.wait(timeout=10) == 130
+        assert process.wait(timeout=PATIENCE_S) == 130
         assert b"Traceback" not in said
 
 

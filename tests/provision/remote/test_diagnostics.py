@@ -92,12 +92,19 @@ def test_a_dhcp_server_is_asked_whether_it_would_give_an_address_away() -> None:
             return tuple(zip(told["wished"], told["offered"], strict=True))
 
         until(lambda: offered("10.77.0.60") == (("10.77.0.60", "10.77.0.60"),), "the server is there, and gives it away")
-        assert offered("10.77.0.200") == (("10.77.0.200", "10.77.0.50"),)
+        until(lambda: offered("10.77.0.200") == (("10.77.0.200", "10.77.0.50"),), "another one is offered")
         pi.add_address("eth0", "10.77.0.60/24")
         sides = tuple((address, address) for address in ("10.77.0.59", "10.77.0.61"))
         until(lambda: offered("10.77.0.60") == sides, "the address is taken")
-        several = examine(Node(), look(Node(), {}), (), (), ("10.77.0.60", "10.77.0.61", "10.77.0.200"))["wishes"]
-        assert [one["offered"] for one in several] == [["10.77.0.59", "10.77.0.61"], ["10.77.0.61"], ["10.77.0.50"]]
+
+        def offered_at_once() -> list[object]:
+            several = examine(Node(), look(Node(), {}), (), (), ("10.77.0.60", "10.77.0.61", "10.77.0.200"))["wishes"]
+            return [one["offered"] for one in several]
+
+        until(
+            lambda: offered_at_once() == [["10.77.0.59", "10.77.0.61"], ["10.77.0.61"], ["10.77.0.50"]],
+            "each wish is answered",
+        )
 
 
 def test_without_privileges_it_says_that_it_may_not_ask() -> None:

@@ -21,6 +21,7 @@ from picluster.provision.remote.commands import Commands
 from picluster.provision.remote.facts import LONGEST_FILE, look
 from picluster.provision.remote.node import Node
 from picluster.provision.steps import Stamp, Write
+from tests.patience import PATIENCE_S
 from tests.provision.remote.stage import OWN, Pretended
 
 ADDRESSES = """[{"ifname": "lo", "addr_info": []},
@@ -182,7 +183,7 @@ def answering(answer: bytes) -> Iterator[Pretended]:
         thread = threading.Thread(target=serve)
         thread.start()
         yield node
-        thread.join(10)
+        thread.join(PATIENCE_S)
 
 
 STATUS = {

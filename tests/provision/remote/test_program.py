@@ -14,7 +14,7 @@ import pytest
 from picluster.provision.remote.lock import LOCK
 from picluster.provision.remote.node import STATE
 from picluster.provision.steps import Blob, MakeEnvironment, Run, Step, Write, encoded
-from tests.patience import until
+from tests.patience import PATIENCE_S, until
 from tests.provision.remote.stage import OWN, Pretended, Session, everything, make_wheel
 
 APP = {"app.py": "def main(): print(1)\n", "app-1.0.dist-info/entry_points.txt": "[console_scripts]\napp = app:main\n"}
@@ -49,7 +49,7 @@ def test_facts_then_steps_then_facts_in_one_session(node: Pretended, session: Se
     (after,) = session.ask(question)
     assert after["facts"]["files"]["/etc/one"]["content"] == "b25l"
     session.hang_up()
-    assert session.process.wait(10) == 0
+    assert session.process.wait(PATIENCE_S) == 0
 
 
 def test_each_step_says_whether_it_changed_anything(node: Pretended, session: Session) -> None:
@@ -65,7 +65,7 @@ def test_nothing_is_done_after_a_step_that_fails(node: Pretended, session: Sessi
     assert told[-1]["step"] == 1
     assert "/opt is a directory" in told[-1]["error"]
     assert not node.at("/etc/two").exists()
-    assert session.process.wait(10) == 1
+    assert session.process.wait(PATIENCE_S) == 1
 
 
 def test_blobs_come_with_the_request_and_are_kept(node: Pretended, session: Session) -> None:
@@ -96,7 +96,7 @@ def test_what_is_no_request_is_said_to_be_none(session: Session, line: bytes) ->
     session.send({"end": True})
     (told,) = session.answers()
     assert told["kind"] == "failed"
-    assert session.process.wait(10) == 1
+    assert session.process.wait(PATIENCE_S) == 1
 
 
 def test_the_second_of_two_is_told_who_is_at_it(node: Pretended) -> None:
@@ -135,7 +135,7 @@ def test_one_who_is_killed_leaves_no_lock_behind(node: Pretended) -> None:
         first.begin(node.root, [Run("wait")])
         until((node.home / "begun").exists, "the first is at work")
         first.process.kill()
-        first.process.wait(10)
+        first.process.wait(PATIENCE_S)
         (node.home / "go").touch()
         assert node.at(LOCK).exists()
         assert kinds(second.apply(node.root, [file("one")])) == ["begin", "done"]
@@ -153,7 +153,7 @@ def test_when_the_connection_ends_the_step_at_hand_is_finished_and_no_other_begu
             session.process.send_signal(signal.SIGHUP)
         (node.home / "go").touch()
         assert kinds(session.answers()) == ["begin", "output", "done"]
-        assert session.process.wait(10) == 1
+        assert session.process.wait(PATIENCE_S) == 1
     assert not node.at("/etc/one").exists()
 
 
@@ -165,7 +165,7 @@ def test_nobody_listens_any_more(node: Pretended) -> None:
         until((node.home / "begun").exists, "it is at work")
         session.incoming.close()
         (node.home / "go").touch()
-        assert session.process.wait(10) == 1
+        assert session.process.wait(PATIENCE_S) == 1
     assert not node.at("/etc/one").exists()
 
 
@@ -177,7 +177,7 @@ def test_a_connection_that_is_cut_within_a_blob_changes_nothing(node: Pretended)
         session.outgoing.write(b"rig")
         session.hang_up()
         assert session.answer() == {}
-        assert session.process.wait(10) == 1
+        assert session.process.wait(PATIENCE_S) == 1
     after = everything(node.root)
     new = set(after) - set(before)
     assert new == {LOCK[1:], "var/lib/picluster", "var/lib/picluster/blobs"}
@@ -201,7 +201,7 @@ def test_it_can_be_killed_between_any_two_words_and_the_next_run_finishes(node: 
             for _ in range(words):
                 session.answer()
             session.process.send_signal(signal.SIGKILL)
-            session.process.wait(10)
+            session.process.wait(PATIENCE_S)
     with Session(places) as session:
         assert kinds(session.apply(node.root, steps)) == ["begin", "done"] * len(steps)
     other = Pretended(tmp_path / "other")

@@ -9,6 +9,7 @@ import paramiko
 
 from picluster.provision.ssh.keys import fingerprint, make_key_pair
 from tests.needs import need
+from tests.patience import PATIENCE_S
 
 
 def test_a_pair_belongs_together_and_is_never_the_same(tmp_path: Path) -> None:
@@ -33,7 +34,7 @@ def test_openssh_reads_both_and_prints_the_same_fingerprint(tmp_path: Path) -> N
     file.with_suffix(".pub").write_text(public)
 
     def keygen(*words: str) -> str:
-        return subprocess.run(["ssh-keygen", *words], capture_output=True, text=True, check=True, timeout=10).stdout
+        return subprocess.run(["ssh-keygen", *words], capture_output=True, text=True, check=True, timeout=PATIENCE_S).stdout
 
     assert keygen("-y", "-f", str(file)).split()[:2] == public.split()[:2]
     assert keygen("-l", "-f", str(file.with_suffix(".pub"))) == f"256 {fingerprint(public)} home (ED25519)\n"

@@ -198,11 +198,13 @@ def agent() -> Iterator[tuple[Path, list[str]]]:
             pairs = [make_key_pair(f"key {number}") for number in range(7)]
             for private, _ in pairs:
                 environment = {**os.environ, "SSH_AUTH_SOCK": str(path)}
-                subprocess.run(["ssh-add", "-q", "-"], input=private, text=True, env=environment, check=True, timeout=10)
+                subprocess.run(
+                    ["ssh-add", "-q", "-"], input=private, text=True, env=environment, check=True, timeout=PATIENCE_S
+                )
             yield path, [public for _, public in pairs]
         finally:
             process.kill()
-            process.wait(10)
+            process.wait(PATIENCE_S)
 
 
 def test_the_agent_is_asked_for_the_key_that_is_named(tmp_path: Path, agent: tuple[Path, list[str]]) -> None:

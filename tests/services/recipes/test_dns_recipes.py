@@ -17,7 +17,7 @@ from picluster.errors import InventoryError
 from picluster.inventory import load
 from picluster.inventory.files import read_inventory
 from tests.needs import program
-from tests.patience import until
+from tests.patience import PATIENCE_S, until
 
 SERVER, NEIGHBOUR, VPN, INTERNET = "192.0.2.53", "192.0.2.4", "10.78.0.5", "203.0.113.5"
 HOME = """\
@@ -62,7 +62,7 @@ def ask(request, tmp_path):
             server = stack.enter_context(subprocess.Popen([program("dnsmasq"), *words]))
         stack.callback(server.terminate)
 
-        def ask(name, sender=NEIGHBOUR, way=dns.query.udp, timeout=5.0):
+        def ask(name, sender=NEIGHBOUR, way=dns.query.udp, timeout=PATIENCE_S):
             try:
                 with client.entered():
                     answer = way(dns.message.make_query(name, "A"), SERVER, timeout=timeout, source=sender)

@@ -14,6 +14,7 @@ import pytest
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace, limit_memory, mount_memory, read_only, run_isolated
 from tests.needs import need_ipv6
+from tests.patience import PATIENCE_S
 from tests.support.isolation import isolated, reason_to_skip
 
 needs_namespaces = pytest.mark.skipif(bool(reason_to_skip()), reason=reason_to_skip() or "has namespaces")
@@ -91,7 +92,7 @@ def test_a_datagram_crosses_a_bridge_between_two_namespaces() -> None:
             with one.entered():
                 client = socket.socket(family, socket.SOCK_DGRAM)
             with server, client:
-                server.settimeout(5)
+                server.settimeout(PATIENCE_S)
                 server.bind((host, 7777))
                 client.sendto(b"through the switch", (host, 7777))
                 assert server.recv(100) == b"through the switch"
