@@ -34,30 +34,32 @@ OWN = f"{os.geteuid()}:{os.getegid()}"
 REAL = ("cat", "dd", "sh", "sleep", "sync", "true")
 """Programs that need not be played."""
 
+# These two run for every question to a node, and importing pathlib would take most of their time.
 SYSTEMCTL = """
-import pathlib, sys
-home, words = pathlib.Path(HOME), [word for word in sys.argv[1:] if not word.startswith("--")]
-units = home / "units"
+import posix, sys
+words = [word for word in sys.argv[1:] if not word.startswith("--")]
+units = HOME + "/units/"
 def read(name):
-    file = units / name
-    text = file.read_text() if file.exists() else "LoadState=not-found\\nActiveState=inactive\\nUnitFileState="
+    file = units + name
+    text = open(file).read() if posix.access(file, 0) else "LoadState=not-found\\nActiveState=inactive\\nUnitFileState="
     return dict(line.split("=") for line in text.splitlines())
 def change(name, **what):
     found = read(name)
     if found["LoadState"] == "not-found":
         sys.exit(f"Unit {name} not found.")
-    (units / name).write_text("".join(f"{key}={value}\\n" for key, value in {**found, **what}.items()))
+    with open(units + name, "w") as file:
+        file.write("".join(f"{key}={value}\\n" for key, value in {**found, **what}.items()))
 if words[0] == "show":
-    with open(home / "asked", "a") as asked:
+    with open(HOME + "/asked", "a") as asked:
         print("systemctl", file=asked)
     print("\\n\\n".join("\\n".join(f"{key}={value}" for key, value in read(name).items()) for name in words[1:]))
     sys.exit()
-with open(home / "log", "a") as log:
+with open(HOME + "/log", "a") as log:
     print("systemctl", *words, file=log)
 if words[0] == "daemon-reload":
-    for file in units.iterdir():
-        change(file.name, NeedDaemonReload="no")
-elif (home / "refuses").exists():
+    for name in posix.listdir(units):
+        change(name, NeedDaemonReload="no")
+elif posix.access(HOME + "/refuses", 0):
     print("Job for", words[1], "failed.", file=sys.stderr)
     sys.exit(1)
 elif words[0] in ("enable", "disable"):
@@ -68,10 +70,8 @@ elif words[0] == "reset-failed":
     change(words[1], ActiveState="inactive")
 """
 DPKG_QUERY = """
-import pathlib, sys
-home = pathlib.Path(HOME)
-print((home / "status").read_text(), end="")
-with open(home / "asked", "a") as asked:
+print(open(HOME + "/status").read(), end="")
+with open(HOME + "/asked", "a") as asked:
     print("dpkg-query", file=asked)
 """
 DPKG = """
