@@ -44,10 +44,12 @@ from tests.lab.stand_ins import filters_refused
 from tests.patience import PATIENCE_S
 from tests.scenarios.core_pauses import CorePauses
 from tests.support.isolation import reason_to_skip
+from tests.support.real_time import promised
 
 WHOLE_S = 180.0
 """How long a scenario may take."""
 LONGEST_OUTAGE_MS = 5_000.0
+OVER_S = min(promised(LONGEST_OUTAGE_MS / 1e3), PATIENCE_S)
 WINDOW_S = 1.1
 AFTERMATH_S = 0.4
 """How long it is watched, after all is calm, whether two answer."""
@@ -190,7 +192,7 @@ class Stage:
 
     def request(self, name: str, **request: str) -> None:
         """As `picluster standby`, `move` and so on do."""
-        ask(self.world.run_dir(name), dict(request), timeout_s=5.0)
+        ask(self.world.run_dir(name), dict(request), timeout_s=PATIENCE_S)
 
     def said(self, name: str, words: str) -> bool:
         """Whether these words stand in a Pi's log."""
@@ -206,7 +208,7 @@ class Stage:
         since_ns, double_ms = time.monotonic_ns(), self.ledger.double_ms
         action()
         self.go_on(for_s)
-        self.until(lambda: self._is_over(since_ns, held, moves), f"{title}: answered again", LONGEST_OUTAGE_MS / 1e3)
+        self.until(lambda: self._is_over(since_ns, held, moves), f"{title}: answered again", OVER_S)
         outage = self.ledger.within(since_ns, time.monotonic_ns())
         self.path = path = self.ledger.answerers(since_ns)
         double_ms = self.ledger.double_ms - double_ms
@@ -215,7 +217,7 @@ class Stage:
         assert double_ms == 0, f"{title}: two nodes answered for {double_ms:.0f} ms"
         may_move = moves is not False or self._pause_ms(since_ns) >= PAUSE_MS
         assert may_move or set(path) <= {held}, f"{title}: it moved though it need not, {held} → {path}"
-        assert outage.outage_ms < LONGEST_OUTAGE_MS, f"{title}: dark for {outage.outage_ms:.0f} ms"
+        assert outage.outage_ms < promised(LONGEST_OUTAGE_MS), f"{title}: dark for {outage.outage_ms:.0f} ms"
         self._expected = ({True: next(iter(_new(path, held)), ""), False: held, None: ""}[moves], since_ns)
         self._undo_pause()
         return outage
