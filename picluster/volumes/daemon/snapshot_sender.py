@@ -43,6 +43,8 @@ NOTE_S = 10
 """How long the executor believes a note that the last changes are being sent. This process may hang or end."""
 LITTLE_BYTES, SHORT_S = 1_000_000, 1
 """After a round that sent less or was shorter, little is left to send."""
+SLOW_ROUND_S = 660
+"""How long a slow round is expected to recur. PostgreSQL writes a checkpoint every 300 s."""
 NEVER_NS = -(1 << 62)
 
 
@@ -69,6 +71,8 @@ class Copy:
     failures: int = 0
     took_ns: int = 0
     sent_bytes: int = 0
+    slow_rounds: tuple[tuple[int, int], ...] = ()
+    """When each recent slow round ended, and how long it took."""
 
 
 class Sender:
@@ -305,10 +309,24 @@ class Sender:
                 longest_s = LONGEST_RETRY_S if copy.sent_bytes > LITTLE_BYTES else SILENT_RETRY_S
                 copy.due_ns = now_ns + min(RETRY_S << min(copy.failures, 10), longest_s) * NS_PER_S
             else:  # twice within `keep`, and earlier if rounds are slow
-                copy.due_ns = min(self._next_round_ns(copy), self._expiry_ns(copy) - 2 * copy.took_ns)
+                self._remember_round(copy, now_ns)
+                copy.due_ns = min(self._next_round_ns(copy), self._expiry_ns(copy) - self._lead_ns(copy))
             copy.problem, copy.failures = problem, copy.failures + 1 if problem else 0
             copy.finished_round_ns, copy.progress, copy.in_transfer = copy.started_ns, None, ()
             self._change.notify_all()
+
+    def _remember_round(self, copy: Copy, now_ns: int) -> None:
+        """A round that catches up tells nothing of later ones, and no schedule helps one that takes all of `keep`."""
+        keep_ns = self._volume.copy_s * NS_PER_S
+        copy.slow_rounds = tuple(slow for slow in copy.slow_rounds if now_ns - slow[0] < SLOW_ROUND_S * NS_PER_S)
+        if copy.finished_round_ns != NEVER_NS and not copy.problem and keep_ns // 4 < copy.took_ns < keep_ns:
+            copy.slow_rounds += ((now_ns, copy.took_ns),)
+
+    def _lead_ns(self, copy: Copy) -> int:
+        """How long the next round may take. A database writes in bursts, so a quick round does not promise another one. Each
+        round wears the cards, so earlier slow ones make them at most twice as frequent."""
+        slowest_ns = max((took_ns for _, took_ns in copy.slow_rounds), default=0)
+        return max(2 * copy.took_ns, min(slowest_ns * 3 // 2, self._volume.copy_s * NS_PER_S * 7 // 10))
 
     def _next_round_ns(self, copy: Copy) -> int:
         """Several copies are sent at the same moments, so that they get the same snapshots. After a takeover, the new holder

@@ -41,10 +41,15 @@ class SteppedSender(Sender):
 
     def send(self, peer):
         self._copies[peer].started_ns = self._node.now_ns()
+        problem = "it has failed"
         with suppress(VolumeError):
             self._round(peer, self._copies[peer])
-        self._copies[peer].in_transfer = ()
+            problem = ""
+        self._finish_round(self._copies[peer], problem)
         self._delete_snapshots()
+
+    def due_ns(self, peer):
+        return self._copies[peer].due_ns
 
     def record(self):
         return self._write_record(self._judge()[0])
@@ -73,6 +78,7 @@ class World:
         self.sender, self.promised, self.on_the_way = None, [], []
         self.now_ns = self.writes = self.openings = 0
         self.loss, self.stalls = 0.0, False
+        self.during_transfer = lambda: None
         for name in self.voters:
             self.boot(name)
 
@@ -151,6 +157,8 @@ class World:
             raise VolumeError(f"{to} does not answer")
         if not isinstance(request, OfferSnapshot):
             return self.copies[to].list_snapshots(self.volume)
+        if pieces:
+            self.during_transfer()
         disk, before = self.disks[to], self.data_of(to)
         answer = self.copies[to].receive(self.volume, request, iter(pieces))
         if not any(_begins_with(data, before) for data in (self.data_of(to), *disk.kept)):
