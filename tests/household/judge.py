@@ -13,7 +13,7 @@ LEASE_S = 4.0
 MEASURING_S = 2.0
 """Allowed on top of every promised time: a confirmation reaches its client late, and processes are seen at intervals."""
 HUNG_REPLICATOR_S = 35.0
-"""The longest that a replicator makes no copies: until its watchdog has ended it, and it has started again."""
+"""The longest that a hung replicator makes no copies: until its watchdog has ended it, and it has started again."""
 REPORT_LAG_S = 15.0
 """A report may be this old: nodes learn of each other by heartbeats."""
 OVERHEAD_MB = 30
@@ -81,11 +81,12 @@ def _may_be_lost(history: History, write: Write, cut: Fault, may_lose_s: float) 
 
 
 def _copied_until_s(history: History, cut: Fault, service: str) -> float:
-    """Until the cut, unless the replicator of the service's node was out of order then (docs/guides/volumes.md)."""
+    """Until the cut, unless the replicator of the service's node hung then (docs/guides/volumes.md). One that was killed
+    has to be back before a copy is too old."""
     starts_s = (
         max(fault.start_s, cut.start_s - HUNG_REPLICATOR_S)
         for fault in history.faults
-        if fault.kind in ("stop-volumes", "kill-volumes")
+        if fault.kind == "stop-volumes"
         and cut.start_s <= fault.end_s + MEASURING_S
         and _ran(history, service, tuple({*fault.nodes} & {*cut.nodes}), fault.start_s, fault.end_s)
     )

@@ -66,6 +66,13 @@ def test_the_time_for_which_the_holders_replicator_has_hung_is_lost_too(node, st
     assert rules(history(lost=range(oldest - 1, 101), faults=faults)) == ["lost write"]
 
 
+@pytest.mark.parametrize(("start_s", "end_s"), [(99.0, 101.0), (96.0, 98.0), (70.0, 111.0)])
+def test_a_killed_replicator_excuses_no_loss_beyond_keep(start_s, end_s):
+    faults = [Fault("kill-volumes", ("pi1",), start_s, end_s), cut()]
+    assert rules(history(lost=range(88, 101), faults=faults)) == []
+    assert rules(history(lost=range(87, 101), faults=faults)) == ["lost write"]
+
+
 def test_a_cut_does_not_excuse_later_writes():
     assert rules(history(lost=[130], faults=[cut()])) == ["lost write"]
 
