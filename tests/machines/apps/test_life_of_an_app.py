@@ -15,8 +15,7 @@ from tests.machines.support.image_server import serving
 from tests.machines.support.stage import refused
 from tests.own_network import outside
 
-ADDRESS, KEEP_S = "10.77.0.61", 12
-"""A round of copying that takes half of `keep` leaves no successor, and that of a database may take seconds here."""
+ADDRESS = "10.77.0.61"
 
 
 @pytest.fixture(autouse=True)
@@ -72,6 +71,12 @@ def has_copy_with(pi, word):
     return bool(pi.run("sh", "-c", script, check=False))
 
 
+def has_fresh_copy(pi, other):
+    """On a slow machine a copy is out of date at times, and a power cut just then rightly leaves the app waiting."""
+    state = json.loads(pi.run("/opt/picluster/bin/picluster", "volumes", "--json"))["news"]
+    return other in state.get("current", ()) and state["copies_s"].get(other, 5) < 5
+
+
 def grow(stage, pi):
     used, free = map(int, pi.run("df", "--output=used,avail", "--block-size=1", "/srv/news").split()[-2:])
     pi.run("fallocate", f"--length={(used + free) * 85 // 100 - used}", "/srv/news/filler")
@@ -90,9 +95,9 @@ def test_an_app_is_added_with_its_data_loses_its_pi_is_edited_and_removed(stage)
     folder.mkdir()
     (folder / "compose.yml").write_text(COMPOSE)
     (folder / ".env").write_text(f"DB_PASSWORD={PASSWORD}\nMESSAGE=first\n")
-    answers = (f"address={ADDRESS}", "nodes=pi1 pi2", "size=600 MB", f"keep={KEEP_S} s")
+    answers = (f"address={ADDRESS}", "nodes=pi1 pi2", "size=600 MB")
     said = stage.picluster("services", "add", "./news", *(f"--set={answer}" for answer in answers)).text
-    assert "news survives a dead Pi" in said.splitlines()[-1]
+    assert "news survives a dead Pi, and loses about the last 10 s" in said.splitlines()[-1]
     with inventory.open("a") as text:
         text.write("[apps.news.services.miniflux]\nwatch_s = 2\n")
 
@@ -109,6 +114,7 @@ def test_an_app_is_added_with_its_data_loses_its_pi_is_edited_and_removed(stage)
         dead = holder(stage)
         [other] = {"pi1", "pi2"} - {dead}
         stage.until(lambda: has_copy_with(stage.pi(other), "beforethecut"), "the record is in a copy", 90.0)
+        stage.until(lambda: has_fresh_copy(stage.pi(dead), other), "that copy may take over", 180.0)
         stage.world.cut(dead)
         until_it_has(stage, "from before", "beforethecut")
         stage.world.plug(dead)

@@ -1,14 +1,16 @@
 """The real Miniflux gets versions that migrate its PostgreSQL: some that fail, and a slow one that is rolled back after a
-takeover."""
+takeover. That takeover comes under load, and shows that the default `keep` holds."""
 
 import itertools
 import json
+from contextlib import suppress
 
 import pytest
 
+from picluster.errors import LabError
 from tests.household import images, news
 from tests.household.broken_versions import ERROR
-from tests.household.home import Home
+from tests.household.home import Home, pause
 from tests.machines.services.test_updates import writing
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import serving
@@ -16,6 +18,8 @@ from tests.machines.support.stage import refused
 from tests.own_network import outside
 
 ADDRESS, PROGRAMS = "10.77.0.61", (images.POSTGRESQL, news.NEWS)
+KEEP_S = 10
+"""The default, as the manual promises it."""
 
 
 @pytest.fixture(autouse=True)
@@ -30,7 +34,7 @@ def add_app(home):
     home.begin()
     (home.stage.desk / "news").mkdir()
     (home.stage.desk / "news/compose.yml").write_text(news.COMPOSE)
-    answers = (f"address={ADDRESS}", "nodes=pi1 pi2", "size=600 MB", "keep=12 s")
+    answers = (f"address={ADDRESS}", "nodes=pi1 pi2", "size=600 MB")
     home.must("services", "add", "./news", *(f"--set={answer}" for answer in answers))
     home.inventory.write_text(f'{home.inventory.read_text()}{news.SETTINGS}[backup]\nto = "pi3"\n')
     home.must("up", "--yes")
@@ -62,6 +66,38 @@ def has_copy_of_update(pi):
     return bool(pi.run("sh", "-c", "ls -d /var/lib/picluster-volumes/news/kept/before-*", check=False).startswith("/"))
 
 
+def cut_under_load(home, node, reader, numbers):
+    """PostgreSQL commits 100 transactions a second and writes checkpoints, with slow cards and links. The other copy stays
+    current all the time. Returns the records that were confirmed `keep` before the power cut."""
+    pi, client = home.stage.pi(node), ("podman", "exec", "--env=PGPASSWORD=secret", "news-db")
+    url = "postgres://postgres@127.0.0.1/postgres"
+
+    def changes_of_record():
+        return [line for line in pi.run("journalctl", "--unit=picluster-volumes").splitlines() if "current on" in line]
+
+    pi.run(*client, f"{news.TOOLS}/pgbench", "--initialize", url)
+    home.run(pause(KEEP_S))
+    settled(home)
+    before = changes_of_record()
+    assert before[-1].endswith("pi1, pi2")
+    with suppress(LabError):  # not every machine can
+        home.world.slow_down()
+    pi.run("systemd-run", "--unit=load", *client, f"{news.TOOLS}/pgbench", "--client=4", "--rate=100", "--time=600", url)
+    with writing(home, reader, numbers) as (confirmed, _errors):
+        for _ in range(4):
+            pi.run(*client, f"{news.TOOLS}/psql", "--command=checkpoint", url)
+            promised = set(confirmed)
+            home.run(pause(KEEP_S))
+        assert changes_of_record() == before
+        pi.run("systemctl", "is-active", "load")
+        home.world.cut(node)
+    with suppress(LabError):
+        home.world.speed_up()
+    assert promised
+    return promised
+
+
+@pytest.mark.timed
 @fresh(3, powered=False, most_s=1500.0)
 def test_an_app_and_its_schema_go_back_together(stage):
     home, numbers = Home(stage, images.Registry(*PROGRAMS)), itertools.count(1)
@@ -101,8 +137,9 @@ def test_an_app_and_its_schema_go_back_together(stage):
         home.must("backup")
         assert "passed its check" in home.must("rehearse", "news").output
         stage.until(lambda: has_copy_of_update(stage.pi(second)), "the other node has the new data", 60.0)
-        stage.world.cut(first)
+        promised = cut_under_load(home, first, reader, numbers)
         home.ask(lambda: reader.write(0) or True, "the other node answers")
+        assert promised <= home.ask(reader.read, "it answers")
         assert set(schema(home, second)) == {*before, news.table(1)}
         home.must("services", "rollback", "news", "--yes")
         assert (home.ask(reader.read, "it answers"), schema(home, second)) == (set(confirmed), before)
