@@ -79,11 +79,15 @@ class House:
         return self.holder
 
     def write(self, name, data):
-        """Returns when the other node has it, and a majority knows that."""
+        """Returns when the other node has it, and all voters that are on know that: a test may take any two cards."""
         other = "pi2" if name == "pi1" else "pi1"
         self.pis[name].write(data)
         self.replicators[name].send_to("diary", other, print)
         patiently(lambda: other in self.state(name)["current"])
+        patiently(lambda: all(other in self.records[voter].read("diary").current for voter in self.voters_on(name)))
+
+    def voters_on(self, name):
+        return self.replicators.keys() & set(self.voters[name])
 
     def stop(self, name):
         self.replicators[name].close("diary")
@@ -165,6 +169,8 @@ def test_if_only_older_copies_are_left_all_nodes_name_the_best_one(house):
     house.cut("pi1")
     house.boot("pi1", images["pi1"])
     house.boot("pi2", june)
+    # Otherwise two voters know nothing of July, and they are a majority whenever pi3 answers last.
+    house.records["pi2"].write("diary", house.records["pi3"].read("diary"))
     told = "its newest data is lost. To use the older copy on pi2: sudo picluster volumes accept diary"
     assert (house.note("pi1"), house.note("pi2")) == (told, told)
 
