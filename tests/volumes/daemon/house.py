@@ -4,6 +4,7 @@ import json
 import time
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -13,10 +14,12 @@ from picluster.core.model.volume_space import Space
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.daemon import Replicator
 from picluster.volumes.daemon.node import LocalNode
+from picluster.volumes.daemon.snapshot_sender import Sender
 from picluster.volumes.rules import messages
 from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.snapshots import next_name, sorted_names, turn_of
+from tests.patience import PATIENCE_S
 from tests.support.notes import sentences
 
 VOTERS = ("pi1", "pi2", "pi3")
@@ -135,7 +138,24 @@ class Records:
         self.known[volume] = max(record, self.read(volume))
 
 
+class PatientSender(Sender):
+    """With a `keep` of a second, any pause of this machine would strike a copy out. So a copy expires in time only if a test
+    waits for that. `test_schedule.py` holds the moment, in virtual time."""
+
+    def __init__(self, house, *arguments):
+        super().__init__(*arguments)
+        self._house = house
+
+    def _expiry_ns(self, copy):
+        is_spared = copy.confirmed_ns > self._house.strict_until_ns
+        return super()._expiry_ns(copy) + is_spared * 600 * 10**9
+
+
 class House:
+    failed_ns = None
+    """When the storage of pi1 last worked, if it has failed."""
+    strict_until_ns = 0
+
     def __init__(self, diary=DIARY):
         self.volumes = {"diary": diary, "album": ALBUM}
         self.albums, self.album_holder = {name: Disk() for name in VOTERS}, ""
@@ -165,7 +185,7 @@ class House:
 
             return guarded
 
-        return Replicator(
+        made = Replicator(
             LocalNode(
                 name,
                 lambda: VOTERS,
@@ -189,8 +209,11 @@ class House:
                 self.warnings.append,
                 lambda volume, *use: self.uses.update({volume: use}),
                 report_last_seconds=lambda _volume, _place: self.last_seconds.append(name),
+                failed_since_ns=lambda _volume: self.failed_ns if name == "pi1" else None,
             )
         )
+        made._copies.sender_kind = partial(PatientSender, self)
+        return made
 
     def holds(self, name, volume):
         return name in self.up and name == (self.holder if volume == "diary" else self.album_holder)
@@ -225,14 +248,20 @@ class House:
 
     def until_current(self, *names):
         """Until a majority has it, as after a power cut only that counts."""
-        until(lambda: sum(set(one.read("diary").current) == set(names) for one in self.records.values()) >= 2)
+
+        def is_recorded():
+            if len(names) < len(self.volumes["diary"].nodes):
+                self.strict_until_ns = time.monotonic_ns()
+            return sum(set(one.read("diary").current) == set(names) for one in self.records.values()) >= 2
+
+        until(is_recorded)
 
 
 def by_wire(message):
     return json.loads(json.dumps(messages.encode(message)))
 
 
-def until(condition, most_s=15.0):
+def until(condition, most_s=PATIENCE_S):
     deadline = time.monotonic() + most_s
     while not condition():
         assert time.monotonic() < deadline

@@ -11,6 +11,7 @@ from picluster.errors import DiskMissingError, VolumeError
 from picluster.volumes.daemon import daemon, snapshot_sender
 from picluster.volumes.rules import messages
 from picluster.volumes.rules.record import Record
+from tests.patience import PATIENCE_S
 from tests.volumes.daemon.house import DIARY, VOTERS, Disk, House, by_wire, until
 
 
@@ -21,7 +22,7 @@ def held_up(disk):
     def slowly(volume, name, pieces):
         pieces = [*pieces]
         arrived.set()
-        assert go_on.wait(30)
+        assert go_on.wait(2 * PATIENCE_S)
         receive(volume, name, pieces)
 
     disk.receive = slowly
@@ -98,7 +99,7 @@ def test_while_there_is_one_copy_the_service_says_how_far_the_next_one_is(house)
     arrived, go_on = held_up(house.disks["pi2"])
     house.disks["pi1"].live = ["a" * 1_999_996]
     house.start("pi1")
-    assert arrived.wait(10)
+    assert arrived.wait(PATIENCE_S)
 
     def note():
         house.replicators["pi1"].look("diary")
@@ -210,7 +211,7 @@ def test_a_takeover_does_not_wait_for_a_transfer(house, arriving):
     else:
         house.disks["pi1"].live.append("on its way")
         house.replicators["pi1"].close("diary")
-    assert arrived.wait(10)
+    assert arrived.wait(PATIENCE_S)
     house.cut("pi1")
     house.start("pi2").append("b")
     go_on.set()
@@ -231,7 +232,7 @@ def test_a_transfer_may_take_longer_than_keep(house):
     house.until_current("pi1", "pi2")
     arrived, go_on = held_up(house.disks["pi2"])
     data.append("large")
-    assert arrived.wait(10)
+    assert arrived.wait(PATIENCE_S)
     during = dict(house.disks["pi1"].copies)
     data.append("later")
     house.until_current("pi1")
@@ -245,7 +246,7 @@ def test_a_copy_is_struck_out_while_a_snapshot_hangs(house):
     house.start("pi1")
     house.until_current("pi1", "pi2")
     go_on = threading.Event()
-    house.disks["pi1"].snapshot = lambda _volume, _turn: go_on.wait(30) and "1-1"
+    house.disks["pi1"].snapshot = lambda _volume, _turn: go_on.wait(2 * PATIENCE_S) and "1-1"
     house.until_current("pi1")
     go_on.set()
 

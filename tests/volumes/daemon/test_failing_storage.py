@@ -2,26 +2,16 @@
 
 import threading
 import time
-from dataclasses import replace
 
 import pytest
 
 from picluster.errors import VolumeError
-from picluster.volumes.daemon.daemon import Replicator
 from tests.volumes.daemon.house import House, until
-
-
-class WornHouse(House):
-    failed_ns = None
-
-    def replicator(self, name):
-        node = super().replicator(name)._node
-        return Replicator(replace(node, failed_since_ns=lambda _volume: self.failed_ns if name == "pi1" else None))
 
 
 @pytest.fixture
 def house():
-    made = WornHouse()
+    made = House()
     made.start("pi1").append("saved")
     until(lambda: ["saved"] in made.disks["pi2"].copies.values())
     made.until_current("pi1", "pi2")
