@@ -364,7 +364,9 @@ class Sender:
         now_ns = self._node.now_ns()
         if self._ended:
             raise VolumeError("it is not open here any more")
-        is_recent = len(self._copies) > 1 and started_ns - self._latest_ns < self._volume.copy_s * NS_PER_S // 8
+        # Not one from before this interval: its age would shorten the time for the next round.
+        interval_ns = self._volume.copy_s * NS_PER_S // 2
+        is_recent = len(self._copies) > 1 and started_ns - self._latest_ns <= min(interval_ns // 4, started_ns % interval_ns)
         if not is_recent or self._latest_ns < self._wanted_ns:
             self._latest, self._latest_ns = self._node.files.snapshot(self._volume, self.writer.turn), now_ns
         return self._latest, self._latest_ns

@@ -92,3 +92,14 @@ def test_neither_a_first_copy_nor_catching_up_adds_rounds():
     rounds.world.boot("pi2")
     rounds.play(8)
     assert rounds.interval_s() == 5
+
+
+@pytest.mark.parametrize("steps", range(1, 50, 4))
+def test_with_three_nodes_a_round_out_of_turn_leaves_later_ones_their_time(steps):
+    """Such as a retry, or the first round after a takeover."""
+    rounds = Rounds(3)
+    for _ in range(steps):
+        rounds.step()
+    rounds.world.disks["pi1"].live.append(rounds.world.now_ns)
+    rounds.world.sender.send("pi2")
+    assert rounds.play(QUICK_S, 4.4)
