@@ -56,9 +56,27 @@ def test_a_healthy_cluster_has_none():
     assert conditions(house(photos(pi3=(ServiceState.RUNNING, Reason(Code.WORK_DONE))))) == ()
 
 
+LONG_NAME = "pi4-with-a-name-that-never-seems-to-end"
+CAUSES = {
+    "healthy": (Health.HEALTHY, set()),
+    "house": (Health.HEALTHY, set()),
+    "house-cut": (Health.DEGRADED, {(Kind.NODE_SILENT, "pi2")}),
+    "silent": (Health.DEGRADED, {(Kind.NODE_SILENT, "pi1")}),
+    "standby": (Health.DEGRADED, {(Kind.NODE_STANDBY, "pi1")}),
+    "partition": (Health.DEGRADED, {(Kind.NODE_CUT_OFF, "pi1"), (Kind.NODE_CUT_OFF, "pi2"), (Kind.NODE_UNFIT, "pi4")}),
+    "services": (Health.DEGRADED, {(Kind.SERVICE_STOPPED, "photos")}),
+    "ten": (Health.DEGRADED, {(Kind.NODE_SILENT, LONG_NAME), (Kind.NODE_STANDBY, "pi9")}),
+    "twenty": (Health.DEGRADED, {(Kind.NODE_SILENT, LONG_NAME), (Kind.NODE_STANDBY, "pi19")}),
+    "no-quorum": (Health.DOWN, {(Kind.NO_MAJORITY, ""), (Kind.ADDRESS_VACANT, "web"), (Kind.ADDRESS_VACANT, "dns")}),
+    "starting": (Health.DOWN, {(Kind.NODE_STARTING, "pi1"), (Kind.ADDRESS_VACANT, "web")}),
+}
+
+
 @pytest.mark.parametrize("scene", SCENES)
 def test_a_cluster_that_is_not_healthy_has_a_condition_that_says_why(scene):
-    assert SCENES[scene].health is Health.HEALTHY or conditions(SCENES[scene])
+    health, causes = CAUSES[scene]
+    assert SCENES[scene].health is health
+    assert causes <= {(found.kind, found.subject) for found in conditions(SCENES[scene])}
 
 
 def test_a_cluster_is_not_healthy_while_a_service_fails_its_clients_on_the_holder():
