@@ -2,7 +2,7 @@
 
 import pytest
 
-from picluster.core.conditions.notes import note_text, reasons_in
+from picluster.core.conditions.notes import is_lossy, note_text, notices_with, reasons_in, unable_in, unable_note
 from picluster.core.conditions.reasons import SENTENCES, Code, Reason, reason, reason_of, told
 from picluster.core.model.serialization import rebuilt
 from picluster.core.model.services import ServiceReport, ServiceState
@@ -54,3 +54,28 @@ def test_an_error_carries_its_reason():
 
 def test_only_codes_with_free_text_have_no_sentence():
     assert set(Code) - SENTENCES.keys() == {Code.OTHER, Code.ENDED, Code.CHECK_FAILED, Code.HANDOVER}
+
+
+FIRST_VALUES = {Code.NO_DEVICE: "/dev/ttyUSB0", Code.DATA_WAITS: "waits for pi2"}
+
+
+@pytest.mark.parametrize("code", [code for code in SENTENCES if code is not Code.READING])
+def test_each_sentence_is_read_as_its_own_code(code):
+    """Otherwise a node of an earlier release, which passes on only the sentence, would change its meaning."""
+    sent = Reason(code, (FIRST_VALUES.get(code, "12"), "34")[: SENTENCES[code].count("{}")])
+    assert reasons_in(str(sent)) == (sent,)
+    assert notices_with(code, ["something else", str(sent)]) == [str(sent)]
+    assert is_lossy(str(sent)[:20]) is (code is Code.LINK_LOSSY)
+
+
+@pytest.mark.parametrize(
+    ("note", "addresses"),
+    [
+        (unable_note({"web": "no /dev/a", "dns": "pihole: failed"}), {"web", "dns"}),
+        ("cannot hold web, dns", {"web", "dns"}),
+        ("web: on standby", set()),
+        ("", set()),
+    ],
+)
+def test_a_heartbeat_names_the_addresses_that_its_node_cannot_hold(note, addresses):
+    assert unable_in(note) == addresses
