@@ -6,8 +6,10 @@ from dataclasses import replace
 import pytest
 
 from picluster.power.drill.service_start import Start, ask_start
+from picluster.services.install.service_resources import drop_in_text
 from tests.controller.shells import Answering
-from tests.power.drill.started_service import BOX, UNIT
+from tests.power.drill.started_service import BOX, DATA, UNIT
+from tests.services.updates.earlier_release import INSTALLED_BY_0_3
 
 OPEN = ["/opt/picluster/bin/python3", "-m", "picluster.volumes.daemon.client", "open", "home", "home"]
 
@@ -59,9 +61,21 @@ def test_a_unit_with_a_volume():
     assert asked().started_ms == 0.4
 
 
-def test_a_volume_that_an_earlier_release_opens():
-    earlier = {"unit/home_2eservice": [commands(), commands((OPEN, 130, 400)), MAIN, commands()]}
-    assert asked(**earlier) == asked()
+NOTES = replace(UNIT, name="notes", volumes=(replace(DATA, name="notes"),))
+DROP_INS = {
+    "0.3.0": INSTALLED_BY_0_3["files"]["/etc/systemd/system/container-notes.service.d/picluster.conf"],
+    "this release": drop_in_text(NOTES).splitlines(),
+}
+
+
+@pytest.mark.parametrize("release", DROP_INS)
+def test_the_opening_of_a_volume_is_found_among_the_commands_that_a_release_installs(release):
+    def runs(key):
+        lines = [line.partition("=+")[2] for line in DROP_INS[release] if line.startswith(f"{key}=")]
+        return commands(*((line.split(), *((140, 390) if "volumes.daemon" in line else (110, 120))) for line in lines))
+
+    answer = {"unit/home_2eservice": [runs("ExecCondition"), runs("ExecStartPre"), MAIN, commands()]}
+    assert asked(NOTES, **answer) == Start(50, 90_000, None, 100_000, ((140_000, 390_000),), 450_000, 500_000)
 
 
 def test_a_container_after_another_service():

@@ -18,6 +18,7 @@ from picluster.services.commands.rollback import left_out
 from picluster.services.containers.install import image_marker
 from picluster.services.updates.of_plan import updates_of, without
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S
+from tests.services.updates.earlier_release import INSTALLED_BY_0_3
 
 NOTES = """
 [volumes.notes]
@@ -115,11 +116,15 @@ def test_a_volume_that_is_copied_from_now_on_is_no_update(installed):
 
 
 def test_the_drop_in_of_an_earlier_release_does_not_prevent_the_trial():
-    facts, path = installed(COPIED), "/etc/systemd/system/container-notes.service.d/picluster.conf"
-    earlier = re.sub(rb"\w+=(?=.* open )", b"ExecStartPre= ", facts.files[path].content)
-    assert earlier != facts.files[path].content
-    files = {**facts.files, path: replace(facts.files[path], digest="earlier", content=earlier)}
-    assert list(split(COPIED, replace(facts, files=files), "2")[1]) == ["notes"]
+    facts, units = of_release_3(COPIED), {}
+    for path, lines in INSTALLED_BY_0_3["files"].items():
+        content = "".join(f"{line}\n" for line in lines).encode()
+        units[path] = replace(facts.files[path], digest=hashlib.sha256(content).hexdigest(), content=content)
+        assert units[path] != facts.files[path]
+    for stamps in (INSTALLED_BY_0_3["stamps"], installed(COPIED).stamps):
+        earlier = replace(facts, files=facts.files | units, stamps=stamps)
+        assert list(split(COPIED, earlier, "2")[1]) == ["notes"]
+        assert split(COPIED, earlier)[1] == {}, "the new units alone are no update"
 
 
 OWN_DATABASE = '[volumes.rows]\nnodes = ["pi1"]\n' + DATABASE.replace("notes:/data", "rows:/data")
