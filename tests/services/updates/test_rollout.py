@@ -99,3 +99,23 @@ def test_a_rollback_with_data_that_no_node_has_tried_changes_nothing():
     ending = decided(ONCE, {"pi2": {"result": plain(Result(Verdict.IDLE))}}, calls, follows=True)
     assert (sorted(calls[1:]), ending.updated) == ([f"{node} finish old" for node in NODES], [])
     assert "stays as it was" in ending.failure
+
+
+# What the other nodes are told, whether the new version is to blame, and how the failure begins.
+VERDICTS = {
+    Verdict.PROVEN: ("new", False, ""),
+    Verdict.IDLE: ("new", False, ""),
+    Verdict.REFUSED: ("old", True, "home stays as it was, since the new version failed in its rehearsal on pi2"),
+    Verdict.UNDONE: ("old", True, "home is back as it was on pi2, since the new version failed"),
+    Verdict.UNSAVED: ("old", False, "home stays as it was, since /srv/films on pi2 is too large to copy, and has no backup"),
+}
+
+
+@pytest.mark.parametrize("verdict", Verdict)
+def test_what_follows_from_each_verdict(verdict):
+    side, is_undone, failure = VERDICTS[verdict]
+    calls, result = [], Result(verdict, "why", unsaved=("/srv/films",) if verdict is Verdict.UNSAVED else ())
+    ending = decided(ONCE, {"pi2": {"result": plain(result)}}, calls, agrees=False)
+    assert {f"pi1 finish {side}", f"pi3 finish {side}"} <= set(calls)
+    assert (ending.is_undone, ending.failure.removesuffix(": why")) == (is_undone, failure)
+    assert set(ending.updated) == set(NODES if side == "new" else ())

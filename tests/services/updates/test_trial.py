@@ -9,6 +9,7 @@ from picluster.core.model.containers import Container
 from picluster.core.model.services import Check, CheckKind, Run, Service
 from picluster.services.updates.system.units import StartProgress
 from picluster.services.updates.trial import Trial, UnitState
+from tests.support.tables import cases
 
 HOME = Service("home", "home.service", Run.ONCE, "web", check=Check(CheckKind.TCP, ("80",), every_s=2), start_s=30)
 OLD, NEW, AGAIN = (UnitState("active", "running", name) for name in ("old", "new", "again"))
@@ -104,3 +105,62 @@ def test_only_a_program_that_writes_and_does_not_listen_yet_is_at_work(tmp_path)
     os.utime(tmp_path / "table", (0, 0))
     assert not progress.goes_on(lambda: False, 601, 600)
     assert (unsaved.goes_on(lambda: True, 601, 30), unsaved.goes_on(lambda: False, 3_601, 30)) == (True, False)
+
+
+@cases(
+    "crash_s, more, verdict",
+    {
+        "just after its database became ready": (7, {"needs": database(3)}, "passed"),
+        "five seconds after that": (8, {"needs": database(3)}, "ended by itself"),
+        "the later of two databases counts": (8, {"needs": database(0) + database(4)}, "passed"),
+        "one crash is allowed": (8, {"crashes_allowed": 1}, "passed"),
+    },
+)
+def test_which_crash_is_excused(crash_s, more, verdict):
+    assert outcome((crash_s, NEW, "refused"), (99, AGAIN, ""), **more)[0] == verdict
+
+
+def test_one_allowed_crash_does_not_excuse_two():
+    third = replace(NEW, invocation="third")
+    assert outcome((2, NEW, ""), (2, AGAIN, ""), (99, third, ""), crashes_allowed=1) == ("ended by itself", 4)
+
+
+@cases(
+    "container, ask, ready_s",
+    {
+        "two seconds after its check has passed": (None, lambda: "", 102),
+        "ten seconds after its start, without a check": (Container("postgres"), None, 110),
+        "at once, if it tells when it is ready": (Container("postgres", ready=("pg_isready",)), None, 100),
+        "at once, if its work is done": (Container("migrate", oneshot=True), None, 100),
+    },
+)
+def test_from_when_others_can_count_on_a_service(container, ask, ready_s):
+    trial = Trial(replace(HOME, container=container), ask, 10, "old")
+    assert (trial.look(100, NEW), trial.look(101, NEW), trial.ready_s) == ("", "", ready_s)
+
+
+@pytest.mark.parametrize(
+    ("active", "sub", "is_quiet", "has_ended"),
+    [
+        ("active", "running", False, False),
+        ("reloading", "reload", False, False),
+        ("activating", "start", False, False),
+        ("activating", "condition", True, False),
+        ("activating", "auto-restart", True, True),
+        ("activating", "auto-restart-queued", True, True),
+        ("deactivating", "stop", False, True),
+        ("inactive", "dead", True, True),
+        ("failed", "failed", True, True),
+    ],
+)
+def test_what_the_states_of_a_unit_mean(active, sub, is_quiet, has_ended):
+    unit = UnitState(active, sub, "new")
+    assert (unit.is_quiet, outcome((1, NEW, ""), (1, unit, ""))[0] != "open") == (is_quiet, has_ended)
+
+
+def test_a_service_is_starting_from_its_new_run_until_its_first_answer():
+    trial, starting = Trial(HOME, iter(["refused", ""]).__next__, 10, "old"), []
+    for now_s, unit in enumerate((OLD, NEW, NEW)):
+        trial.look(now_s, unit)
+        starting.append(trial.is_starting)
+    assert starting == [False, True, False]
