@@ -1,7 +1,10 @@
 """A start that unfinished data blocks leaves its cause for the executor, until a start passes all checks."""
 
-import shlex
+import os
+import re
 import subprocess
+
+import pytest
 
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.backup import REFILLING, RESTORING
@@ -10,19 +13,34 @@ from picluster.core.model.services import Run, Service
 from picluster.services.install.service_resources import drop_in_text
 from picluster.services.rules.obstacles import Obstacles
 
+WORD = re.compile(r'"((?:\\.|[^"\\])*)"|(\S+)')
+"""In systemd's dump of a unit."""
 
+
+def commands_of(text, folder):
+    """The words of each command, as systemd has read them from this drop-in."""
+    (folder / "home.service").write_text(f"{text}\n[Service]\nExecStart=/bin/true\n[Unit]\nDefaultDependencies=no\n")
+    verify, environment = ["systemd-analyze", "verify", "--man=no", "./home.service"], {"SYSTEMD_LOG_LEVEL": "debug"}
+    dump = subprocess.run(verify, cwd=folder, env=os.environ | environment, capture_output=True, text=True, check=False)
+    for line in re.findall("Command Line: (.*)", dump.stdout):
+        words = (plain or re.sub(r"\\(.)", r"\1", quoted) for quoted, plain in WORD.findall(line))
+        # Variables are replaced only at the start, and this unit has none (man 5 systemd.service, "Command lines").
+        yield [re.sub(r"\$(\$)|\$\{[^}]*\}", r"\1", word) for word in words]
+
+
+@pytest.mark.needs("systemd-analyze")
 def test_an_unfinished_restore_and_a_half_refilled_mirror_are_told_apart(tmp_path):
     data, note = tmp_path / "100% of $data", tmp_path / "home.start/note"
     data.mkdir()
     mirror = Volume("home", str(data), ("pi1", "pi2"), mirrored=True)
-    lines = drop_in_text(Service("home", "home.service", Run.ONCE, "web", volumes=(mirror,))).splitlines()
-    checks = [line.partition("=+")[2].replace("$$", "$").replace("%%", "%") for line in lines if "refused" in line]
+    text = drop_in_text(Service("home", "home.service", Run.ONCE, "web", volumes=(mirror,)))
+    checks = [words for words in commands_of(text, tmp_path) if "refused" in " ".join(words)]
+    assert len(checks) == 2
 
     def start():
         """The cause that the executor finds, if a check fails."""
         for check in checks:
-            # As systemd splits it: no shell expands the name of the file.
-            words = shlex.split(check.replace("/run/picluster-notes", f'"{tmp_path}"'))
+            words = [word.replace("/run/picluster-notes", f'"{tmp_path}"') for word in check]
             if subprocess.run(words, capture_output=True, check=False).returncode:
                 obstacles = Obstacles()
                 obstacles.update(0, None, (), note.read_text())
