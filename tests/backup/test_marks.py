@@ -21,7 +21,7 @@ from picluster.core.model.services import Run, Service
 from picluster.errors import BackupError, DoesNotFitError
 from picluster.services.rules.obstacles import Obstacles
 from picluster.volumes.system.btrfs import VolumeFiles
-from tests.backup.test_job import Desk
+from tests.backup.test_job import Desk, Unpausable
 from tests.loops import MISSING, small_file_system
 from tests.patience import until as wait_until
 from tests.support.restic_keys import make_repository
@@ -124,14 +124,17 @@ def test_the_start_condition_fails_while_the_marker_exists(tmp_path):
 def test_a_backup_waits_for_a_restore(desk):
     (desk.data / "note").write_text("half")
     told, results = [], []
-    desk.files._emit = told.append
+    restoring = desk.files
+    desk.files = Unpausable(desk.place / "volumes", desk.place / "locks", fstab=str(desk.place / "fstab"), emit=told.append)
+    desk.job = desk.job_at(desk.place / "repository")
     night = threading.Thread(target=lambda: results.append(desk.job.back_up(desk.service)))
-    with desk.files.locked(desk.service):
+    with restoring.locked(desk.service):
         night.start()
         wait_until(lambda: told, "the backup waits", 60)
         (desk.data / "note").write_text("all of it")
     night.join()
     assert results[0].bytes == len("all of it")
+    assert told == ["waiting for another backup or restore of home"]
 
 
 @with_restic
