@@ -161,11 +161,12 @@ def _best_node(found: Found, services: list[Service]) -> str:
     homes = [name for name in runners(inventory, services[0]) if name in found.nodes]
     homes = [name for name in homes if all(name in volume.nodes for volume in volumes)]
 
-    def quality(node: str) -> tuple[bool, int, int, float]:
+    def quality(node: str) -> tuple[bool, int, int, int, float]:
         is_awaited = any((service.name, node) in found.awaited for service in services)
         present = [volume for volume in volumes if _has_data(found, volume, node)]
         current = sum(_is_current(found, volume, node) for volume in present)
-        return is_awaited, current, len(present), -(_age_s(found, present, node) or math.inf)
+        overtaken = sum(_is_overtaken(found, volume, node, homes) for volume in present)
+        return is_awaited, current, len(present), -overtaken, -(_age_s(found, present, node) or math.inf)
 
     if homes:
         # A volume that is new to all nodes can only begin on its first one.
@@ -230,6 +231,13 @@ def _is_current(found: Found, volume: Volume, node: str) -> bool:
     was_given_up = node in found.behind and node not in found.inventory.configuration.voters
     is_old_card = copy is not None and bool(copy.snapshot) and is_before(copy.snapshot, record.floor)
     return node in record.current and not was_given_up and not is_old_card
+
+
+def _is_overtaken(found: Found, volume: Volume, node: str, nodes: list[str]) -> bool:
+    """Whether one of these nodes has a later snapshot. Ages say less, since a Pi that was off may not know the time."""
+    snapshots = {name: copy.snapshot for name in nodes if (copy := found.nodes[name].copies.get(volume.name))}
+    own = snapshots.get(node, "")
+    return bool(own) and any(is_before(own, other) for other in snapshots.values())
 
 
 def _age_s(found: Found, volumes: list[Volume], node: str) -> float | None:
