@@ -64,7 +64,8 @@ def _read_port(stack: Stack, keys: Keys, path: KeyPath, words: tuple[str, str, s
             mend = site if stack.target.is_app else f"For a site, or for other machines, remove {host} from it"
             stack.notes.change(path, "it is open only to programs on the Pi itself, and not at the floating address", mend)
         here = f"{host}:" if host in LOOPBACK else ""
-        keys.options.append(f"--publish={here.replace('localhost', '127.0.0.1')}{_range(outer)}:{_range(inner)}/{protocol}")
+        here = {"localhost:": "127.0.0.1:", "::1:": "[::1]:"}.get(here, here)  # Podman takes neither spelling
+        keys.options.append(f"--publish={here}{_range(outer)}:{_range(inner)}/{protocol}")
         return
     if host not in EVERYWHERE:
         place = "its floating address" if stack.target.own_ports else "all addresses of the node"

@@ -30,6 +30,7 @@ def app(keys):
         "the loopback": ("'127.0.0.1:81:80'", [], ["127.0.0.1:81:80/tcp"], 'service = "app" and port = 81'),
         "the loopback by name": ("'localhost:81:80'", [], ["127.0.0.1:81:80/tcp"], "Add a site"),
         "the loopback of IPv6": ("'[::1]:81:80'", [], ["[::1]:81:80/tcp"], "Add a site"),
+        "the same in the long form": ("{host_ip: '::1', published: 81, target: 80}", [], ["[::1]:81:80/tcp"], "Add a site"),
         "a site opens it": ("'127.0.0.1:8000:80'", ["8000:80"], [], ""),
         "but not for UDP": ("'127.0.0.1:8000:80/udp'", [], ["127.0.0.1:8000:80/udp"], "remove 127.0.0.1"),
         "and no range": ("'127.0.0.1:8000-8001:80-81'", [], ["127.0.0.1:8000-8001:80-81/tcp"], "remove 127.0.0.1"),
