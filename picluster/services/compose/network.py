@@ -22,8 +22,9 @@ OWN_ADDRESSES = ("macvlan", "ipvlan")
 def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -> None:
     """Choose the addresses of all containers that have a network of their own."""
     for key, network in top.sections("networks").items():
-        is_external = network.flag("external") or network.is_section("external")
-        stack.networks.add(network.text("name") or (key if is_external else f"{stack.project}_{key}"))
+        is_external = network.is_section("external") or network.flag("external")
+        old_form = network.section("external").text("name") if network.is_section("external") else ""
+        stack.networks.add(network.text("name") or old_form or (key if is_external else f"{stack.project}_{key}"))
         if is_external and not stack.target.neighbours:
             mend = "Give both the same floating address, or write the other's address and a port instead"
             stack.notes.leave(network.path, "containers of other compose files have no names here", mend)

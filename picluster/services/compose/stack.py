@@ -177,7 +177,7 @@ def _read_volumes(top: Section, stack: Stack) -> None:
         options = section.section("driver_opts")
         device, kind = options.text("device") or "", options.text("type") or "none"
         how = options.text("o") or ""
-        external = section.flag("external") or section.is_section("external")
+        external = section.is_section("external") or section.flag("external")
         old_form = section.section("external").text("name") if section.is_section("external") else ""
         docker_name = section.text("name") or old_form or (name if external else f"{stack.project}_{name}")
         if is_share := kind not in ("none", "bind", "tmpfs", "ext4"):

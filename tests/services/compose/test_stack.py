@@ -216,3 +216,16 @@ volumes: {a: {driver_opts: {type: none, o: bind, device: /mnt/a}}}
 )
 def test_a_name_is_proposed(text, name):
     assert proposed_name(parse_document(text, "compose.yml"), "My Blog") == name
+
+
+@pytest.mark.parametrize(
+    ("keys", "name"),
+    [
+        ("", "app_one"),
+        ("external: true", "one"),
+        ("external: true, name: proxy", "proxy"),
+        ("external: {name: proxy}", "proxy"),
+    ],
+)
+def test_the_name_by_which_other_files_know_a_network(keys, name):
+    assert converted(f"services: {{web: {{image: a}}}}\nnetworks: {{one: {{{keys}}}}}").networks == {name}
