@@ -125,3 +125,11 @@ def test_a_container_gets_no_address_that_the_inventory_has_given_away(desk):
 def test_a_program_that_is_of_no_use_without_docker(desk, image, mount, instead):
     desk.write({"news/compose.yml": f"services: {{web: {{image: '{image}', volumes: ['{mount}:{mount}']}}}}"})
     assert app_of(desk).obstacle.rpartition("Instead, use ")[2] == instead
+
+
+@pytest.mark.parametrize(("network", "knows"), [("front", True), ("back", False)])
+def test_an_app_knows_only_the_names_of_apps_in_its_networks(desk, network, knows):
+    file = "services: {%s: {image: a, networks: [one]}}\nnetworks: {one: {name: %s}}"
+    desk.write({"news/compose.yml": file % ("web", "front"), "proxy/compose.yml": file % ("nginx", network)})
+    proxy = desk.keys('[apps.proxy]\ncompose = "proxy"\naddress = "news"').services()["proxy-nginx"]
+    assert ("--add-host=web:" in str(proxy.container.options)) is knows

@@ -90,3 +90,16 @@ def test_only_a_plain_rule_of_traefik_becomes_a_site(labels, keys, ports, site_p
 def test_a_container_that_traefik_was_to_ignore_is_not_opened():
     imported = app(f"labels: {[RULE, PORT, 'traefik.enable=false']}")
     assert (imported.services[0].ports, imported.left) == ([], ())
+
+
+@cases(
+    "neighbour, at",
+    {
+        "as usual": ("", "address"),
+        "another container is in the network of the Pi": ("network_mode: host", None),
+        "another one may ask the Pi": ("extra_hosts: ['pi:host-gateway']", None),
+    },
+)
+def test_whether_ports_are_open_only_at_the_address_of_the_app(neighbour, at):
+    text = f"services: {{web: {{image: a, ports: ['80:80']}}, other: {{image: b, {neighbour}}}}}"
+    assert converted(text, target=Target("app", "", is_app=True, own_ports=True)).services[0].others.get("ports_at") == at
