@@ -1,16 +1,17 @@
 """What `up` offers to the nodes, when it holds an update back, and what it says afterwards (docs/guides/updates.md)."""
 
+import json
 from dataclasses import dataclass, field, replace
 from functools import cache
 
 import pytest
 
-from picluster.provision.steps import RemoveImages, Write
+from picluster.provision.steps import RemoveImages, Stamp, Write
 from picluster.provision.versions import Version
 from picluster.services.updates.of_plan import PlanUpdates
 from picluster.services.updates.record import Update, UpdateVolume
 from tests.provision.example_nodes import NOW_S
-from tests.services.updates.test_changes import COPIED, DATABASE, NOTES, installed, planned, version_for
+from tests.services.updates.test_changes import COPIED, DATABASE, NOTES, installed, planned, split, version_for
 from tests.support.tables import cases
 
 IMAGE, FILE = ("2", b"blue\n"), ("1", b"green\n")
@@ -129,3 +130,27 @@ def test_a_version_has_a_higher_number_also_if_the_clock_is_behind(before, after
 )
 def test_which_mark_on_the_data_names_an_update(version, mark, is_named):
     assert Update("notes", "first", (), (), version=version).is_named_by(mark) is is_named
+
+
+@cases(
+    "line, is_update",
+    {
+        "a variable": ('environment = { A = "1" }', True),
+        "the command": ('command = ["serve"]', True),
+        "a port": ('ports = ["80"]', True),
+        "the time for its start": ("start_s = 500", False),
+        "another run, even with a variable": ('run = "everywhere"\nenvironment = { A = "1" }', False),
+    },
+)
+def test_which_setting_makes_an_update(line, is_update):
+    assert bool(split(NOTES + line, facts_of(NOTES))[1]) is is_update
+
+
+def test_the_list_of_all_files_is_no_part_of_a_version_that_may_be_undone():
+    text = NOTES.replace('"conf" }', '"conf", "/etc/more.conf" = "conf" }')
+    inventory, plan = planned(text, facts_of(NOTES))
+    updates = PlanUpdates(nodes := Nodes(), inventory, text, "first", "me")
+    [rest] = updates.hold_back(plan, {"pi1": facts_of(NOTES)}, upgrades=False).nodes
+    updates.carry_out(["pi1"])
+    assert "services" in [step.name for step in rest.steps if isinstance(step, Stamp)]
+    assert "services" not in [json.loads(step).get("name") for step in nodes.offers[0][0].new]

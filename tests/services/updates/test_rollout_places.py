@@ -1,0 +1,111 @@
+"""By what the agents report: where an update is tried, who hands its address over first, and what is started afterwards."""
+
+import json
+
+import pytest
+
+from picluster import __version__
+from picluster.core.model.serialization import plain
+from picluster.core.model.services import Service
+from picluster.errors import ProvisionError
+from picluster.inventory.groups import Group
+from picluster.provision.nodes.pool import NodePool
+from picluster.services.updates.record import Result, Update, Verdict
+from picluster.services.updates.rollout import Ending, Rollout
+from tests.controller.shells import Answering, Heard, inventory_of
+from tests.core.conditions.snapshots import FAILED, NAMES, RUNNING, STARTING, STOPPED, cluster, everywhere, once
+from tests.support.tables import cases
+
+ON_PI2 = cluster(once(STOPPED, RUNNING), holder="pi2")
+
+
+class Agents:
+    """They report the next snapshot at each turn of a wait, and note what they are asked to do."""
+
+    def __init__(self, *snapshots):
+        self._snapshots, self._now, self.steps = snapshots, snapshots[0], []
+
+    def waiting(self, _patience_s):
+        for snapshot in self._snapshots:
+            self._now = snapshot
+            yield
+
+    def snapshot(self, _node):
+        return self._now
+
+    def before_restart(self, node, _services):
+        self.steps.append(f"drain {node}")
+
+    def before_reload(self, node, _services):
+        self.steps.append(f"reload {node}")
+
+    def ask(self, node, _request):
+        self.steps.append(f"start {node}")
+
+
+def rollout_with(agents, pool=None):
+    rollout = Rollout(pool, inventory_of(*NAMES), "me", pytest.fail)
+    rollout.cluster = agents
+    return rollout
+
+
+@cases(
+    "snapshots, options, steps",
+    {
+        "it runs": ([cluster(once()), ON_PI2], {}, "try pi1"),
+        "a reload": ([cluster(once())], {"reloads": True}, "try pi1"),
+        "a start is waited for": ([cluster(once(STARTING)), ON_PI2], {}, "try pi2"),
+        "a move is waited for": ([cluster(once(STOPPED), holder=None), ON_PI2], {}, "try pi2"),
+        "another service is not": ([cluster(once(), once(STARTING, FAILED, name="other")), ON_PI2], {}, "try pi1"),
+        "stopped by hand": ([cluster(once(STOPPED, FAILED, stopped=True)), ON_PI2], {}, "try pi1"),
+        "it has failed on another Pi": ([cluster(once(pi3=FAILED))], {}, "try pi1, start pi3"),
+        "it has failed on the holder": ([cluster(once(FAILED)), ON_PI2], {}, "try pi1, start pi1, start pi2, start pi3"),
+        "everywhere": ([cluster(everywhere())], {}, "drain pi2, try pi2, drain pi3, try pi3, drain pi1, try pi1"),
+        "a reload everywhere": (
+            [cluster(everywhere(STARTING)), ON_PI2],
+            {"reloads": True},
+            "reload pi2, try pi2, reload pi3, try pi3, reload pi1, try pi1, start pi1",
+        ),
+    },
+)
+def test_the_steps_of_an_update(snapshots, options, steps):
+    agents, staged = Agents(*snapshots), set()
+
+    def enter(node):
+        def program(line, root):
+            assert root
+            if " stage " in line:
+                staged.add(node.name)
+            elif " try " in line:
+                assert staged == set(NAMES)
+                agents.steps.append(f"try {node.name}")
+            runs = node.name in agents.snapshot(node).services[0].runs_on
+            return 0, [json.dumps({"result": plain(Result(Verdict.PROVEN if runs else Verdict.IDLE, notes=("noted",)))})]
+
+        return Answering([{"kind": "done"}], program=program)
+
+    group = Group("wiki", (Service("wiki", "wiki.service", snapshots[0].services[0].run, "web"),))
+    ending, offers = Ending(("wiki",), **options), dict.fromkeys(NAMES, Update("wiki", "first", (), ()))
+    with NodePool(enter, Heard().prompts()) as pool:
+        rollout_with(agents, pool).update(group, offers, ending, rehearses=False)
+    assert (ending.failure, ", ".join(agents.steps), sorted(ending.updated)) == ("", steps, list(NAMES))
+    assert len(ending.notes) == steps.count("try")
+
+
+@pytest.mark.parametrize(("version", "unaware"), [(__version__, []), ("0.3.0", ["pi3"]), ("", ["pi3"])])
+def test_only_an_absent_node_of_this_release_is_known_to_check_versions(version, unaware):
+    assert rollout_with(Agents(cluster(pi3={"version": version}))).unaware(["pi3"], ["pi1"]) == unaware
+
+
+def called(*lines):
+    return rollout_with(None).call(None, Answering(program=lambda _line, _root: (0, lines)), "stage")
+
+
+def test_other_lines_do_not_hide_the_result_of_a_node():
+    assert called("a warning", '{"result": 7}', "another one") == 7
+
+
+@pytest.mark.parametrize(("lines", "said"), [((), "wrote nothing"), (("Traceback", "MemoryError", " "), "^MemoryError$")])
+def test_without_a_result_its_last_words_are_the_error(lines, said):
+    with pytest.raises(ProvisionError, match=said):
+        called(*lines)
