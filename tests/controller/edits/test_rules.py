@@ -224,6 +224,7 @@ def test_when_an_interrupted_move_is_half_done(stages, resumes):
         ),
         "at another path in a container": (renamed(["a:/a"], ["new:/b"], 'image = "db:1"'), {}, ["a"]),
         "in a renamed container": (Edit(COPIED, service="diary", volume="new"), {"data": "new"}, []),
+        "in a unit that becomes a container": (Edit(UNIT, unit="", volume="new"), {"data": "new"}, []),
         "in another service": (Edit(UNIT, service="diary", unit="two", volume="new"), {}, ["data"]),
         "at the same path": (Edit(UNIT, service="diary", unit="two", volume="new", path="/srv/data"), {"data": "new"}, []),
     },
@@ -269,6 +270,13 @@ BACKED_UP = App(more='[backup]\nto = "pi3"\nalso = "/mnt/usb"\ndays = 5')
             ["/srv/data on pi2 is no longer used"],
         ),
         "a removal": (Edit(ON_DISK, is_removed=True), ["data.btrfs on pi2 and the disk A of pi1", "is removed"]),
+        "a removed directory": (Edit(PLAIN, is_removed=True), ["Its data stays in /srv/data on pi1", "is removed"]),
+        "a Pi has missed a new name": (
+            Edit(App(service="diary")).given(pi2={"inventory": parsed(COPIED.text)}),
+            ["app stops, and starts as diary"],
+        ),
+        "one of two services of a volume": (Edit(App(more=SHARING), more=""), ["hub stops, and is removed"]),
+        "a size that was never applied": (Edit(COPIED).given(pi1={"files": {"data.btrfs": 500}}), ["keeps its 500 MB"]),
         "a removal without data": (Edit(PLAIN, is_removed=True).given(data_bytes=0), ["app stops, and is removed"]),
     },
 )
