@@ -87,7 +87,7 @@ def grow(stage, pi):
     assert pi.inside("/var/lib/picluster-volumes/news.btrfs").stat().st_size > 1_100_000_000, said.screen
 
 
-@fresh(3, powered=False, most_s=1200.0)
+@fresh(3, powered=False, prepared=True, most_s=1200.0)
 def test_an_app_is_added_with_its_data_loses_its_pi_is_edited_and_removed(stage):
     new(stage)
     put_cards_in(stage, *stage.names)

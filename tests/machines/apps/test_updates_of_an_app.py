@@ -98,7 +98,7 @@ def cut_under_load(home, node, reader, numbers):
 
 
 @pytest.mark.timed
-@fresh(3, powered=False, most_s=1500.0)
+@fresh(3, powered=False, prepared=True, most_s=1500.0)
 def test_an_app_and_its_schema_go_back_together(stage):
     home, numbers = Home(stage, images.Registry(*PROGRAMS)), itertools.count(1)
     reader = news.Reader(ADDRESS)
