@@ -19,7 +19,9 @@ from tests.tiers.stages import git, make, run_stage
 def stages(journal, commit, labs):
     """Commands by name, the quick ones first. Those that get the journal are resumed test by test."""
     resumed = (f"--journal={journal.path}", f"--commit={commit}")
-    whole, seed = (*resumed, "--no-skips"), f"--seed={int(commit[:5], 16)}"
+    # Each check has a new seed, and keeps it: a run that has failed is not mended by another seed.
+    first = next((result.commit for result in journal.results()), commit)
+    whole, seed = (*resumed, "--no-skips"), f"--seed={int(first[:5], 16)}"
     return {
         "demo": make("demo"),
         "check": make("check"),
