@@ -32,6 +32,8 @@ OPERATORS = {
 LEFT_ALONE = (ast.JoinedStr, ast.Assert, ast.Import, ast.ImportFrom, ast.MatchValue, ast.MatchMapping)
 """Where a change would change nothing that runs, or only words for people. Before Python 3.12 the places of what is in an
 f-string are wrong, too."""
+PROBE = "mutant_reached"
+"""The attribute of `sys` that a probe calls with its number, in a process that has it."""
 
 
 @dataclass(frozen=True)
@@ -57,6 +59,20 @@ def mutations(text: bytes) -> list[Mutation]:
     finder = _Finder(text)
     finder.visit(ast.parse(text))
     return finder.found
+
+
+def with_probes(text: bytes, places: dict[int, Mutation]) -> bytes:
+    """A text that does the same, and tells when it comes to the place of a mutation. That is far cheaper than tracing."""
+    insertions = []
+    for number, place in places.items():
+        probe = f"getattr(__import__('sys'), '{PROBE}', int)({number})"
+        if place.new.startswith("("):
+            insertions += [(place.start, -place.end, f"({probe}, "), (place.end, 0, ")[1]")]
+        else:
+            insertions.append((place.start, -place.end - 1, f"{probe}; "))
+    for offset, _, words in sorted(insertions, reverse=True):  # of two that begin together, the outer one ends up first
+        text = text[:offset] + words.encode() + text[offset:]
+    return text
 
 
 class _Finder(ast.NodeVisitor):
@@ -89,8 +105,8 @@ class _Finder(ast.NodeVisitor):
 
     def visit_Compare(self, node):
         for number, operator in enumerate(node.ops):
-            new = copy.deepcopy(node)
-            new.ops[number] = OPERATORS[type(operator)]()
+            new = copy.copy(node)
+            new.ops = [*node.ops[:number], OPERATORS[type(operator)](), *node.ops[number + 1 :]]
             self._replace(node, new)
         self.generic_visit(node)
 
@@ -125,7 +141,7 @@ class _Finder(ast.NodeVisitor):
 
     def _change_operator(self, node):
         if other := OPERATORS.get(type(node.op)):
-            new = copy.deepcopy(node)
+            new = copy.copy(node)
             new.op = other()
             self._replace(node, new)
         self.generic_visit(node)

@@ -1,15 +1,11 @@
 """Which mistakes are made, and that each leaves a module that can be read."""
 
 import ast
-from pathlib import Path
 
 import pytest
 
-import picluster
-from tests.mutants.__main__ import ROOT, TARGETS
-from tests.mutants.mutations import mutations
-
-HOUSE = Path(picluster.__file__).parent
+from tests.mutants.mutations import mutations, with_probes
+from tests.mutants.targets import ROOT, TARGETS
 
 
 def made(line):
@@ -44,14 +40,14 @@ def test_mistakes_of_each_kind(line, wrong):
     assert made(line) == wrong
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("target", TARGETS)
-def test_every_target_is_there_and_its_mutants_can_be_read(target):
-    where, *tests = TARGETS[target]
-    assert all((ROOT / "tests" / test).exists() for test in tests)
-    place = HOUSE / where
-    for path in place.rglob("*.py") if place.is_dir() else [place]:
-        text = path.read_bytes()
-        for one in mutations(text)[::40]:  # all would take a minute
+def test_the_mutants_and_probes_of_every_target_can_be_read(target):
+    for path in TARGETS[target].files():
+        text = (ROOT / path).read_bytes()
+        sample = mutations(text)[::40]  # all would take a minute
+        ast.parse(with_probes(text, dict(enumerate(sample))))
+        for one in sample:
             mutated = one.apply(text)
             assert mutated != text
             ast.parse(mutated)

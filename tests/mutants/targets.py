@@ -1,0 +1,124 @@
+"""The code that decides, and the tests that have to notice mistakes in it."""
+
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+
+
+class Target:
+    """`code` names files and folders below picluster/, and each of `rounds` names some below tests/. A folder stands for
+    the modules directly in it. Only the mutants that are left meet the next round, so slow tests come last."""
+
+    def __init__(self, code: str, *rounds: str) -> None:
+        self.code, self.rounds = code, rounds
+
+    def files(self, root: Path = ROOT) -> list[str]:
+        return _files(root, "picluster", self.code, "*.py")
+
+    def tests(self, root: Path = ROOT) -> list[list[str]]:
+        """The files of each round. A file belongs to the last round that names it."""
+        named = [_files(root, "tests", names, "test_*.py") for names in self.rounds]
+        last = {file: number for number, files in enumerate(named) for file in files}
+        return [[file for file in files if last[file] == number] for number, files in enumerate(named)]
+
+
+def _files(root, top, names, pattern):
+    files = []
+    for name in names.split():
+        if not (found := sorted(root.glob(f"{top}/{name}" if name.endswith(".py") else f"{top}/{name}/{pattern}"))):
+            raise FileNotFoundError(f"{top}/{name} has no module; correct tests/mutants/targets.py")
+        files += [path.relative_to(root).as_posix() for path in found]
+    return files
+
+
+TARGETS = {
+    "agent": Target(
+        "agent/control.py agent/effect_runner.py agent/heartbeat_schedule.py agent/interface_choice.py agent/lossy_link.py",
+        "agent/test_control.py agent/test_effect_runner.py agent/test_heartbeat_schedule.py agent/test_interface_choice.py "
+        "agent/test_lossy_link.py",
+        "agent/test_daemon.py agent/test_many_peers.py agent/test_places.py agent/test_reload.py agent/test_takings.py "
+        "agent/test_service_data.py agent/system/test_control_socket.py agent/hosting",
+    ),
+    "agent/hosting": Target(
+        "agent/hosting/data_handovers.py agent/hosting/dead_connections.py agent/hosting/readiness.py "
+        "agent/hosting/waiting_clients.py",
+        "agent/hosting",
+        "agent/hosting/test_services.py agent/test_service_data.py",
+    ),
+    "backup": Target(
+        "backup/versions.py",
+        "backup",
+        "backup/test_first_backup.py backup/test_groups.py backup/test_job.py backup/test_listed_versions.py "
+        "backup/test_marks.py",
+    ),
+    "cards": Target(
+        "cards/flashing cards/writable_disks.py",
+        "cards/flashing cards/test_writable_disks.py",
+        "cards/flashing/test_boot_partition.py cards/commands",
+    ),
+    "controller/edits": Target(
+        "controller/edits",
+        "controller/edits",
+        "controller/edits/test_verdict.py",
+        "controller/edits/test_random_edits.py controller/edits/test_real_file_systems.py",
+    ),
+    "controller/plan": Target(
+        "controller/plan/desired_state.py",
+        "controller/plan/test_desired_*.py",
+        "services/install/test_desired_services.py volumes/install",
+    ),
+    "controller/recovery": Target("controller/recovery/**", "controller/recovery/**"),
+    "core/conditions": Target("core/conditions", "core/conditions core/texts", "monitoring/doctor lights"),
+    "doctor": Target("monitoring/doctor", "monitoring/doctor", "monitoring/commands"),
+    "failover": Target(
+        "failover failover/membership core/model/timing.py",
+        "failover failover/membership",
+        "controller/recovery/test_returning_agents.py agent/test_daemon.py agent/test_reload.py agent/hosting",
+        "lab/simulation",
+    ),
+    "failover/system": Target("failover/system failover/tuning", "failover/system failover/tuning"),
+    "notifications/rules": Target(
+        "notifications/rules",
+        "notifications notifications/rules notifications/commands notifications/system/test_state.py",
+        "notifications/rules/test_delivery.py notifications/rules/test_upkeep.py",
+        "notifications/rules/test_outages.py",
+    ),
+    "outages": Target(
+        "power/drill/outage.py lab/client_log.py", "power/drill lab/test_client_log*.py lab/demo/test_report.py"
+    ),
+    "services/compose": Target(
+        "services/compose", "services/compose", "services/commands/test_app*.py services/commands/test_import_*.py"
+    ),
+    "services/rules": Target(
+        "services/rules",
+        "services/rules",
+        "services/rules/test_situations.py services/daemon services/install/test_start_checks.py",
+    ),
+    "services/updates": Target("services/updates/**", "services/updates/**", "services/updates/test_power_cuts.py"),
+    "single-rules": Target(
+        "jobs/slots.py lights/state_colours.py monitoring/web/page_access.py power/reboot_order.py",
+        "jobs lights monitoring/web power/test_reboot_*.py power/test_rolling.py",
+        "core/system/network/test_http_server.py lights/worker",
+    ),
+    "sites": Target(
+        "sites/acme/rules sites/acme/daemon/renewer.py sites/readiness.py sites/system/front_door_drain.py "
+        "services/install/draining.py",
+        "sites sites/acme",
+        "sites/test_front_door.py sites/test_proxying.py",
+    ),
+    "trust": Target("provision/trust", "provision/trust", "provision/ssh/test_host_keys.py"),
+    "vitals": Target("core/vitals", "core/vitals", "agent/system/sensors monitoring/doctor"),
+    "volumes": Target(
+        "volumes/rules volumes/daemon/handovers.py volumes/daemon/stalls.py volumes/daemon/warm_starts.py",
+        "volumes/rules volumes/daemon",
+        "volumes/daemon/test_daemon.py volumes/daemon/test_failing_storage.py volumes/daemon/test_simulation.py",
+        "volumes/daemon/test_lineage.py volumes/daemon/test_mirrors.py volumes/system/test_stored_data.py",
+    ),
+    "wire": Target("failover/wire", "failover/wire"),
+}
+
+
+def target_of(name: str) -> Target | None:
+    """A target by its name, or one of its files by the path below picluster/."""
+    narrowed = (Target(name, *one.rounds) for one in TARGETS.values() if f"picluster/{name}" in one.files())
+    return TARGETS.get(name) or next(narrowed, None)
