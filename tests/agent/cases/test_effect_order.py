@@ -1,0 +1,107 @@
+"""What each effect does, and what a failure stops: the contracts in `picluster.failover.effects`, and safety rule 6."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from picluster.agent.effect_runner import EffectRunner
+from picluster.core.model.events import Event, EventKind, Severity
+from picluster.errors import KernelError
+from picluster.failover import effects as to
+from picluster.failover.voter import Holder
+
+SECOND, NOW_NS = 10**9, 100 * 10**9
+HOLD, ANNOUNCE, LET_GO = to.Hold("web", NOW_NS + SECOND), to.Announce("web", NOW_NS + 1), to.LetGo("web")
+TOOK, SEND = to.Emit(Event(EventKind.TOOK, Severity.INFO, "", "web")), to.Send("pi2", None)
+COPY, REFUSED = to.CopyData("web", "pi2"), KernelError("refused")
+
+
+class Part:
+    """Stands for one of the runner's neighbours: notes each call, and returns or raises its answer."""
+
+    def __init__(self, name, calls, answers, **attributes):
+        self.__dict__.update(attributes, _name=name, _calls=calls, _answers=answers)
+
+    def __getattr__(self, method):
+        def call(*_):
+            self._calls.append(name := f"{self._name}.{method}")
+            if isinstance(answer := self._answers.get(name, ()), Exception):
+                raise answer
+            return answer
+
+        return call
+
+
+def runner_with(answers):
+    calls, thing = [], SimpleNamespace
+    answers.setdefault("kernel.hold", True)
+    moving = [thing(moving_volumes=answers.get("volumes", ()))]
+    runner = EffectRunner(
+        thing(now_ns=lambda: NOW_NS),
+        Part("kernel", calls, answers),
+        Part("member", calls, answers),
+        Part("wire", calls, answers, identity=Holder("pi1", 7), inventory=thing(gateway="192.0.2.1")),
+        Part("services", calls, answers, handovers=Part("data", calls, answers), moving=lambda _: moving),
+        thing(floating=lambda name: thing(name=name, interface="eth0")),
+        Part("terms", calls, answers),
+        emit=lambda event: calls.append(event.kind.name),
+        refusal=lambda *_: answers.get("refusal", ""),
+        before_release=lambda _: calls.append("last-look"),
+    )
+    return runner, calls
+
+
+@pytest.mark.parametrize(
+    ("effects", "answers", "expected"),
+    [
+        ([to.Prepare("web"), HOLD, ANNOUNCE, TOOK], {}, "kernel.prepare kernel.hold services.held kernel.announce TOOK"),
+        ([HOLD, ANNOUNCE, TOOK], {"kernel.hold": False}, "kernel.hold member.could_not_hold"),
+        ([HOLD, ANNOUNCE, to.Probe("dns")], {"kernel.hold": REFUSED}, "kernel.hold member.could_not_hold kernel.probe"),
+        ([to.Announce("web", NOW_NS)], {}, ""),
+        ([ANNOUNCE, TOOK], {"kernel.announce": REFUSED}, "kernel.announce NOT_COVERED TOOK"),
+        ([HOLD, LET_GO, SEND], {}, "kernel.hold services.held last-look kernel.let_go services.let_go wire.send"),
+        ([to.Hold("web", NOW_NS + SECOND // 20), LET_GO], {}, "kernel.hold services.held kernel.let_go services.let_go"),
+        (
+            [LET_GO, SEND, to.LetGo("dns"), TOOK],
+            {"kernel.let_go": REFUSED},
+            "kernel.let_go member.could_not_let_go LOST " * 2,
+        ),
+        ([to.Send("pi1", None)], {}, "member.receive"),
+        ([to.Answer(Holder("pi2", 8), None)], {"member.receive": [SEND]}, "member.receive wire.send"),
+        ([to.RememberTerm(1, "web")], {}, "terms.remember member.term_remembered"),
+        ([to.AskGateway("web", 1)], {}, "kernel.ask_gateway"),
+        ([to.Probe("web")], {"kernel.probe": REFUSED}, "kernel.probe member.set_problem"),
+        ([to.StopServices("web")], {"services.stop": True}, "services.stop"),
+        ([to.StopServices("web")], {}, "services.stop member.services_stopped"),
+        ([to.EndRequests("web")], {}, "services.end_requests member.requests_ended"),
+        ([to.ResumeServices("web")], {}, "services.resume"),
+        ([COPY], {"volumes": ["pages"]}, "data.begin"),
+        ([COPY], {"volumes": ["pages"], "refusal": "no image"}, "data.forget member.data_copied"),
+        ([COPY], {}, "data.forget member.data_copied"),
+    ],
+)
+def test_what_is_done_in_which_order(effects, answers, expected):
+    runner, calls = runner_with(dict(answers))
+    runner.run(effects)
+    assert calls == expected.split()
+
+
+@pytest.mark.parametrize(("meanwhile", "expected"), [([], ["kernel.let_go", "services.let_go", "RELEASED"]), ([HOLD], [])])
+def test_an_address_that_the_kernel_kept_is_removed_once_unless_it_is_held_again(meanwhile, expected):
+    runner, calls = runner_with(answers := {"kernel.let_go": REFUSED})
+    runner.run([LET_GO])
+    del answers["kernel.let_go"]
+    runner.run(meanwhile)
+    calls.clear()
+    runner.retry_let_go()
+    runner.retry_let_go()
+    assert calls == expected
+
+
+@pytest.mark.parametrize(("later_ns", "expected"), [(5 * SECOND - 1, []), (5 * SECOND, ["member.set_problem"])])
+def test_a_mute_interface_gets_another_chance_after_5_s(later_ns, expected):
+    runner, calls = runner_with({"kernel.probe": REFUSED})
+    runner.run([to.Probe("web")])
+    calls.clear()
+    runner.retry_interfaces(NOW_NS + later_ns)
+    assert calls == expected

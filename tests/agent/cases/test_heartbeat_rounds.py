@@ -1,0 +1,33 @@
+"""`failover.heartbeat_ms` of docs/reference/inventory.md: each peer gets one in each period, in turns of ten peers."""
+
+import pytest
+
+from picluster.agent.heartbeat_schedule import HeartbeatSchedule
+
+MS = 10**6
+
+
+def one_round(schedule, peers):
+    turns = [schedule.take(peers)]
+    while not schedule.ends_round(peers):
+        turns.append(schedule.take(peers))
+    return turns
+
+
+@pytest.mark.parametrize(("count", "turns"), [(0, 1), (10, 1), (11, 2), (20, 2), (21, 3)])
+def test_a_round_reaches_each_peer_once_and_is_at_most_a_quarter_late(count, turns):
+    schedule, peers = HeartbeatSchedule(0), [f"pi{number}" for number in range(count)]
+    first, second = one_round(schedule, peers), one_round(schedule, peers)
+    assert (first, len(first), [peer for turn in first for peer in turn]) == (second, turns, peers)
+    schedule.plan(0, peers, 300 * MS, 64 * MS)
+    assert (schedule.ripe_ns / MS, schedule.due_ns / MS) == (300 / turns - 32, 375 / turns)
+
+
+@pytest.mark.parametrize(("now_ms", "due_ms"), [(100, 120), (370, 375)])
+def test_urgent_news_begins_a_round_within_20_ms_which_is_not_put_off(now_ms, due_ms):
+    schedule, peers = HeartbeatSchedule(0), ["pi2", "pi3"]
+    one_round(schedule, peers)
+    schedule.plan(0, peers, 300 * MS, 64 * MS)
+    schedule.hurry(now_ms * MS)
+    schedule.plan(now_ms * MS, peers, 300 * MS, 64 * MS)
+    assert (schedule.due_ns / MS, schedule.take(peers)) == (due_ms, peers)
