@@ -1,0 +1,59 @@
+"""Any two majorities share a voter: safety rule 3 of docs/concepts/failover.md. Each letter is a voter, `+` the gateway."""
+
+import pytest
+
+from picluster.core.model.inventory import Configuration
+from picluster.errors import TransitionError
+from picluster.failover.configuration_step import check_step, recovered_epoch, supersedes
+from picluster.failover.handover import decide_alone
+
+
+def configuration(voters, epoch=5):
+    return Configuration(epoch, tuple(voters.rstrip("+")), (), tie_breaker="+" in voters)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "epoch"), [("abc", "cba", 5), ("abc", "abc", 6), ("abc", "abcd", 6), ("abc", "ab", 6), ("ab", "ab+", 6)]
+)
+def test_what_may_follow_epoch_5(old, new, epoch):
+    check_step(configuration(old), configuration(new, epoch))
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "epoch", "why"),
+    [
+        ("abc", "abc", 4, "not the next"),
+        ("abc", "abc", 7, "not the next"),
+        ("abc", "abcd", 5, "must grow"),
+        ("ab", "ab+", 5, "must grow"),
+        ("abc", "abcde", 6, "one at a time"),
+        ("abc", "abd", 6, "one at a time"),
+        ("ab+", "abc", 6, "one at a time"),
+    ],
+)
+def test_what_may_not_follow_epoch_5(old, new, epoch, why):
+    with pytest.raises(TransitionError, match=why):
+        check_step(configuration(old), configuration(new, epoch))
+
+
+@pytest.mark.parametrize(("leap", "is_recovery"), [(-100, False), (1, False), (99, False), (100, True)])
+def test_a_leap_of_100_is_a_recovery(leap, is_recovery):
+    assert supersedes(500 + leap, 500) is is_recovery
+
+
+@pytest.mark.parametrize("epoch", [5, 2_000_000_000])
+@pytest.mark.parametrize("now_s", [0, 1.9e9, 1e12])
+def test_by_any_clock_a_recovery_fits_32_bits_and_supersedes_nodes_that_were_some_steps_ahead(epoch, now_s):
+    assert epoch + 99 + 100 <= recovered_epoch(epoch, now_s) < 2**32
+
+
+def test_the_later_of_two_recoveries_counts():
+    assert supersedes(recovered_epoch(5, 1.9e9 + 100), recovered_epoch(9, 1.9e9))
+
+
+@pytest.mark.parametrize(
+    ("voters", "nodes", "is_majority"),
+    [("abc", "ab", True), ("abc", "ax", False), ("abcd", "ab", False), ("ab+", "ab", True)],
+)
+def test_whether_holder_and_successor_are_a_majority(voters, nodes, is_majority):
+    assert decide_alone(configuration(voters), *nodes) is is_majority
