@@ -1,0 +1,63 @@
+"""A start that picluster refuses or delays is no failure, and its cause is shown (docs/guides/services.md)."""
+
+import pytest
+
+from picluster.core.conditions.reasons import Code, Reason, reason
+from picluster.core.model.volume_notes import opening_text
+from picluster.services.rules.obstacles import Obstacles
+
+NOW_NS = 1_000 * 10**9
+FULL, REFUSED = Reason(Code.CARD_FULL), reason(Code.VOLUME_REFUSED, "no majority")
+ELSEWHERE = reason(Code.DATA_ELSEWHERE, "pi2")
+
+
+def ago(time_s):
+    return NOW_NS - round(time_s * 1e9)
+
+
+def refusal(ago_s, cause="no majority"):
+    return opening_text(ago(ago_s), cause, refused=True)
+
+
+@pytest.mark.parametrize(
+    ("lack", "note", "start_note", "options", "cause"),
+    [
+        (None, "", "", {}, None),
+        (None, "torn", "torn", {}, None),
+        (None, opening_text(ago(5), "no majority"), "", {}, None),
+        (None, refusal(44.9), "", {}, REFUSED),
+        (None, refusal(45), "", {}, None),
+        (None, refusal(900), "", {"is_retried": False}, REFUSED),
+        (FULL, refusal(1), "", {}, FULL),
+        (None, "", refusal(44.9, "restore-unfinished\n"), {}, Reason(Code.RESTORE_UNFINISHED)),
+        (None, "", refusal(45, "restore-unfinished\n"), {}, None),
+    ],
+)
+def test_why_it_cannot_run(lack, note, start_note, options, cause):
+    obstacles = Obstacles()
+    obstacles.update(NOW_NS, lack, [note], start_note, **options)
+    assert obstacles.cause == cause
+
+
+@pytest.mark.parametrize(("refused_ago_s", "cause"), [(11, None), (10, None), (9, REFUSED)])
+def test_a_refusal_ends_with_the_lack_that_explains_it(refused_ago_s, cause):
+    obstacles = Obstacles()
+    obstacles.update(ago(10), FULL, [])
+    obstacles.update(NOW_NS, None, [refusal(refused_ago_s)])
+    assert obstacles.cause == cause
+
+
+@pytest.mark.parametrize(
+    ("notes", "delay", "is_waiting"),
+    [
+        ([], None, False),
+        ([opening_text(ago(0.9))], None, False),
+        ([opening_text(ago(1))], None, True),
+        ([opening_text(ago(0)), opening_text(ago(5), str(ELSEWHERE))], ELSEWHERE, True),
+        ([refusal(5)], None, True),
+    ],
+)
+def test_what_a_start_waits_for(notes, delay, is_waiting):
+    obstacles = Obstacles()
+    obstacles.update(NOW_NS, None, notes)
+    assert (obstacles.delay, obstacles.is_waiting) == (delay, is_waiting)
