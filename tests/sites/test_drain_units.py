@@ -1,0 +1,26 @@
+"""Which services let their requests end before they stop (docs/guides/sites.md)."""
+
+import pytest
+
+from picluster.core.model.services import Run, Service
+from picluster.services.install.draining import drain_path, drain_text, is_drained
+
+
+@pytest.mark.parametrize(
+    ("role", "steps"),
+    [
+        ({}, []),
+        ({"answers_at": "192.0.2.50"}, ["front_door_drain 192.0.2.50"]),
+        ({"drained_ports": (80, 81)}, ["mkdir", "touch /run/picluster-drain/wiki", "sleep", "sport = :80 or sport = :81"]),
+    ],
+    ids=["no site", "the front door", "behind the front door"],
+)
+def test_what_precedes_a_stop(role, steps):
+    service = Service("wiki", "wiki.service", Run.EVERYWHERE, **role)
+    lines = [line for line in drain_text(service).splitlines() if line.startswith("ExecStop=")]
+    assert is_drained(service) is bool(steps)
+    assert [step for step, line in zip(steps, lines, strict=True) if step not in line] == []
+
+
+def test_the_unit_is_where_systemd_finds_it():
+    assert drain_path("wiki") == "/etc/systemd/system/picluster-drain-wiki.service"
