@@ -34,8 +34,8 @@ def _files(root, top, names, pattern):
 TARGETS = {
     "agent": Target(
         "agent/control.py agent/effect_runner.py agent/heartbeat_schedule.py agent/interface_choice.py agent/lossy_link.py",
-        "agent/test_control.py agent/test_effect_runner.py agent/test_heartbeat_schedule.py agent/test_interface_choice.py "
-        "agent/test_lossy_link.py",
+        "agent/cases agent/test_interface_choice.py",
+        "agent/test_control.py agent/test_effect_runner.py agent/test_heartbeat_schedule.py agent/test_lossy_link.py",
         "agent/test_daemon.py agent/test_many_peers.py agent/test_places.py agent/test_reload.py agent/test_takings.py "
         "agent/test_service_data.py agent/system/test_control_socket.py agent/hosting",
     ),
@@ -43,7 +43,8 @@ TARGETS = {
         "agent/hosting/data_handovers.py agent/hosting/dead_connections.py agent/hosting/readiness.py "
         "agent/hosting/waiting_clients.py",
         "agent/hosting",
-        "agent/hosting/test_services.py agent/test_service_data.py",
+        "agent/hosting/test_data_handovers.py agent/hosting/test_dead_connections.py agent/hosting/test_readiness.py "
+        "agent/hosting/test_services.py agent/hosting/test_waiting_clients.py",
     ),
     "backup": Target(
         "backup/versions.py",
@@ -107,14 +108,14 @@ TARGETS = {
         "sites/test_front_door.py sites/test_proxying.py",
     ),
     "trust": Target("provision/trust", "provision/trust", "provision/ssh/test_host_keys.py"),
-    "vitals": Target("core/vitals", "core/vitals", "agent/system/sensors monitoring/doctor"),
+    "vitals": Target("core/vitals", "core/vitals", "agent/system/sensors monitoring/doctor lights/commands"),
     "volumes": Target(
         "volumes/rules volumes/daemon/handovers.py volumes/daemon/stalls.py volumes/daemon/warm_starts.py",
         "volumes/rules volumes/daemon",
         "volumes/daemon/test_daemon.py volumes/daemon/test_failing_storage.py volumes/daemon/test_simulation.py",
         "volumes/daemon/test_lineage.py volumes/daemon/test_mirrors.py volumes/system/test_stored_data.py",
     ),
-    "wire": Target("failover/wire", "failover/wire"),
+    "wire": Target("failover/wire", "failover/wire", "failover/wire/test_fuzz.py agent/test_service_data.py"),
 }
 
 
