@@ -8,6 +8,9 @@ in it, and those who vote on it, are to have nothing else to read."""
 LATEST_HEARTBEAT = 1.25
 """Times the interval. A heartbeat that is ripe goes out when the agent is awake anyway, at a renewal most likely, and so do
 those of its peers, which then arrive together; it is waking up that costs, on both sides. This late it goes out anyway."""
+EARLIEST_HEARTBEAT = 0.875
+"""Times the interval, however rare renewals are. A heartbeat wakes the peers, and if theirs were always ripe, they would
+answer each other without a pause."""
 TOLD_AT_ONCE = 10
 """Peers to which heartbeats go in one turn, while a renewal may have to wait. Of more, some have their turn later."""
 
@@ -45,5 +48,5 @@ class HeartbeatSchedule:
         """Set the time of the next ones, unless they are urgent."""
         if not self._hurried:
             pause_ns = heartbeat_ns // max(1, -(-len(peers) // TOLD_AT_ONCE))
-            self.ripe_ns = now_ns + pause_ns - renewal_ns // 2
+            self.ripe_ns = now_ns + max(pause_ns - renewal_ns // 2, int(pause_ns * EARLIEST_HEARTBEAT))
             self.due_ns = now_ns + int(pause_ns * LATEST_HEARTBEAT)

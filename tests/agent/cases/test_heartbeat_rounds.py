@@ -19,8 +19,20 @@ def test_a_round_reaches_each_peer_once_and_is_at_most_a_quarter_late(count, tur
     schedule, peers = HeartbeatSchedule(0), [f"pi{number}" for number in range(count)]
     first, second = one_round(schedule, peers), one_round(schedule, peers)
     assert (first, len(first), [peer for turn in first for peer in turn]) == (second, turns, peers)
-    schedule.plan(0, peers, 300 * MS, 64 * MS)
-    assert (schedule.ripe_ns / MS, schedule.due_ns / MS) == (300 / turns - 32, 375 / turns)
+    schedule.plan(0, peers, 1_200 * MS, 64 * MS)  # the period grows with the cluster
+    assert (schedule.ripe_ns / MS, schedule.due_ns / MS) == (1_200 / turns - 32, 1_500 / turns)
+
+
+@pytest.mark.parametrize(
+    ("heartbeat_ms", "renewal_ms", "earliest_ms"),
+    [(300, 64, 268), (100, 12, 94), (500, 600, 437.5), (300, 800, 262.5)],
+    ids=["wired", "sprint", "wifi", "wired with a lease of 2 s"],
+)
+def test_a_heartbeat_is_at_most_an_eighth_early(heartbeat_ms, renewal_ms, earliest_ms):
+    schedule = HeartbeatSchedule(0)
+    one_round(schedule, ["pi2"])
+    schedule.plan(0, ["pi2"], heartbeat_ms * MS, renewal_ms * MS)
+    assert schedule.ripe_ns / MS == earliest_ms
 
 
 @pytest.mark.parametrize(("now_ms", "due_ms"), [(100, 120), (370, 375)])
