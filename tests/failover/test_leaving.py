@@ -154,3 +154,27 @@ def test_a_standby_ends_with_its_cancelled_handover(step, event, leaving):
         bool(leaving),
         bool(leaving),
     )
+
+
+@pytest.mark.parametrize(
+    ("method", "arguments"),
+    [
+        ("tick", ()),
+        ("receive", ("pi2", 8, Grant("web", 1, False))),
+        ("see", ({},)),
+        ("services_stopped", ("web",)),
+        ("data_copied", ("web", "")),
+        ("requests_ended", ("web",)),
+        ("foreign_claim", ("web", "02:00:00:00:00:01")),
+        ("address_removed", ("web",)),
+        ("gateway_answered", ("web", 1)),
+        ("unheard", ((),)),
+        ("set_unable", ({},)),
+        ("set_obstacles", ({"web": "no link"},)),
+        ("evade", ("web", ["pi2"])),
+        ("reconfigure", (Configuration(2, NODES, (ONCE,)),)),
+    ],
+)
+def test_whatever_wakes_a_holder_at_the_end_of_its_lease_it_lets_go_first(method, arguments):
+    holder = Holder(ONCE)
+    assert getattr(holder.member, method)(holder.now_ns + 5 * 10**9, *arguments)[:1] == [LetGo("web")]
