@@ -94,6 +94,10 @@ STORIES = {
         {0: [DOWN], 10: [BACK, ALONE, bad("node:pi3", 10)]},
         [(0, "node:pi2 fails"), (10, "node:pi2 works")],
     ),
+    "an outage that is over explains nothing": (
+        {0: [bad("majority")], 1: [good("majority")], 2: [DOWN]},
+        [(0, "majority fails"), (1, "majority works"), (2, "node:pi2 fails")],
+    ),
     "a majority waits for all nodes": (
         {0: [bad("majority")]} | during((10, 129, 130), good("majority"), DOWN),
         [(0, "majority fails"), (130, "majority works")],

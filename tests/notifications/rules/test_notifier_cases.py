@@ -146,7 +146,7 @@ def test_a_message_from_before_a_boot_is_withdrawn_if_refuted_and_wholly_untold(
     withdrawals = Withdrawals("pi1", ("a", "b"), ledger)
     ledger = withdrawals.apply(ledger, 0, under_way)
     assert [bool(message.waiting) for message in ledger.messages] == [not is_withdrawn, True]
-    assert withdrawals.awaits_peers(ledger) is not is_withdrawn
+    assert withdrawals.awaits_peers(ledger) is (not is_withdrawn)
 
 
 def test_a_ledger_is_passed_on_only_while_the_copies_differ():

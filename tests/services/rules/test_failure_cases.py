@@ -16,7 +16,7 @@ CRASHING = replace(UP, crashing=True)
 
 
 def at(time_s):
-    return round((100 + time_s) * 1e9)
+    return round((86_400 + time_s) * 1e9)
 
 
 class Node:
@@ -29,6 +29,7 @@ class Node:
             "tick": lambda: self.tick(0, OFF),
             "fail": lambda: (self.tick(0, FAILED), self.state(0, FAILED)),
             "run": lambda: self.state(0, UP),
+            "stop": lambda: self.rule.reports(at(0), [replace(WIKI, stopped=True)], {}),
             "leave": lambda: self.rule.leave("web", 1, until_ns, [WIKI]),
             "restart": lambda: self.rule.restart("wiki", at(0)),
             "unblock": lambda: self.rule.unblock("wiki"),
@@ -77,6 +78,7 @@ def test_the_pauses_between_starts(steps, view, pauses_s):
         ("fail leave tick restart", 0, OFF, "stopped"),
         ("fail hold unmaintain", 0, OFF, "failed"),
         ("fail run", 0, OFF, "starting"),
+        ("fail stop", 0, OFF, "starting"),
         ("fail unblock", 0, FAILED, "starting"),
         ("fail maintain unmaintain", 0, FAILED, "starting"),
     ],
