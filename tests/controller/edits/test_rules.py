@@ -130,6 +130,8 @@ def test_an_edit_is_refused(code, edit, told):
     verdict = edit.verdict()
     assert [refusal.code for refusal in verdict.refusals[:1]] == [code]
     assert told in f"{verdict.refusals[0].reason}. {verdict.refusals[0].way}"
+    if code is Code.DATA_ELSEWHERE:
+        assert ("give that data up" in verdict.refusals[0].way) is ("give that data up" in told), "only as the last way"
     assert (verdict.stops, verdict.carries, verdict.removed) == ((), (), ())
 
 
