@@ -6,12 +6,13 @@ from functools import cache
 
 import pytest
 
-from picluster.provision.steps import RemoveImages, Stamp, Write
+from picluster.core.model.inventory import Node
+from picluster.provision.steps import RemoveImages, Stamp, Write, encoded
 from picluster.provision.versions import Version
 from picluster.services.updates.of_plan import PlanUpdates
 from picluster.services.updates.record import Update, UpdateVolume
 from tests.provision.example_nodes import NOW_S
-from tests.services.updates.test_changes import COPIED, DATABASE, NOTES, installed, planned, split, version_for
+from tests.services.updates.test_changes import CONF, COPIED, DATABASE, NOTES, installed, planned, split, version_for
 from tests.support.tables import cases
 
 IMAGE, FILE = ("2", b"blue\n"), ("1", b"green\n")
@@ -22,12 +23,13 @@ facts_of = cache(installed)
 
 @dataclass
 class Nodes:
-    """Stands for `Rollout`: how a trial ends, and which releases the nodes have."""
+    """Stands for `Rollout` and its shells: how a trial ends, and which releases the nodes have."""
 
     fails: bool = False
     absent_are_old: bool = False
     know_updates: bool = True
     offers: list = field(default_factory=list)
+    steps: list = field(default_factory=list)
 
     def update(self, _group, offers, ending, *, rehearses):
         self.offers += [(offer, rehearses) for offer in offers.values()]
@@ -37,8 +39,18 @@ class Nodes:
     def unaware(self, absent, _nodes):
         return absent if self.absent_are_old else []
 
-    def on(self, names, _task):
-        return dict.fromkeys(names, int(not self.know_updates))
+    def on(self, names, task):
+        return {name: task(Node(name), self) for name in names}
+
+    def run(self, command, emit, **_options):
+        if command.startswith("cat "):
+            for line in facts_of(NOTES).stamps["services"].splitlines():
+                emit(line)
+        return int(not self.know_updates)
+
+    def talk(self, request, _blobs):
+        self.steps += request["steps"]
+        return [{"kind": "done"} for _ in request["steps"]]
 
 
 def held_back(text, change, nodes, upgrades=False, **options):
@@ -154,3 +166,16 @@ def test_the_list_of_all_files_is_no_part_of_a_version_that_may_be_undone():
     updates.carry_out(["pi1"])
     assert "services" in [step.name for step in rest.steps if isinstance(step, Stamp)]
     assert "services" not in [json.loads(step).get("name") for step in nodes.offers[0][0].new]
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_only_after_a_success_a_node_records_the_version_and_forgets_a_removed_file(fails):
+    text, before = NOTES.partition("files =")[0], facts_of(NOTES)
+    inventory, plan = planned(text, before, "2")
+    updates = PlanUpdates(nodes := Nodes(fails=fails), inventory, text, "first", "me")
+    updates.hold_back(plan, {"pi1": before}, upgrades=False)
+    updates.carry_out(["pi1"])
+    assert encoded(RemoveImages()) in nodes.steps
+    stamps = before.stamps | {step["name"]: step["value"] for step in nodes.steps if step["do"] == "stamp"}
+    assert (stamps == before.stamps, CONF in stamps["services"]) == (fails, fails)
+    assert Version.read(stamps["version-notes"]).update == ("" if fails else "first")
