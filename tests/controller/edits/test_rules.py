@@ -171,6 +171,7 @@ ACCEPTED = {
     "the unit": (Edit(UNIT, unit="two"), stops("app")),
     "run": (Edit(PLAIN, run="everywhere"), stops("app", until=("pi1",))),
     "the path of a copied volume": (Edit(COPIED, path="/srv/new"), stops("app")),
+    "a Pi has missed a new path": (Edit(App(path="/srv/new")).given(pi2={"inventory": parsed(COPIED.text)}), stops("app")),
     "the path of an empty directory": (Edit(PLAIN, path="/srv/new").given(data_bytes=0), stops("app", until=("pi1",))),
     "the other half of a mirror": (Edit(MIRROR, nodes=("pi1", "pi3")), stops("app", until=("pi1", "pi3"))),
     "keep for two services": (Edit(replace(PLAIN, more=SHARING), keep="10 s", nodes=PAIR), stops("app", "hub", until=NAMES)),

@@ -164,3 +164,8 @@ def test_a_service_is_starting_from_its_new_run_until_its_first_answer():
         trial.look(now_s, unit)
         starting.append(trial.is_starting)
     assert starting == [False, True, False]
+
+
+@pytest.mark.parametrize("unit", [NEW, UnitState("activating", "start", "new")])
+def test_the_stop_of_the_old_version_takes_no_time_from_the_start(unit):
+    assert outcome((20, OLD, ""), (99, unit, "refused"))[1] == 20 + 31
