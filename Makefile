@@ -157,7 +157,6 @@ bench-sites: $(VENV)/console
 fleet: $(VENV)/console
 	@$(BIN)/python -m benchmarks.fleet $(ARGS)
 
-# Its tests cannot run beside others that need the same cores: a mutant that hangs is told by the time that it takes.
 mutants: $(VENV)/dev
 	@$(BIN)/python -m tests.mutants $(ARGS)
 

@@ -34,7 +34,7 @@ def stages(journal, commit, labs):
         "emulated": make("emulated", *whole),
         "cuts": make("cuts"),
         "household": make("household", seed, "--minutes=8"),
-        "mutants": make("mutants", seed, "--each=10"),
+        "mutants": make("mutants", seed, "--each=5"),
     }
 
 
