@@ -11,6 +11,7 @@ from picluster.controller.edits.keys import HARMLESS, JUDGED, SECTIONS
 from picluster.errors import InventoryError, ProvisionError
 from picluster.inventory.keys import all_keys
 from tests.controller.edits.house import NAMES, App, House, parsed
+from tests.support.seeds import seeds
 
 pytestmark = pytest.mark.slow
 
@@ -99,7 +100,7 @@ def play(directory, seed, *, is_guarded=True):
     return house.faults, endings
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
+@pytest.mark.parametrize("seed", seeds(SEEDS, quick=3))
 def test_the_app_keeps_its_data_or_the_edit_is_refused(tmp_path, seed):
     faults, endings = play(tmp_path, seed)
     assert not faults

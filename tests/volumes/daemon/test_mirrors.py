@@ -16,6 +16,7 @@ from picluster.volumes.daemon.daemon import Replicator
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.mirror import Mirror, mirror_of, mirror_port
 from tests.support.notes import sentences
+from tests.support.seeds import seeds
 from tests.volumes.daemon.house import VOTERS, Records, until
 
 DIARY = Volume("diary", "/srv/diary", ("pi1", "pi2"), size_mb=150, mirrored=True)
@@ -448,7 +449,7 @@ class Walk:
             self.confirmed.append(line)
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", seeds(12, quick=3))
 def test_no_walk_of_chance_loses_a_confirmed_write(seed, monkeypatch):
     for module, name, quick_s in ((mirrors, "WATCH_S", 0.005), (mirrors, "AGAIN_S", 0.003), (daemon, "RETRY_S", 0.005)):
         monkeypatch.setattr(module, name, quick_s)
