@@ -28,6 +28,7 @@ QUARANTINE_S = 0.51
 """The lease of these stacks and its margin, rounded up."""
 
 
+@pytest.mark.timed
 @isolated
 def test_power_cuts_and_clean_stops() -> None:
     """The agents find each other, one takes the address; it is killed, and another takes it; that one is stopped."""
@@ -75,6 +76,7 @@ def test_power_cuts_and_clean_stops() -> None:
         assert "Traceback" not in "".join(pi.log for pi in bench.pis.values())
 
 
+@pytest.mark.timed
 @isolated
 def test_what_people_ask_of_a_cluster() -> None:
     """The verbs, on a node and from a machine that only has the inventory and the key."""

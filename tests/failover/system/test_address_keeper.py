@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
@@ -27,12 +28,13 @@ def test_a_held_address_is_a_lonely_short_lived_one_and_is_answered_for_until_it
         keeper = scene.keeper()
         for floating in BOTH:
             assert not scene.client.answered(floating.address)
+            began_s = time.monotonic()
             assert keeper.hold(floating, scene.lease(10_000))
             (found,) = [address for address in scene.pi.addresses() if str(address.interface) == host_route(floating)]
             assert found.flags & IFA_F_NOPREFIXROUTE
             assert found.flags & IFA_F_NODAD or floating.address.version == 4
             assert found.preferred_s == 0
-            assert 10 < found.valid_s <= 10 + GATED_SPARE_S
+            assert 10 - int(time.monotonic() - began_s) < found.valid_s <= 10 + GATED_SPARE_S
             assert scene.client.reaches(floating.address)
             keeper.let_go(floating)
             assert host_route(floating) not in scene.configured()

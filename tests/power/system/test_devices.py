@@ -320,6 +320,7 @@ def test_a_command_that_does_not_say_how_it_is(words: tuple[str, ...], said: str
         CommandOutlet(Commands(words, words, words)).is_on()
 
 
+@pytest.mark.timed
 def test_a_program_that_hangs_is_ended_with_all_that_it_started(tmp_path: Path) -> None:
     line = f"sleep 600 & echo $! >{tmp_path}/pid; wait"
     words = ("sh", "-c", line)

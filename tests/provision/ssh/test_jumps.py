@@ -81,6 +81,7 @@ def test_a_jump_host_that_finds_nobody(tmp_path: Path, sshd: Sshd, jump_host: Ss
     assert re.search(told, controller.why_not(port))
 
 
+@pytest.mark.timed
 def test_a_jump_host_that_gets_no_answer(tmp_path: Path, sshd: Sshd, jump_host: Sshd) -> None:
     controller = through(tmp_path, sshd, jump_host, known_as_door(jump_host))
     with socket.create_server(("127.0.0.1", 0), backlog=0) as full, ExitStack() as waiting:
