@@ -1,0 +1,86 @@
+"""Which stories run at every landing, and which code each of the others is about."""
+
+MACHINES = "tests/machines/"
+FIXED = (
+    "tests/scenarios/",
+    f"{MACHINES}apps/test_life_of_an_app.py",
+    f"{MACHINES}cluster/test_boards.py::test_one_fault_of_a_whole_pi_after_the_other",
+    f"{MACHINES}cluster/test_service.py",
+    f"{MACHINES}portable/test_readme.py",
+    f"{MACHINES}provision/test_upgrades.py::test_an_updated_app_of_0_4_0",
+    f"{MACHINES}services/test_services.py",
+    f"{MACHINES}services/test_volumes.py",
+)
+"""How their names begin."""
+COVERED = {
+    "apps/test_life_of_an_app": "services volumes inventory",
+    "apps/test_updates_of_an_app": "services/updates services/compose backup",
+    "cluster/test_boards": "agent failover core/system",
+    "cluster/test_control_groups": "lab/booted",
+    "cluster/test_doctor": "monitoring/doctor",
+    "cluster/test_drill": "power monitoring/history",
+    "cluster/test_history": "monitoring/history",
+    "cluster/test_notifications": "notifications core/conditions",
+    "cluster/test_planned_work": "services/install agent/hosting power",
+    "cluster/test_real_ntfy": "notifications/system",
+    "cluster/test_service": "agent",
+    "cluster/test_standing": "lab/booted lab/commands",
+    "cluster/test_worst_days": "controller/recovery backup volumes",
+    "portable/test_first_evening": "core/portable provision/ssh",
+    "portable/test_pi_as_controller": "provision/software controller/commands",
+    "portable/test_readme": "cli controller",
+    "portable/test_s3": "backup",
+    "portable/test_windows": "core/portable cli",
+    "provision/test_cards": "cards discovery",
+    "provision/test_controllers": "controller/commands provision/trust",
+    "provision/test_distributions": "provision services/install",
+    "provision/test_fresh": "lab/booted",
+    "provision/test_inventory": "inventory/commands provision/trust",
+    "provision/test_life": "controller failover",
+    "provision/test_network_manager": "failover/system agent/system",
+    "provision/test_provisioning_bench": "provision/nodes",
+    "provision/test_release": "failover/wire",
+    "provision/test_remote": "provision/remote",
+    "provision/test_up": "controller/plan provision dashboard",
+    "provision/test_up_faults": "provision",
+    "provision/test_up_wait": "discovery controller/commands",
+    "provision/test_upgrades": "provision/software services/updates volumes backup",
+    "services/test_arm_kernel": "volumes/system failover/system",
+    "services/test_backup": "backup",
+    "services/test_compose": "services/compose services/containers",
+    "services/test_compose_order": "services/compose services/rules",
+    "services/test_containers": "services/containers services/updates controller/edits",
+    "services/test_dns": "service_recipes services/checks",
+    "services/test_fencing": "power",
+    "services/test_from_outside": "sites/vpn sites/acme",
+    "services/test_home_assistant": "service_recipes",
+    "services/test_household": "services volumes notifications",
+    "services/test_interrupted_updates": "services/updates",
+    "services/test_maintenance": "agent/hosting services/rules",
+    "services/test_mirrors": "volumes",
+    "services/test_recipes": "service_recipes services/recipes power/drill",
+    "services/test_services": "services/rules services/daemon agent/hosting",
+    "services/test_services_by_hand": "services/daemon agent/hosting",
+    "services/test_services_remote": "services/commands services/updates",
+    "services/test_services_up": "services/install",
+    "services/test_shared_folder": "service_recipes volumes",
+    "services/test_sites": "sites",
+    "services/test_slurm": "service_recipes",
+    "services/test_spread": "jobs",
+    "services/test_system_update": "power",
+    "services/test_updates": "services/updates",
+    "services/test_volumes": "volumes",
+}
+"""Folders below picluster/, by the file below tests/machines/. Other stories cover the package that their folder mirrors."""
+ELSEWHERE = {"service_recipes": "inventory/services/", "benchmarks": "benchmarks/"}
+
+
+def file_of(story):
+    return story.partition("::")[0]
+
+
+def folders_of(story):
+    """The folders of the repository that it is about."""
+    name = file_of(story).removeprefix(MACHINES).removesuffix(".py")
+    folders = COVERED.get(name, story.split("/")[1]).split()
+    return [ELSEWHERE.get(folder, f"picluster/{folder}/") for folder in folders]
