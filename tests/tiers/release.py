@@ -115,7 +115,8 @@ def main(words):
         records.write_proven(commits)
         print("Everything has passed. Commit .ci/proven and .ci/durations")
     else:
-        print(f"Not everything has passed. Failed tests are in {state / 'failures.log'}. To go on: make release-check")
+        failures = f" Failed tests are in {log}." if (log := state / "failures.log").exists() else ""
+        print(f"Not everything has passed yet.{failures} To go on: make release-check")
     return int(bool(set(arguments.stages or names) - journal.passed()))
 
 
