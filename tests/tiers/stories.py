@@ -41,7 +41,7 @@ COVERED = {
     "provision/test_provisioning_bench": "provision/nodes",
     "provision/test_release": "failover/wire",
     "provision/test_remote": "provision/remote",
-    "provision/test_up": "controller/plan provision dashboard",
+    "provision/test_up": "controller/plan provision dashboard lights",
     "provision/test_up_faults": "provision",
     "provision/test_up_wait": "discovery controller/commands",
     "provision/test_upgrades": "provision/software services/updates volumes backup",
@@ -72,7 +72,7 @@ COVERED = {
     "services/test_volumes": "volumes",
 }
 """Folders below picluster/, by the file below tests/machines/. Other stories cover the package that their folder mirrors."""
-ELSEWHERE = {"service_recipes": "inventory/services/", "benchmarks": "benchmarks/"}
+ELSEWHERE = {"service_recipes": "inventory/services/", "benchmarks": "benchmarks/", "portable": "picluster/core/portable/"}
 
 
 def file_of(story):

@@ -41,7 +41,8 @@ def test_every_recorded_story_exists_and_every_fixed_one_is_recorded():
 def test_every_file_of_machine_tests_says_what_it_covers():
     files = [file for file in (ROOT / MACHINES).glob("*/test_*.py") if file.parent.name != "support"]
     assert set(COVERED) == {f"{file.parent.name}/{file.stem}" for file in files}
-    folders = {folder for name in COVERED for folder in folders_of(f"{MACHINES}{name}.py")}
+    chosen = [*(f"{MACHINES}{name}.py" for name in COVERED), *(story for story in STORIES if not story.startswith(FIXED))]
+    folders = {folder for story in chosen for folder in folders_of(story)}
     assert [folder for folder in folders if not (ROOT / folder).is_dir()] == []
 
 
