@@ -126,6 +126,7 @@ FREE = replace(HEALTHY.patients[0].snapshot.addresses[0], holder=None)  # type: 
 ONE_SWITCH = replace(INVENTORY, nodes=tuple(replace(node, switch="desk") for node in INVENTORY.nodes))
 ONE_STRIP = replace(INVENTORY, nodes=tuple(replace(node, power_strip="desk") for node in INVENTORY.nodes[:2]))
 
+ASKS = "cgroup_enable=memory cgroup_memory=1"
 WITHOUT_STICK = ServiceNodeView("pi2", ServiceState.MISSING, note="no /dev/ttyUSB0")
 UNWELL = ServiceNodeView("pi3", ServiceState.UNWELL, 5, "no answer")
 
@@ -212,11 +213,17 @@ CASES = [
         *("pi2", "--reboot"),
     ),
     Case(
+        *("memory control groups", WARNING, "though the kernel's command line asks for it"),
+        spoiled("pi2", lambda one: with_file(replace(one, facts=replace(one.facts, command_line=ASKS)), CONTROLLERS, "cpu")),
+        "pi2",
+    ),
+    Case(
         *("boot on power", BAD, "stays off", signs(bootloader="[all]\nWAIT_FOR_POWER_BUTTON=1\nPOWER_OFF_ON_HALT=1\n")),
         *("pi2", "rpi-eeprom-config --apply"),
     ),
     Case("boot on power", UNKNOWN, "does not report", signs(bootloader=None), "pi2"),
     Case("security updates", WARNING, "3 wait", signs(security_updates=SecurityUpdates(3, 60.0)), "pi2", "system-update"),
+    Case("security updates", WARNING, "one waits", signs(security_updates=SecurityUpdates(1, 60.0)), "pi2"),
     Case("security updates", WARNING, "refreshed 11 d ago", signs(security_updates=SecurityUpdates(0, 1e6)), "pi2"),
     Case("time server", WARNING, "not synchronised", vitals(clock_synchronised=False), "pi2"),
     Case("clock", WARNING, "3 hours behind", facts(clock_s=NOW_S - 3 * 3_600, synchronised=False), "pi2", "--only system"),
@@ -395,6 +402,9 @@ def copied(**changes):
         ("clock", facts(clock_s=NOW_S - 60, synchronised=False), Verdict.GOOD),
         ("clock", facts(clock_s=NOW_S - 61, synchronised=False), WARNING),
         ("clock", facts(clock_s=NOW_S + 61, synchronised=False), WARNING),
+        ("security updates", signs(security_updates=SecurityUpdates(0, 7 * 86_400)), Verdict.GOOD),
+        ("security updates", signs(security_updates=SecurityUpdates(0, 7 * 86_400 + 1)), WARNING),
+        ("NetworkManager", signs(network_manager="[device]\nkeep-configuration=yes\nmanaged=no\n"), Verdict.GOOD),
         ("losses", loss(4), Verdict.GOOD),
         ("losses", loss(5), WARNING),
         ("NetworkManager", signs(network_manager="[device]\ncarrier-wait-timeout=5000\n"), Verdict.GOOD),
@@ -509,3 +519,55 @@ def test_a_service_that_was_stopped_by_hand_is_no_fault() -> None:
 
 def test_who_would_take_a_service_over_is_told() -> None:
     assert [one.seen for one in findings(HEALTHY, "second node")] == ["home: pi2 takes over"]
+
+
+ONE_BY_ONE = ("DHCP", "card wear", "kernel modules")
+"""These name an address or a node in each finding."""
+
+
+@pytest.mark.parametrize(
+    "case",
+    [case for case in CASES if case.verdict is not Verdict.GOOD and case.check not in ONE_BY_ONE],
+    ids=lambda case: f"{case.check}: {case.words}",
+)
+def test_what_is_wrong_is_not_also_called_good(case):
+    assert (Verdict.GOOD, case.about) not in [(one.verdict, one.about) for one in findings(case.evidence, case.check)]
+
+
+def test_a_reading_belongs_to_one_check_and_a_missing_one_to_none():
+    hot = examine(vitals(temperature_c=86.0))
+    assert [one.check.name for one in hot if one.of(BAD, WARNING, UNKNOWN)] == ["heat"]
+    assert [one.about for one in findings(vitals(memory_percent=None), "memory")] == ["pi1", "pi3"]
+
+
+@pytest.mark.parametrize(
+    ("check", "count", "network", "is_judged"),
+    [
+        ("names", 1, None, False),
+        ("names", 1, NETWORK, True),
+        ("names", 2, None, True),
+        ("firewall", 1, None, False),
+        ("firewall", 2, None, True),
+        ("neighbours", 1, None, False),
+        ("neighbours", 2, None, True),
+    ],
+)
+def test_nothing_is_called_good_that_had_nothing_to_be_compared_with(check, count, network, is_judged):
+    evidence = replace(HEALTHY, patients=HEALTHY.patients[:count], network=network)
+    assert [one.verdict for one in findings(evidence, check)] == [Verdict.GOOD] * is_judged
+
+
+def test_a_node_with_a_switch_of_its_own_is_no_common_fate():
+    """Also where the majority needs it."""
+    configuration = replace(INVENTORY.configuration, voters=("pi1", "pi2"))
+    evidence = replace(HEALTHY, inventory=replace(INVENTORY, configuration=configuration))
+    assert [one.verdict for one in findings(evidence, "common fate")] == [Verdict.GOOD]
+
+
+def test_the_newest_version_among_the_nodes_is_the_one_to_install():
+    assert findings(agent_of(version="99.0"), "versions")[0].mend == "Install picluster 99.0 on this machine"
+
+
+def test_on_a_node_a_cure_names_no_inventory():
+    [finding] = findings(replace(maintained(3 * 86_400), place=""), "maintenance")
+    assert finding.command == "picluster maintenance off"

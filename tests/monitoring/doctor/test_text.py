@@ -69,3 +69,10 @@ def test_programs_are_told_everything_node_by_node() -> None:
     assert (bad["check"], bad["node"], bad["group"]) == ("reached", "pi9", "nodes")
     assert bad["why"]
     assert bad["mend"]
+
+
+def test_a_long_finding_is_wrapped_between_words_and_paths_stay_whole():
+    path, name = "/" + "long" * 30, "a-name-with-hyphens"
+    seen = f"could not be checked: {'x' * 75}"
+    shown = told(replace(HEALTHY, unreached={"pi9": Unreached(f"{'x' * 75} {name} {path}")}))
+    assert shown[1:4] == [f"    {seen}", f"    {name}", f"    {path}"]
