@@ -18,6 +18,7 @@ from picluster.provision.compare import question
 from picluster.provision.facts import AgentFact, Facts, InterfaceFact, UnitFact, covers
 from picluster.provision.plan import NodePlan, Plan
 from picluster.provision.plan_text import told
+from picluster.provision.settings import Packages
 from picluster.provision.steps import encoded
 from tests.provision.example_nodes import (
     BOOKWORM,
@@ -499,3 +500,18 @@ def test_what_opens_a_plug_goes_only_to_those_that_may_switch_it() -> None:
     without = load(FENCED.replace("fence = true\n", ""), "home.toml")
     (gone,) = [one for one in plan("pi1", after, without, material).changes if one.what == path]
     assert (gone.reason, gone.diff) == ("is no longer needed", "")
+
+
+def test_only_a_package_that_nothing_else_needs_may_be_unknown():
+    inventory = replace(CLUSTER, system=replace(CLUSTER.system, packages=("htop", "iw")))
+    resources = wanted(inventory, node("pi1"), MATERIAL, replace(TRIXIE, interfaces=(CABLE, WIFI)), now_s=NOW_S)
+    [packages] = [one for one in resources if isinstance(one, Packages) and one.part == "packages"]
+    assert (packages.names[:2], packages.wished) == (("htop", "iw"), ("htop",))
+
+
+def test_the_folder_of_the_login_key_is_closed_to_others():
+    requests = [encoded(step) for step in plan("pi1", TRIXIE).steps]
+    modes = {
+        request["path"].rpartition("/")[2]: request["mode"] for request in requests if "/.ssh" in request.get("path", "")
+    }
+    assert modes == {".ssh": 0o700, "authorized_keys": 0o600}

@@ -172,3 +172,22 @@ def test_a_reading_that_grows_is_judged_by_the_levels_of_the_page(scale):
 def test_traffic_is_told_and_never_bad() -> None:
     assert str(reading("traffic", WELL)) == "traffic: 12 kB/s in, 1,234 kB/s out"
     assert reading("traffic", Vitals()).verdict is Verdict.UNKNOWN
+
+
+@pytest.mark.parametrize(
+    ("name", "vitals", "value"),
+    [
+        ("clock speed", Vitals(clock_mhz=600), "600 MHz"),
+        ("clock speed", Vitals(clock_mhz=600, clock_limit_mhz=2_400), "600 of 2400 MHz"),
+        ("fan", Vitals(fan_rpm=0), "off"),
+        ("file system", Vitals(disk_errors=0), "no errors"),
+        ("file system", Vitals(disk_read_only=False), "writable"),
+    ],
+)
+def test_a_reading_says_only_what_was_measured(name, vitals, value):
+    assert (reading(name, vitals).value, reading(name, vitals).verdict) == (value, Verdict.GOOD)
+
+
+@pytest.mark.parametrize("vitals", [Vitals(received_bytes_per_s=5), Vitals(sent_bytes_per_s=5)])
+def test_traffic_in_one_direction_is_unknown(vitals):
+    assert reading("traffic", vitals).verdict is Verdict.UNKNOWN
