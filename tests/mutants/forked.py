@@ -87,8 +87,9 @@ def _listen(reader, ended, deadline_s, limits):
                 result.skipped.add(test)
             case "failed", test, cost if result.failed is None:
                 result.failed, result.waited_s = test, cost.wall_s - cost.processor_s
-            case "complete", reached:
-                result.reached = reached
+            case "reached", test, number:
+                result.reached.setdefault(number, set()).add(test)
+            case ("complete",):
                 result.is_complete = result.failed is None and limits.keys() <= result.passed.keys()
     return result
 
@@ -106,8 +107,8 @@ def _be_pytest(files, plugin):
 
 class _Plugin:
     def __init__(self, writer, limits):
-        self._writer, self._limits, self._reached = writer, limits, {}
-        setattr(sys, PROBE, lambda number: self._reached.setdefault(number, set()).add(self._credited))
+        self._writer, self._limits, self._reached = writer, limits, set()
+        setattr(sys, PROBE, self._reach)
         signal.signal(signal.SIGVTALRM, self._computes_too_long)
 
     def begin(self, test):
@@ -120,9 +121,15 @@ class _Plugin:
 
     def end(self, code):
         if code in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED):
-            self._writer.send(("complete", self._reached))
+            self._writer.send(("complete",))
         elif code == pytest.ExitCode.USAGE_ERROR:  # a conftest.py cannot be imported
             self._tell("failed")
+
+    def _reach(self, number):
+        """Sent at once, since this may be a fork of the test with a namespace of its own. A short message is one write."""
+        if (message := ("reached", self._credited, number)) not in self._reached:
+            self._reached.add(message)
+            self._writer.send(message)
 
     def _tell(self, outcome):
         cost = Cost(time.monotonic() - self._began.wall_s, time.process_time() - self._began.processor_s)

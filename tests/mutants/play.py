@@ -26,7 +26,7 @@ class Fate(StrEnum):
     NOTICED = "noticed"
     SURVIVED = "survived"
     UNREACHED = "not reached"
-    """In the process of any test. Child processes are not watched."""
+    """In the process of any test, or a fork of it. Programs that a test starts are not watched."""
     UNDECIDED = "undecided"
     """A test waited too long, was killed, or did not fail again. The machine may be the cause."""
     UNPLAYED = "not played"

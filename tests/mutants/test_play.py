@@ -18,6 +18,7 @@ def computed(a): return a
 def fatal(a): return a
 def checked_later(a): return a
 def shared(a): return a
+def forked(a): return a
 """
 TESTS = """\
 import os, signal, pytest
@@ -29,6 +30,7 @@ def test_checked(value): assert checked(1) and value
 def test_computed():
     while not computed(1): pass
 def test_fatal(): fatal(1) or os.kill(os.getpid(), signal.SIGKILL)
+def test_forked(): assert os.waitpid(os.fork() or os._exit(not forked(1)), 0)[1] == 0
 @pytest.mark.timed
 def test_left_out(): assert unused(1)
 """
@@ -58,8 +60,8 @@ def test_each_fate_is_told_and_a_low_rate_is_no_failure(tmp_path):
         "  picluster/rules.py:3: survived: return a  →  return None",
         "  picluster/rules.py:4: not reached: return a  →  return None",
         "  picluster/rules.py:6: undecided: return a  →  return None",
-        "seed 1: 4 of 7 noticed, 1 survived, 1 not reached, 1 undecided, 1 not importable and not counted; "
-        "57 % is below the aim of 90 %",
+        "seed 1: 5 of 8 noticed, 1 survived, 1 not reached, 1 undecided, 1 not importable and not counted; "
+        "62 % is below the aim of 90 %",
     ]
     assert code == 0
 
@@ -80,7 +82,7 @@ def test_a_test_that_does_not_get_on_notices_nothing(tmp_path):
 def test_a_run_that_could_not_measure_fails(tmp_path, tests, most_s, why):
     code, lines = measured(tmp_path, RULES, tests, most_s=most_s)
     assert why in lines[0]
-    assert (code, lines[-1]) == (1, "seed 1: 0 of 8 noticed, 8 not played; the rate could not be measured")
+    assert (code, lines[-1]) == (1, "seed 1: 0 of 9 noticed, 9 not played; the rate could not be measured")
 
 
 @pytest.mark.parametrize(("noticed", "words"), [(900, "90 % meets"), (899, "89 % is below")])
