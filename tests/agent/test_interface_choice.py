@@ -154,6 +154,21 @@ def test_a_link_that_fails_costs_only_what_it_carries() -> None:
     assert bench.keeper.held == {"web", "radio"}
 
 
+def test_a_holder_gives_up_a_dead_link_also_if_no_event_has_told_of_it():
+    bench = Bench().holding()
+    bench.keeper.links = (link("eth0", OWN, up=False),)
+    bench.keeper.changed = True
+    bench.run(1_000)
+    assert (bench.keeper.held, said(bench).note) == (set(), "eth0 has no link")
+
+
+def test_a_standby_whose_link_is_dead_takes_its_other_one():
+    bench = Bench()
+    bench.keeper.links = (link("eth0", OWN, up=False), link("wlan0", "10.77.0.21/24"))
+    bench.holding()
+    assert bench.agent.placement.floating("web").interface == "wlan0"
+
+
 def test_an_interface_that_is_missing_here_is_told_once() -> None:
     bench = Bench('[network]\ninterface = "eth7"\n').ready()
     bench.run(2_000)

@@ -23,8 +23,8 @@ from tests.patience import PATIENCE_S
 class ServedAgent:
     """An agent that holds `web`, its control socket, and callers."""
 
-    def __init__(self, run_dir: Path) -> None:
-        self.bench = Bench().holding()
+    def __init__(self, run_dir: Path, more: str = "") -> None:
+        self.bench = Bench(more).holding()
         self.run_dir = run_dir
         self.reload: Callable[[], object] = dict
         self.socket = ControlSocket(run_dir)
