@@ -79,7 +79,7 @@ class Pi:
         self.is_on, self.free_bytes = True, 10**10
         self.running = None
         """The service as it was started, and the directory that it has opened."""
-        self._mounted, self.awaited_copies = {}, 0
+        self._mounted, self.awaited_copies, self.enabled = {}, 0, []
         for folder in ("/run", "/etc/picluster", "/disks/A", "/disks/B", PLACE):
             self.at(folder).mkdir(parents=True)
 
@@ -121,6 +121,8 @@ class Pi:
         match words:
             case ("systemctl", "stop", unit) if self.running and self.running[0].unit == unit:
                 self.running = None
+            case ("systemctl", "enable", *_, unit):
+                self.enabled.append(unit)
             case (line, _) if line.startswith("while grep"):
                 self.awaited_copies += 1
             case ("cp", _, source, target):
@@ -142,6 +144,8 @@ class Pi:
                 return [{**found, "free": dict.fromkeys(found["free"], self.free_bytes)}]
             if self.house.cut == (self.name, request["step"]):
                 raise AccessError("the connection was cut")
+            if self.house.failing == (self.name, request["step"]):
+                return [{"kind": "failed", "error": "the card is read-only"}]
             try:
                 carry.serve(None, self.node, request)
             except Failure as failure:
@@ -164,6 +168,8 @@ class House:
         self.holders, self.stopped, self.count, self.faults = {}, set(), 0, []
         self.cut, self.lock = None, threading.RLock()
         """`cut` is the node and the step at which its connection breaks."""
+        self.failing = None
+        """The node and the step that it reports as failed."""
         self.app = app
         assert self.up(app).notices == ()
         assert self.runs_on
