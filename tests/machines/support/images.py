@@ -168,13 +168,12 @@ def _write(root: Path, kind: str) -> None:
     write_shared(root)
     write_card(root, Card(), name="%H", port=1, floating=(), addresses=())
     units = root / "etc/systemd/system"
+    for unit in NETWORK_MANAGER:
+        (units / unit).unlink()
     if kind == "emulated":
         put(units / "service.d/emulated.conf", NO_CREDENTIALS)
         for unit in NOT_EMULATED:
             (units / unit).symlink_to("/dev/null")
-    else:
-        for unit in NETWORK_MANAGER:
-            (units / unit).unlink()
     _disable(root, "ssh.service", "responder.service")
     put(root / SSH_SETTINGS, PASSWORDS + (NO_PENALTIES if kind == "trixie" else ""))
     _unit(root, "regenerate_ssh_host_keys.service", REGENERATE_UNIT, "multi-user.target")
