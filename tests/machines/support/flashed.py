@@ -151,7 +151,8 @@ class FlashedStage(FreshStage):
 
         self.until(is_through, f"{name} is through with its boots", self._booting_s)
         failed = self.pi(name).run("systemctl", "list-units", "--failed", "--plain", "--no-legend")
-        assert not failed, f"{name} has units that failed: {failed}"
+        log = ("journalctl", "--lines=30", "--output=cat", *(f"--unit={line.split()[0]}" for line in failed.splitlines()))
+        assert not failed, f"{name} has units that failed: {failed}\n{self.pi(name).run(*log, check=False)}"
 
     def _is_through(self, name: str) -> bool:
         """Whether its systemd has started all that it wants to, and that was more than the script of a first boot."""
