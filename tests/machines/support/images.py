@@ -116,8 +116,8 @@ disable responder.service
 """A first boot switches on whatever Debian would (man 5 systemd.preset). On Raspberry Pi OS these are off all the same."""
 NO_CREDENTIALS = "[Service]\nLoadCredential=\n"
 """systemd wants a mount namespace for them by clone(2), which qemu-user refuses."""
-NOT_EMULATED = ("NetworkManager-wait-online.service", "nftables.service")
-"""The first waits for what the lab does; for the second, qemu-user does not know the language of netfilter."""
+NOT_EMULATED = "nftables.service"
+"""qemu-user does not know netfilter's messages. NetworkManager stays masked too: its netlink code aborts there."""
 NETPLAN = "network:\n  version: 2\n  renderer: NetworkManager\n"
 
 
@@ -168,12 +168,12 @@ def _write(root: Path, kind: str) -> None:
     write_shared(root)
     write_card(root, Card(), name="%H", port=1, floating=(), addresses=())
     units = root / "etc/systemd/system"
-    for unit in NETWORK_MANAGER:
-        (units / unit).unlink()
     if kind == "emulated":
         put(units / "service.d/emulated.conf", NO_CREDENTIALS)
-        for unit in NOT_EMULATED:
-            (units / unit).symlink_to("/dev/null")
+        (units / NOT_EMULATED).symlink_to("/dev/null")
+    else:
+        for unit in NETWORK_MANAGER:
+            (units / unit).unlink()
     _disable(root, "ssh.service", "responder.service")
     put(root / SSH_SETTINGS, PASSWORDS + (NO_PENALTIES if kind == "trixie" else ""))
     _unit(root, "regenerate_ssh_host_keys.service", REGENERATE_UNIT, "multi-user.target")
