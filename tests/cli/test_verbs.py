@@ -408,7 +408,8 @@ def told(answer: bytes, *words: str) -> tuple[object, subprocess.CompletedProces
                 agent.say(caller, answer)
             agent.flush()
         agent.close()
-    (request,) = asked
+    request, *later = asked
+    assert later in ([], [{"do": "status"}] * (not json.loads(answer)["ok"]))
     return request, verb.result()
 
 
