@@ -13,13 +13,14 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
 from picluster.agent.commands.agent_commands import add_far, add_run_dir, asks_here, request_agent
 from picluster.agent.requests import Move
 from picluster.controller.commands.handover_progress import progress_line
-from picluster.errors import ControlError
+from picluster.errors import ControlError, PiclusterError
 
 START_S = 300.0
 """How long the new holder may take to open the data."""
@@ -47,16 +48,25 @@ def run(arguments: argparse.Namespace) -> int:
 
 def move(arguments: argparse.Namespace, ask: Callable[..., dict[str, Any]]) -> None:
     """`ask` sends a request to the holder's agent. Raises PiclusterError."""
-    from picluster.agent.clients.agents import Agents  # noqa: PLC0415  the help does not need it
+    from picluster.agent.clients.agents import Agents, held_by  # noqa: PLC0415  the help does not need it
 
     address, to, agents = arguments.address, arguments.to, Agents(lambda _node, request: ask(**request))
-    agents.ask(None, Move(address, to, arguments.force))
+    is_there = False
+    try:
+        agents.ask(None, Move(address, to, arguments.force))
+    except PiclusterError:
+        with suppress(PiclusterError):  # the refusal says more
+            status = agents.status()
+            is_there = status.node == to and address in held_by(status) and address not in (status.leaving or {})
+        if not is_there:
+            raise
     if arguments.no_wait:
-        print(f"{address} is moving to {to}")
+        print(f"{address} is on {to} already" if is_there else f"{address} is moving to {to}")
         return
-    with progress_line() as show:
-        agents.until_released(None, [address], show)
-    print(f"{address} released for {to}", flush=True)
+    if not is_there:
+        with progress_line() as show:
+            agents.until_released(None, [address], show)
+    print(f"{address} is on {to} already" if is_there else f"{address} released for {to}", flush=True)
     services = [view.name for view in agents.snapshot().services if view.address == address and not view.stopped]
     for name, why in agents.until_answering(to, services, patience_s=START_S, address=address).items():
         raise ControlError(f"{name} does not answer on {to} ({why}). See picluster services logs {name}")

@@ -168,6 +168,7 @@ def test_standby_active_and_move_reach_a_node_from_the_controller(stage: FreshSt
     stage.until(lambda: holder(stage) == second, "what moved away stays where it is")
     assert f"web released for {first}" in stage.picluster("move", "web", "--to", first, "-i", "home").text
     stage.until(lambda: holder(stage) == first, "it has it again")
+    assert f"web is on {first} already" in stage.picluster("move", "web", "--to", first, "-i", "home").text
     assert "there is no node pi9" in stage.picluster("standby", "pi9", code=2).text
     assert "pi9" in stage.picluster("move", "web", "--to", "pi9", "-i", "home", code=2).text
     assert "there is no floating address www" in stage.picluster("move", "www", "--to", second, "-i", "home", code=2).text

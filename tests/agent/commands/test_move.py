@@ -1,0 +1,30 @@
+"""`picluster move`, with a real agent on the workbench."""
+
+from argparse import Namespace
+
+import pytest
+
+from picluster.controller.commands.move import move
+from picluster.errors import PiclusterError
+
+
+def typed(agent, to, *, no_wait=False):
+    def ask(**request):
+        if not (answer := agent.asked(request))["ok"]:
+            raise PiclusterError(answer["error"])
+        return answer
+
+    move(Namespace(address="web", to=to, force=False, no_wait=no_wait), ask)
+
+
+@pytest.mark.parametrize("no_wait", [False, True])
+def test_a_move_to_the_holder_has_nothing_to_do(served, capsys, no_wait):
+    typed(served, "pi1", no_wait=no_wait)
+    assert (capsys.readouterr().out, served.bench.keeper.held) == ("web is on pi1 already\n", {"web"})
+
+
+def test_an_address_that_is_leaving_is_not_said_to_be_there(served, capsys):
+    typed(served, "pi2", no_wait=True)
+    with pytest.raises(PiclusterError):
+        typed(served, "pi1")
+    assert capsys.readouterr().out == "web is moving to pi2\n"
