@@ -2,7 +2,7 @@
 #
 #   make demo      a stack of virtual Pis on this machine: pull the plug, watch the address move
 #   make quick     the tests between edits, in a minute: without the files whose tests start programs or compute for long
-#   make test      all but scenarios and machines, in four. As root it installs the programs that they need; otherwise it
+#   make test      all but scenarios and machines, in three. As root it installs the programs that they need; otherwise it
 #                  leaves out the tests whose program is missing
 #   make programs  install what all targets' tests need (tests/programs.py), with apt and without starting a daemon; needs root
 #   make scenarios what goes wrong in networks and machines, played on virtual Pis: who answers is counted;
