@@ -3,6 +3,7 @@
 import socket
 import struct
 import subprocess
+from contextlib import suppress
 from ipaddress import ip_address
 
 import pytest
@@ -46,13 +47,21 @@ def asked(port, name, kind=1):
     return [str(ip_address(answer[at + 12 : at + 16])) for at in range(len(question), len(question) + 16 * count, 16)]
 
 
+def free_port():
+    """dnsmasq listens by TCP and by UDP."""
+    for _ in range(100):
+        with socket.socket() as stream, socket.socket(type=socket.SOCK_DGRAM) as datagrams, suppress(OSError):
+            stream.bind(("127.0.0.1", 0))
+            datagrams.bind(stream.getsockname())
+            return stream.getsockname()[1]
+    raise OSError("no port is free for both")
+
+
 @pytest.fixture
 def port(tmp_path):
     [dns, _] = load(INVENTORY, "home.toml").services
     (tmp_path / "sites.conf").write_text(dict(dns.made_files)["/etc/dnsmasq.d/picluster-sites.conf"])
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as free:
-        free.bind(("127.0.0.1", 0))
-        number = free.getsockname()[1]
+    number = free_port()
     alone = ["--no-resolv", "--no-hosts", "--listen-address=127.0.0.1", "--bind-interfaces", "--pid-file="]
     command = [
         program("dnsmasq"),
