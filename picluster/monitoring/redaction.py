@@ -1,4 +1,4 @@
-"""Takes the cluster's secrets out of a text, in whatever line of a log they may have ended up."""
+"""Screens the few sentences of a bug report for the cluster's secrets."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.secret_files import value_of
 from picluster.inventory.apps import apps_of
 
-HIDDEN = "[secret]"
+HIDDEN = "[left out, since it has a secret]"
 SETTING = re.compile(r"""([\w.-]+)["']?\s*[=:]\s*(.+?),?$""")
 SECRET_NAME = re.compile(r"pass|pwd|secret|token|key|auth|cred|salt", re.IGNORECASE)
 LOGIN_IN_URL = re.compile(r"(?<=://)[^\s/@]+(?=@)")
@@ -22,8 +22,8 @@ SHORTEST_VALUE, SHORTEST_PASSWORD = 8, 3
 
 
 def redacted(text: str, inventory: Inventory, secret_files: Iterable[str]) -> str:
-    """`secret_files` are the texts in the folder of secrets. Names that the inventory has stay, since the gaps would show a
-    password that equals one."""
+    """The text, or nothing of it: a gap would show a password that equals a common word. `secret_files` are the texts in
+    the folder of secrets. The report has the inventory's names anyway."""
     files = [*secret_files, *(content for app in apps_of(inventory).values() for content in app.secrets.values())]
     secrets = {secret for content in files for secret in _in_file(content)} | set(_in_inventory(inventory))
     secrets -= {
@@ -36,10 +36,8 @@ def redacted(text: str, inventory: Inventory, secret_files: Iterable[str]) -> st
         for secret in secrets
         for form in (secret, quote(secret, "", errors="replace"), unquote(secret), json.dumps(secret)[1:-1])
     }
-    for secret in sorted(spellings, key=len, reverse=True):
-        if len(secret.strip()) >= SHORTEST_PASSWORD:
-            text = re.sub(r"\s+".join(map(re.escape, secret.split())), HIDDEN, text)  # long lines were wrapped
-    return LOGIN_IN_URL.sub(HIDDEN, text)
+    has_secret = any(secret.strip() in text for secret in spellings if len(secret.strip()) >= SHORTEST_PASSWORD)
+    return HIDDEN if has_secret or LOGIN_IN_URL.search(text) else text
 
 
 def _in_file(content: str) -> Iterator[str]:

@@ -133,7 +133,7 @@ class ServiceData:
             inside = ("podman", "exec", service.name) if service.container else ()
             mend = f"Check the key dump of [services.{service.name}]; the service has to run"
             try:
-                _run(*inside, "sh", "-c", service.dump, most_s=DUMP_S)
+                _run(*inside, "sh", "-c", service.dump, most_s=DUMP_S, called="its dump")
             except BackupError as error:
                 raise BackupError(f"{error}. {mend}") from error
 

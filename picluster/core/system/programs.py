@@ -20,14 +20,15 @@ UNMOUNT_TRIES = 20
 OPENED = ("cwd", "root", "exe")
 
 
-def run(*words: str, most_s: float = COMMAND_S, kind: type[PiclusterError] = VolumeError) -> str:
-    """Returns its standard output. Raises an error of this kind with what it said."""
+def run(*words: str, most_s: float = COMMAND_S, kind: type[PiclusterError] = VolumeError, called: str = "") -> str:
+    """Returns its standard output. Raises an error of this kind with what it said. A command of the owner may have a
+    password, so it is `called` something else there."""
     try:
         done = capture(words, most_s)
     except OSError as error:
-        raise kind(f"{' '.join(words)} failed: {error}") from error
+        raise kind(f"{called or ' '.join(words)} failed: {error}") from error
     if done.code != 0:
-        raise kind(f"{' '.join(words)} failed: {done.reason}")
+        raise kind(f"{called or ' '.join(words)} failed: {done.reason}")
     return done.output
 
 

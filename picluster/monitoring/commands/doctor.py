@@ -39,7 +39,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--all", action="store_true", help="also list the checks that passed")
     output = parser.add_mutually_exclusive_group()
     output.add_argument("--json", action="store_true", help="print everything as JSON")
-    output.add_argument("--report", action="store_true", help="write versions, boards, events and logs into one file")
+    output.add_argument("--report", action="store_true", help="write versions, boards, events and crashes into one file")
     parser.add_argument("-y", "--yes", action="store_true", help="save the report without asking")
 
 

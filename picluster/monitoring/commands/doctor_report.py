@@ -1,4 +1,4 @@
-"""`picluster doctor --report`: one file for a bug report, without secrets, and shown before it is saved."""
+"""`picluster doctor --report`: one file for a bug report, made of named fields, and shown before it is saved."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import argparse
 import platform
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
 from picluster import __version__
@@ -15,14 +16,12 @@ from picluster.core.model.encoding import decode
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.readable_sizes import size
 from picluster.core.system.files import create_file
-from picluster.monitoring.commands.logs import journal
-from picluster.monitoring.doctor import text
 from picluster.monitoring.doctor.checks import Diagnosis
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.secret_checks import PASSING
-from picluster.monitoring.history.events import told_line
 from picluster.monitoring.history.journals import PATIENCE_S, recall
 from picluster.monitoring.redaction import redacted
+from picluster.monitoring.report_fields import check_lines, condition_line, event_line, log_command, log_lines
 from picluster.provision.commands.chosen_nodes import chosen
 from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import session
@@ -30,7 +29,7 @@ from picluster.provision.nodes.privileges import READS_JOURNAL, run_with_rights
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import place_of
 
-EVENTS, LOG_LINES = 30, 60
+EVENTS, LOG_LINES, READ_LINES = 30, 60, 2_000
 """For each node."""
 
 
@@ -39,7 +38,7 @@ def write_report(path: Path, evidence: Evidence, diagnoses: Sequence[Diagnosis],
     report = report_text(path, evidence, diagnoses, _pasts(path, evidence.inventory, evidence.patients))
     file = Path(time.strftime("picluster-report-%Y-%m-%d-%H%M%S.txt"))
     show_lines(report)
-    show_message("The secrets that picluster knows were taken out. Names and addresses in your network were not.")
+    show_message("It has no secrets, commands or logs of your services. It does have names and addresses in your network.")
     if confirmed(f"Save this as {file}?", arguments):
         create_file(file, f"{report}\n", 0o600)
         show_message(f"✓ {file} is saved, and was sent nowhere. Attach it to your bug report")
@@ -49,20 +48,22 @@ def report_text(path: Path, evidence: Evidence, diagnoses: Sequence[Diagnosis], 
     """`pasts` are further sections, by their headings."""
     inventory = evidence.inventory
     assert inventory is not None, "it was read from the path"
-    found = (condition for patient in evidence.patients if patient.snapshot for condition in conditions(patient.snapshot))
-    sections = {
-        "Controller": [f"picluster {__version__}, Python {platform.python_version()}, {platform.platform()}"],
-        "Nodes": [*map(_board, evidence.patients), *(f"{name}: {node.why}" for name, node in evidence.unreached.items())],
-        "Services": list(_services(inventory)),
-        "Conditions": list({condition.key: f"{condition.kind.name}: {condition}" for condition in found}.values()),
-        "Checks": list(text.lines(diagnoses, lambda _verdict, words: words)),
-        **pasts,
-    }
-    whole = "\n\n".join("\n".join([f"## {heading}", *(lines or ["none"])]) for heading, lines in sections.items())
     files = (
         file for file in place_of(path).rglob("*") if file.is_file() and file.name not in PASSING and file.suffix != ".pub"
     )
-    return redacted(whole, inventory, [decode(file.read_bytes(), str(file), lenient=True).text for file in files])
+    secret_files = [decode(file.read_bytes(), str(file), lenient=True).text for file in files]
+    screened = partial(redacted, inventory=inventory, secret_files=secret_files)
+    found = (condition for patient in evidence.patients if patient.snapshot for condition in conditions(patient.snapshot))
+    unreached = (f"{name}: {screened(node.why)}" for name, node in evidence.unreached.items())
+    sections = {
+        "Controller": [f"picluster {__version__}, Python {platform.python_version()}, {platform.platform()}"],
+        "Nodes": [*map(_board, evidence.patients), *unreached],
+        "Services": list(_services(inventory)),
+        "Conditions": list({condition.key: condition_line(condition) for condition in found}.values()),
+        "Checks": list(check_lines(diagnoses, screened)),
+        **pasts,
+    }
+    return "\n\n".join("\n".join([f"## {heading}", *(lines or ["none"])]) for heading, lines in sections.items())
 
 
 def _board(patient: ExaminedNode) -> str:
@@ -82,18 +83,18 @@ def _services(inventory: Inventory) -> Iterator[str]:
 
 
 def _pasts(path: Path, inventory: Inventory, reached: Sequence[ExaminedNode]) -> dict[str, list[str]]:
-    """The latest events, and the logs of picluster's own daemons. Those of services are the owner's private matter."""
+    """The latest events, and the starts and crashes of picluster's own daemons."""
 
     def read(node: Node, shell: Shell) -> dict[str, list[str]]:
         log: list[str] = []
-        run_with_rights(shell, journal(LOG_LINES, follow=False, unit="picluster*"), log.append, READS_JOURNAL)
-        events = [told_line(told, 0) for told in sorted(recall(shell, node.name).told) if told.event.text]
-        return {f"Events of {node.name}": events[-EVENTS:], f"Log of {node.name}": log}
+        run_with_rights(shell, log_command(READ_LINES), log.append, READS_JOURNAL)
+        events = [event_line(told) for told in sorted(recall(shell, node.name).told) if told.event.text]
+        return {f"Events of {node.name}": events[-EVENTS:], f"Log of {node.name}": list(log_lines(log))[-LOG_LINES:]}
 
     if not reached:
         return {}
     nodes, sections = chosen(inventory, [patient.node for patient in reached]), {}
     with session(path, inventory, Quiet(nodes)) as there:
         for name, outcome in there.pool.each(nodes, read, PATIENCE_S).items():
-            sections.update(outcome.value or {f"Log of {name}": [str(outcome.failure)]})
+            sections.update(outcome.value or {f"Log of {name}": [f"not read: {type(outcome.failure).__name__}"]})
     return sections

@@ -104,7 +104,9 @@ def check_looking(stage, app, server):
         assert "│ refused" in type_line(stage, "run", "--limit", "pi1", "--", f"{line} || echo refused")
     type_line(stage, "doctor", "--report", answers=[(YES, "y")], codes=(0, 1, 2))
     [report] = [file.read_text() for file in stage.desk.glob("picluster-report-*.txt")]
-    assert all(words in report for words in ("## Conditions", "of memory", "taken from", "## Log of pi2"))
+    assert all(
+        words in report for words in ("## Conditions", "of memory", " took address=", "picluster.service job_type=start")
+    )
     assert SECRET not in report
     assert "no earlier version" in type_line(stage, "services", "rollback", app, "--dry-run", codes=(2,))
     inventory.write_text(inventory.read_text() + '[sites."photos.home"]\nservise = "x"\n')

@@ -1,18 +1,27 @@
-"""No secret of a full inventory reaches the report, even if every daemon has logged them all."""
+"""Nothing private reaches the report, even if every sentence of a node has it."""
 
 import json
 from contextlib import chdir
+from dataclasses import replace
 from urllib.parse import quote
 
 import pytest
 
+from picluster.backup.system.service_data import ServiceData
 from picluster.cli.main import main
 from picluster.controller.commands.up import backup_secrets, volume_key
 from picluster.core.conditions.cluster import conditions
+from picluster.core.conditions.reasons import Code, reason
+from picluster.core.model.events import Event, EventKind, Severity
+from picluster.errors import BackupError
 from picluster.inventory.files import read_inventory
 from picluster.monitoring.commands.doctor_report import report_text
+from picluster.monitoring.doctor.checks import GROUPS, Check, Diagnosis
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
+from picluster.monitoring.doctor.findings import bad
 from picluster.monitoring.doctor.secret_checks import PASSING
+from picluster.monitoring.history.events import Told
+from picluster.monitoring.report_fields import ABOUT_MACHINES, condition_line, event_line, log_lines
 from picluster.provision.secrets import open_secrets
 from picluster.sites.commands.site_certificates import prepare_certificates
 from tests.dashboard import example
@@ -67,9 +76,19 @@ def inventory_path(tmp_path_factory):
     return path
 
 
-def report(path, log=(), snapshot=None):
+PRIVATE = "log in at http://notes.home/once/Zk3vQ9xw7TtB2"
+"""picluster cannot know that this is a secret."""
+
+
+def report(path, sentences=(), snapshot=None, groups=GROUPS):
+    findings = tuple(bad(f"failed with {line} again", line, line, "pi1") for line in sentences)
+    diagnoses = [Diagnosis(Check("a check", group, "why", list), findings) for group in groups]
     evidence = Evidence([ExaminedNode("pi1", TRIXIE, snapshot=snapshot)], read_inventory(path))
-    return report_text(path, evidence, [], {"Log of pi1": [f"failed with {line} again" for line in log]})
+    return report_text(path, evidence, diagnoses, {})
+
+
+def entry(unit, message, **more):
+    return json.dumps({"_SYSTEMD_UNIT": unit, "__REALTIME_TIMESTAMP": "1800000000000000", "MESSAGE": message, **more})
 
 
 def test_no_secret_is_in_it(inventory_path):
@@ -85,9 +104,46 @@ def test_no_secret_is_in_it(inventory_path):
         *values,
         *(quote(value, "") for value in values),
     ]
-    text = report(inventory_path, secrets)
+    text = report(inventory_path, [*secrets, "62 °C"], groups=["boards"])
     assert [secret for secret in secrets if secret in text] == []
-    assert text.count("failed with ") == len(secrets)
+    assert text.count("✗ a check node=pi1: ") == len(secrets) + 1
+    assert (text.count("failed with"), "62 °C" in text) == (1, True), "the words around a gap would show what it hides"
+
+
+def test_no_sentence_about_services_is_in_it(inventory_path):
+    groups = [group for group in GROUPS if group not in ABOUT_MACHINES]
+    told = [report(inventory_path, [PRIVATE], groups=groups)]
+    for condition in conditions(example.SILENT):
+        reasons = tuple(reason(code, PRIVATE) for code in Code)
+        told += [condition_line(replace(condition, text=PRIVATE, advice=PRIVATE, command=PRIVATE, reasons=reasons))]
+    for kind in EventKind:
+        told += [event_line(Told(0, "pi1", Event(kind, Severity.BAD, PRIVATE, reason="_".join(PRIVATE.split()))))]
+    assert [line for line in told if "Zk3v" in line] == []
+    assert (told[0].count("✗ a check node=pi1"), "check-failed" in told[1]) == (len(groups), True)
+
+
+def test_a_log_tells_only_of_the_daemons_starts_and_crashes():
+    frame = '  File "/opt/picluster/lib/python3.11/site-packages/picluster/agent/daemon.py", line 7, in turn'
+    entries = [
+        entry("picluster.service", frame),
+        entry("picluster.service", f"ValueError: {PRIVATE}"),
+        entry("init.scope", PRIVATE, UNIT="picluster.service", UNIT_RESULT="exit-code"),
+        entry("picluster-backup.service", PRIVATE),
+        entry("picluster-companion.service", list(PRIVATE.encode())),
+        entry("picluster-rehearsal.service", "Zk3vError"),
+        "-- No entries --",
+    ]
+    assert [line.split(" ", 2)[2] for line in log_lines(entries)] == [
+        "picluster.service picluster/agent/daemon.py:7 in turn",
+        "picluster.service ValueError",
+        "picluster.service unit_result=exit-code",
+    ]
+
+
+def test_the_failure_of_a_dump_does_not_quote_its_command(inventory_path):
+    service = replace(read_inventory(inventory_path).services[0], container=None, dump="false --password=Tr0ub4dor")
+    with pytest.raises(BackupError, match=r"^its dump failed: exit code 1"):
+        ServiceData().dump(service)
 
 
 def test_it_has_versions_boards_services_and_conditions(inventory_path):

@@ -1,0 +1,83 @@
+"""The lines of a bug report, made of codes, names and numbers.
+
+Sentences about services quote the owner's commands and the output of programs, so none is taken. Neither is a line that a
+daemon has logged: of a log, only the places of a crash and systemd's verdicts remain.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from picluster.core.conditions.condition import Condition
+from picluster.core.vitals import Verdict
+from picluster.monitoring.doctor.checks import Diagnosis
+from picluster.monitoring.doctor.text import SIGNS
+from picluster.monitoring.history.events import Told, local_time
+
+DAEMONS = ("", "-companion", "-executor", "-volumes", "-notifier", "-certificates", "-backup")
+UNITS = tuple(f"picluster{daemon}.service" for daemon in DAEMONS)
+"""By name: a pattern would also match rehearsals, and the slices in which services run."""
+ABOUT_MACHINES = ("boards", "time", "network")
+"""The groups of checks whose sentences have only readings and settings of the system."""
+FRAME = re.compile(r'\s*File "[^"]*/(?P<file>picluster/[\w/]+\.py)", line (?P<line>\d+), in (?P<function>[\w<>]+)')
+EXCEPTION = re.compile(r"(?P<name>[\w.]+(Error|Exception|Interrupt))(: .*)?")
+CODE = re.compile(r"[a-z]+(-[a-z]+)*")
+SYSTEMD_FIELDS = ("JOB_TYPE", "JOB_RESULT", "UNIT_RESULT", "EXIT_CODE", "EXIT_STATUS", "N_RESTARTS")
+"""man 7 systemd.journal-fields."""
+
+
+def condition_line(condition: Condition) -> str:
+    codes = ",".join(dict.fromkeys(reason.code.value for reason in condition.reasons))
+    since_s = None if condition.since_s is None else round(condition.since_s)
+    return _line(f"{condition.kind.name}: {condition.subject}", nodes=",".join(condition.nodes), why=codes, since_s=since_s)
+
+
+def check_lines(diagnoses: Sequence[Diagnosis], screened: Callable[[str], str]) -> Iterator[str]:
+    """Of the findings that are not good. `screened` gets each sentence."""
+    for diagnosis in diagnoses:
+        for finding in (finding for finding in diagnosis.findings if finding.verdict is not Verdict.GOOD):
+            seen = f": {screened(finding.seen)}" if diagnosis.check.group in ABOUT_MACHINES else ""
+            yield _line(f"{SIGNS[finding.verdict]} {diagnosis.check.name}", node=finding.about) + seen
+
+
+def event_line(told: Told) -> str:
+    event = told.event
+    return _line(
+        f"{local_time(told.at_us)}.{told.at_us // 1_000 % 1_000:03} {event.severity.value} {event.kind.value}",
+        address=event.address,
+        service=event.service,
+        node=event.node,
+        previous=event.previous,
+        reason=event.reason if CODE.fullmatch(event.reason) else "",
+        took_ms=event.took_ms,
+    )
+
+
+def log_command(lines: int) -> str:
+    units = " ".join(f"--unit={unit}" for unit in UNITS)
+    return f"journalctl {units} --no-pager --quiet --output=json --lines={lines}"
+
+
+def log_lines(entries: Iterable[str]) -> Iterator[str]:
+    """From the output of `log_command`."""
+    for entry in entries:
+        try:
+            fields = json.loads(entry)
+            unit, at_us = fields.get("UNIT") or fields["_SYSTEMD_UNIT"], int(fields["__REALTIME_TIMESTAMP"])
+        except (ValueError, TypeError, LookupError, AttributeError):
+            continue
+        message, head = str(fields.get("MESSAGE")), f"{local_time(at_us)} {unit}"
+        if unit not in UNITS:
+            continue
+        if frame := FRAME.fullmatch(message):
+            yield f"{head} {frame['file']}:{frame['line']} in {frame['function']}"
+        elif exception := EXCEPTION.fullmatch(message):
+            yield f"{head} {exception['name']}"
+        elif verdicts := {name.lower(): fields[name] for name in SYSTEMD_FIELDS if name in fields}:
+            yield _line(head, **verdicts)
+
+
+def _line(head: str, **fields: object) -> str:
+    return " ".join([head, *(f"{name}={value}" for name, value in fields.items() if value not in ("", None))])
