@@ -148,6 +148,10 @@ class VolumeWaitsError(VolumeError):
     """A volume cannot be opened yet, since it waits for other nodes."""
 
 
+class UseUnknownError(PiclusterError, RuntimeError):
+    """It cannot be found out whether a program still writes to the data."""
+
+
 class ImageError(PiclusterError, RuntimeError):
     """An image or a card has unexpected content, or cannot be downloaded, read or written. The message has what was
     expected and what was found."""

@@ -17,7 +17,8 @@ from picluster.core.console.dialogue import confirmed, show_lines, show_message
 from picluster.core.model.containers import VOLUME_CLIENT, Volume
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.readable_sizes import size
-from picluster.errors import PiclusterError, ProvisionError
+from picluster.core.portable.console import has_keyboard
+from picluster.errors import PiclusterError, ProvisionError, UseUnknownError
 from picluster.inventory.apps import App, DataFolder, apps_of, services_named
 from picluster.inventory.value_reader import suggestion
 from picluster.provision.commands.chosen_nodes import opened
@@ -43,7 +44,13 @@ def copy_data(arguments: argparse.Namespace) -> int:
     app = _app_named(inventory, arguments.service, path)
     services = services_named(inventory, app.name)
     machine, folder = _old_machine(arguments.source or app.folder, inventory, path)
-    found = _find(machine, app, folder)
+    try:
+        found = _find(machine, app, folder, asks_docker=not arguments.stopped)
+    except UseUnknownError as error:
+        risk = f"{error}. A copy of a running database may be unusable"
+        if arguments.yes or not has_keyboard() or not confirmed(f"{risk}. Have you stopped it?", arguments):
+            raise PiclusterError(f"{risk}. Run docker compose stop there, then add --stopped") from error
+        found = _find(machine, app, folder, asks_docker=False)
     volumes = {volume.name: volume for service in services for volume in service.volumes}
     used = {volumes[data.volume] for data in found}
     if len(used) > 1 or not all(volume.is_copied for volume in used) or not all(data.path for data in found):
@@ -105,7 +112,7 @@ def _old_machine(source: str, inventory: Inventory, path: Path) -> tuple[OldMach
     return OldMachine(host, words, folder), folder
 
 
-def _find(machine: OldMachine, app: App, folder: str) -> dict[DataFolder, Found]:
+def _find(machine: OldMachine, app: App, folder: str, *, asks_docker: bool) -> dict[DataFolder, Found]:
     """Docker names volumes after the Compose file's folder, which may have had another name there."""
     projects = list(dict.fromkeys((project_name(posixpath.basename(folder.rstrip("/"))) or app.project, app.project)))
     own = f"{DOCKER}/{app.project}_"
@@ -116,7 +123,9 @@ def _find(machine: OldMachine, app: App, folder: str) -> dict[DataFolder, Found]
         if data.origin
     }
     found: dict[DataFolder, Found] = {}
-    for (data, _), old in zip(wanted, machine.find([path for _, path in wanted], projects), strict=True):
+    for (data, _), old in zip(
+        wanted, machine.find([path for _, path in wanted], projects if asks_docker else ()), strict=True
+    ):
         if old is not None:
             found.setdefault(data, old)
     for data in app.data:

@@ -54,7 +54,7 @@ VERB_PARTS = {
         "add_service.add_service",
         "Without a name, it lists the recipes. See docs/guides/recipes.md and docs/guides/compose.md.",
     ),
-    "copy": Part("APP", "bring the data that an app had before", "--from --yes --dry-run", "copy_data.copy_data"),
+    "copy": Part("APP", "bring the data that an app had before", "--from --stopped --yes --dry-run", "copy_data.copy_data"),
     "import": Part(
         "FILE",
         "copy the services of a Compose file into the inventory, once",
@@ -125,6 +125,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--set", action="append", default=[], metavar="NAME=ANSWER", help="answer a question")
     parser.add_argument("--dry-run", action="store_true", help="only show what would be changed")
     parser.add_argument("--from", dest="source", metavar="FOLDER", help="where its Compose file was, also USER@HOST:FOLDER")
+    parser.add_argument("--stopped", action="store_true", help="you have stopped it there, so Docker is not asked")
     parser.add_argument("--delete-data", action="store_true", help="delete the data that it left; without a name, list it")
     parser.add_argument("--to", metavar="TAG", help="write this tag; `newest` takes the newest of each major version in use")
     parser.add_argument("--keep-data", action="store_true", help="keep the present data")

@@ -5,20 +5,27 @@ from __future__ import annotations
 import shlex
 import shutil
 from collections.abc import Generator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 from picluster.core.portable.console import has_keyboard
-from picluster.core.portable.processes import capture, start
-from picluster.errors import PiclusterError
+from picluster.core.portable.processes import Done, capture, start
+from picluster.errors import PiclusterError, UseUnknownError
 
 PIECE_BYTES = 1 << 18
-NOT_ALLOWED, IN_USE = 77, 75
+NOT_ALLOWED, IN_USE, USE_UNKNOWN = 77, 75, 69
+RUNS = f"""
+[ "$1" = installed ] || command -v docker >/dev/null || [ -e /var/run/docker.sock ] || exit 0
+shift
+for project; do
+    running=$(docker ps --quiet --filter "label=com.docker.compose.project=$project") || exit {USE_UNKNOWN}
+    [ -z "$running" ] || exit {IN_USE}
+done
+"""
+"""Exits with 0 if none of the projects runs. sudo has another PATH, so it is told that Docker is installed."""
 FIND = f"""
 cd "$1" || exit 1
-for project in $2; do
-    [ -z "$(docker ps --quiet --filter "label=com.docker.compose.project=$project" 2>/dev/null)" ] || exit {IN_USE}
-done
-shift 2
+shift
 for path; do
     if [ -d "$path" ]; then
         size=$(du -sk "$path/" 2>/dev/null) || exit {NOT_ALLOWED}
@@ -54,15 +61,14 @@ class OldMachine:
 
     def find(self, paths: Sequence[str], projects: Sequence[str]) -> list[Found | None]:
         """For each path, None if there is no such folder. `projects` are Docker's names of the app, which must not run."""
+        self._refuse_if_running(projects)
         if any(path.startswith("~") for path in (self._folder, *paths)):
             self._home = capture(self._command('printf %s "$HOME"'), None).output
         whole = [self._from_home(path) for path in paths]
-        done = capture(self._command(FIND, self._from_home(self._folder), " ".join(projects), *whole), None)
+        done = capture(self._command(FIND, self._from_home(self._folder), *whole), None)
         if done.code == NOT_ALLOWED:
-            self._sudo = ("sudo",) if has_keyboard() and not self._ssh else ("sudo", "-n")
-            done = capture(self._command(FIND, self._from_home(self._folder), " ".join(projects), *whole), None)
-        if done.code == IN_USE:
-            raise PiclusterError(f"the app still runs on {self._name}, and changes its data. Run docker compose stop there")
+            self._use_sudo()
+            done = capture(self._command(FIND, self._from_home(self._folder), *whole), None)
         lines = done.output.split()[-len(paths) :]
         if done.code or len(lines) != len(paths):
             mend = "Log in as root, or allow sudo without a password" if self._sudo else "Check the machine and the folder"
@@ -80,6 +86,23 @@ class OldMachine:
                 yield piece
         if packing.returncode:
             raise PiclusterError(f"{path} on {self._name} could not be read whole: tar ended with {packing.returncode}")
+
+    def _refuse_if_running(self, projects: Sequence[str]) -> None:
+        done = first = capture(self._command(RUNS, "", *projects), None) if projects else Done(0, "", "")
+        if done.code == USE_UNKNOWN:
+            self._use_sudo()
+            with suppress(OSError):  # there is no sudo
+                done = capture(self._command(RUNS, "installed", *projects), None)
+            self._sudo = ()
+        if done.code == IN_USE:
+            raise PiclusterError(f"the app still runs on {self._name}, and changes its data. Run docker compose stop there")
+        if done.code and first.code != USE_UNKNOWN:
+            raise PiclusterError(f"the data on {self._name} cannot be read ({done.reason}). Check the machine")
+        if done.code:
+            raise UseUnknownError(f"Docker on {self._name} does not tell whether the app still runs ({first.reason})")
+
+    def _use_sudo(self) -> None:
+        self._sudo = ("sudo",) if has_keyboard() and not self._ssh else ("sudo", "-n")
 
     def _from_home(self, path: str) -> str:
         return self._home + path[1:] if path == "~" or path.startswith("~/") else path

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from picluster.errors import PiclusterError
+from picluster.errors import PiclusterError, UseUnknownError
 from picluster.services import incoming_data
 from picluster.services.system.old_data import OldMachine
 
@@ -19,7 +19,11 @@ def on_node(volume, script, content=b""):
 
 
 @pytest.fixture
-def old(tmp_path):
+def old(tmp_path, monkeypatch):
+    """Its Docker runs nothing."""
+    (tmp_path / "docker").write_text("#!/bin/sh\n")
+    (tmp_path / "docker").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     (tmp_path / "old app/my data").mkdir(parents=True, mode=0o700)
     (tmp_path / "old app/my data/rows").write_bytes(os.urandom(50_000))
     for path in ("my data", "my data/rows"):
@@ -67,3 +71,29 @@ def test_a_path_may_begin_at_the_home_of_the_old_machine(old, tmp_path, monkeypa
     monkeypatch.setenv("HOME", str(tmp_path))
     [found] = old.find(["~/old app/my data"], ["app"])
     assert found.path == str(tmp_path / "old app/my data")
+
+
+DENIED = "echo permission denied >&2; exit 1"
+
+
+@pytest.mark.parametrize(
+    ("as_user", "as_root", "error", "words"),
+    [
+        ("true", DENIED, None, ""),
+        ("echo 1a2b", DENIED, PiclusterError, "still runs"),
+        (DENIED, "true", None, ""),
+        (DENIED, "echo 1a2b", PiclusterError, "still runs"),
+        (DENIED, DENIED, UseUnknownError, "permission denied"),
+    ],
+)
+def test_only_an_answer_of_docker_shows_that_the_app_is_stopped(old, tmp_path, as_user, as_root, error, words):
+    programs = {"docker": f'if [ "$ROOT" ]; then {as_root}; else {as_user}; fi', "sudo": 'shift; ROOT=1 exec "$@"'}
+    for name, script in programs.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+    assert old.find(["./my data"], [])[0]
+    if error is None:
+        assert old.find(["./my data"], ["app"])[0]
+        return
+    with pytest.raises(error, match=words):
+        old.find(["./my data"], ["app"])
