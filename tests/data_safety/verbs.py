@@ -1,0 +1,267 @@
+"""`up`, `rollback`, `backup` and `restore`: picluster's planners decide, and the model carries that out."""
+
+import os
+from argparse import Namespace
+from dataclasses import replace
+from types import SimpleNamespace
+
+from picluster.backup.commands.chosen_version import found_version
+from picluster.backup.restoring import targets_of
+from picluster.backup.versions import Version as Backup
+from picluster.backup.versions import compared, ordered
+from picluster.controller.edits.guard import EditGuard
+from picluster.controller.edits.holdings import read_holdings, runners
+from picluster.controller.plan.report import Report
+from picluster.controller.plan.up import _with_endings
+from picluster.core.model.serialization import plain
+from picluster.errors import PiclusterError, ProvisionError, VolumeError
+from picluster.inventory.groups import groups_of
+from picluster.provision.facts import Facts
+from picluster.provision.node_context import NodeImage
+from picluster.provision.nodes.pool import NodePool
+from picluster.provision.plan import NodePlan, Plan
+from picluster.provision.remote.edits import holdings
+from picluster.services.install.service_resources import LIST, unit_entry
+from picluster.services.updates.record import Result, Verdict
+from picluster.services.updates.rollout import Ending, Rollout
+from picluster.services.updates.versions import Content, GroupVersion
+from picluster.volumes.system.data_versions import MARK
+from tests.controller.shells import Heard, agents_of
+from tests.data_safety import oracle
+from tests.data_safety.home import NAMES, copy_folder
+from tests.data_safety.oracle import Fault, app_of
+
+
+def tag_of(service):
+    return int(service.container.image.rpartition(":")[2])
+
+
+def is_broken(tag):
+    """Such a version migrates the data, and fails."""
+    return tag % 3 == 0
+
+
+class Updates(Rollout):
+    """With the nodes' program for updates."""
+
+    def __init__(self, home, pool, inventory):
+        super().__init__(pool, inventory, "me", lambda _s: None)
+        self.home, self.cluster = home, agents_of(SimpleNamespace(snapshot=home.snapshot, ask=lambda *_: None))
+
+    def snapshot(self, nodes):
+        return self.home.snapshot() if nodes else None
+
+    def _installed(self, group, name):
+        return self.home.pis[name].version(group.name).digest * self.home.pis[name].is_on
+
+    def call(self, _node, pi, do, name, *words):
+        if do == "finish":
+            offer = pi.offers.pop(name, None)
+            if offer and words[0] != "old":
+                pi.install(name, offer.tag, offer.version)
+            return True
+        if name not in pi.running:
+            return plain(Result(Verdict.IDLE, notes=(f"{name} does not run, so it has had no trial",)))
+        offer, service = pi.offers.pop(name), pi.running[name]
+        if is_broken(offer.tag):
+            return plain(Result(Verdict.UNDONE, "it keeps crashing"))
+        before = [oracle.read(folder) for folder in self.home.folders(pi, service)]
+        pi.previous[name] = SimpleNamespace(tag=pi.tags[name], version=pi.version(name), data=before, after=offer.version)
+        for folder, data in zip(self.home.folders(pi, service), offer.data or before, strict=True):
+            oracle.write(folder, data)
+        self.home.oracle.tried[app_of(name)].add(offer.tag)
+        self.home.oracle.sees(app_of(name), offer.tag, offer.data or before)
+        pi.install(name, offer.tag, offer.version)
+        for volume in service.volumes:
+            os.setxattr(pi.data(volume), MARK, offer.version.mark.encode())
+        self.home.write(pi, service)
+        return plain(Result(Verdict.PROVEN))
+
+
+class Verbs:
+    """`say` gets each line that is printed. A subclass has what differs between releases."""
+
+    def __init__(self, home, say):
+        self.home, self.say = home, say
+
+    def pool(self):
+        return NodePool(self.home.open, Heard().prompts())
+
+    def holdings(self, pi, paths=()):
+        return read_holdings(pi.talk({"do": "holdings", "paths": list(paths)})[-1])
+
+    def up(self, inventory, text, limit=NAMES, *, only=(), updates=True, shows=True, **more):
+        """Returns whether the nodes that answer have got it. `more` is for the guard."""
+        home, self.meanings, self.failed, ready = self.home, [], [], []
+        reached = [name for name in limit if home.pis[name].is_on]
+        problems = {name: "no answer" if name not in reached else "too full" * home.pis[name].is_full for name in limit}
+        with self.pool() as pool:
+            guard = EditGuard(inventory, text, pool, "me", pause=lambda _s: None, cluster=lambda *_: agents_of(home), **more)
+            try:
+                plan = guard.review(
+                    Plan(tuple(NodePlan(name, problem=why) for name, why in problems.items())), reached, only
+                )
+                for refusal in plan.refusals:
+                    self.say(f"{refusal.reason}. {refusal.way}")
+                if plan.refusals:
+                    return False
+                ready = [home.pis[node.node] for node in plan.nodes if not node.problem]
+                changes = {} if only else {pi: dict(self._changes(pi, inventory)) for pi in ready}
+                back = [name for some in changes.values() for change in some.values() for name in change.goes_back]
+                for line in (
+                    (*plan.notices, *filter(None, self.meanings), *(f"Take {name} back?" for name in back if updates))
+                    if shows
+                    else ()
+                ):
+                    self.say(line, inventory)
+                guard.begin()
+                ready = [pi for pi in ready if self._apply(pi, inventory, text, changes.get(pi))]
+                if updates:
+                    self._update(Updates(home, pool, inventory), inventory, {pi: changes.get(pi, {}) for pi in ready})
+                self.after_updates(guard)
+                troubles = guard.end([pi.name for pi in ready])
+                home.live()
+                self.after_up(guard)
+            except PiclusterError as error:
+                troubles = (str(error),)
+        for trouble in troubles:
+            self.say(trouble)
+        return bool(ready) and not troubles
+
+    def after_updates(self, guard):
+        """`failed` has the services whose update has."""
+
+    def after_up(self, guard):
+        """When the services have answered."""
+
+    def _changes(self, pi, inventory):
+        stamps = {file.name: file.read_text() for file in pi.stamps.iterdir()}
+        facts = Facts(stamps={**stamps, LIST: "\n".join(unit_entry(f"container-{name}.service") for name in pi.tags)})
+        for group in groups_of([service for service in inventory.services if pi.name in runners(inventory, service)]):
+            [service] = group.services
+            image = NodeImage(service.container.image, "", b"", f"tag {tag_of(service)}", ())
+            context = SimpleNamespace(facts=facts, now_s=self.home.now_s)
+            for change in GroupVersion("services", group, {service.name: Content((), image, True)}, context).changes(facts):
+                self.meanings.append(change.meaning)
+                yield service.name, change.version
+
+    def _apply(self, pi, inventory, text, changes):
+        try:
+            self.home.tick(pi)
+        except PiclusterError:
+            return False
+        self.write_inventory(pi, text)
+        if changes is None:
+            return True
+        here = {service.name: service for service in inventory.services if pi.name in runners(inventory, service)}
+        pi.tags = {name: tag for name, tag in pi.tags.items() if name in here}
+        for name, service in here.items():
+            for volume in service.volumes:
+                pi.at(volume.path).mkdir(parents=True, exist_ok=True)
+            if name in changes and not changes[name].changed:
+                pi.install(name, tag_of(service), changes[name].version)
+                pi.running.pop(name, None)
+        return True
+
+    def write_inventory(self, pi, text):
+        pi.at(holdings.INVENTORY).write_text(text)
+        self.home.now_s += 1
+        os.utime(pi.at(holdings.INVENTORY), (self.home.now_s, self.home.now_s))
+
+    def _update(self, rollout, inventory, changes):
+        for group in groups_of(inventory.services):
+            name, tag = group.name, tag_of(group.services[0])
+            offers = {pi: some[name].version for pi, some in changes.items() if name in some and some[name].changed}
+            for pi, version in offers.items():
+                number = max(other.number for other in offers.values())
+                pi.offers[name] = SimpleNamespace(tag=tag, version=replace(version, number=number, update="id"), data=None)
+            if offers:
+                ending = Ending((name,), "id")
+                self.decide(rollout, group, offers, ending)
+                self.failed += [name] if ending.failure else []
+                report = _with_endings(Report((), 0.0), [ending])
+                lines = (*report.updates, *report.troubles)
+                if f"✓ {name} updated" in lines and tag not in self.home.oracle.tried[app_of(name)]:
+                    raise Fault("untrue ✓", f"version {tag} of {name} is called updated, and had no trial")
+                for line in lines:
+                    self.say(line, inventory)
+                for pi in (pi for pi in offers if pi.tags[name] == tag):
+                    pi.running.pop(name, None)
+
+    def decide(self, rollout, group, offers, ending):
+        rollout.decide(group, [pi.name for pi in offers], ending, rehearses=False)
+
+    def rollback(self, name):
+        """With its data. Returns whether that was done."""
+        holder = self.home.runs_on(name)
+        last = holder.previous.get(name) if holder else None
+        if last is None or last.after.digest != holder.version(name).digest:
+            return False
+        self.home.oracle.agree_to_loss(app_of(name))
+        [group] = groups_of([holder.running[name]])
+        pis = [pi for pi in self.home.members if pi.version(name).digest == last.after.digest and name in pi.tags]
+        for pi in pis:
+            version = self.reversed_version(pi.version(name), last.version, int(self.home.now_s) + 1)
+            pi.offers[name] = SimpleNamespace(tag=last.tag, version=version, data=last.data)
+        with self.pool() as pool:
+            rollout = Updates(self.home, pool, holder.inventory)
+            rollout.decide(group, [pi.name for pi in pis], Ending((name,), "id"), rehearses=False, follows=True)
+        holder.previous.pop(name)
+        return True
+
+    def versions(self, name):
+        """Raises ProvisionError."""
+        if not self.home.has_nas:
+            raise ProvisionError("the NAS does not answer")
+        return ordered((version for version in self.home.versions if version.service == name), self.home.now_s)
+
+    def back_up(self, pi, service, *, skew_s=0, before_restore=False):
+        home, before = self.home, self.versions(service.name)
+        contents, number = [], max((version.number for version in before), default=0) + 1
+        key = f"{len(home.versions) + 0xBAC0:08x}" * 8
+        for volume in service.volumes:
+            found = [oracle.read(file.parent) for file in pi.data(volume).rglob(oracle.FILE)]
+            content = self.content(pi, service, volume, len(found), sum(data.size for data in found), before)
+            contents.append(compared(content, before, home.now_s))
+            copy_folder(pi.data(volume), home.directory / "nas" / key / volume.path.lstrip("/"))
+        paths, made_s = tuple(volume.path for volume in service.volumes), home.now_s + 1 + skew_s
+        home.versions.append(Backup(key, service.name, made_s, paths, before_restore, number, contents=tuple(contents)))
+
+    def night(self, skew_s=0):
+        """Each Pi backs up what runs there, and folders that no other Pi has."""
+        for pi in self.home.agents if self.home.has_nas else ():
+            for service in (service for service in pi.inventory.services if service.name in pi.tags):
+                is_own = all(not volume.is_copied and pi.at(volume.path).is_dir() for volume in service.volumes)
+                if service.name in pi.running or (is_own and self.may_back_up(pi, service)):
+                    self.back_up(pi, service, skew_s=skew_s)
+
+    def restore(self, name):
+        """Where it runs. Returns whether that was done."""
+        pi = self.home.runs_on(name)
+        try:
+            version = found_version(self.versions(name), Namespace(service=name, at=None, id=""), replaces=True)
+            if pi is not None:
+                self.replace_data(pi, pi.running[name], version, chosen=True)
+        except PiclusterError as error:
+            self.say(str(error))
+            return False
+        return pi is not None
+
+    def replace_data(self, pi, service, version, *, chosen=False, into=None):
+        """Raises PiclusterError."""
+        home, contents = self.home, {content.path: content for content in version.contents}
+        targets = targets_of(service, version, into)
+        if chosen and (len(targets) < len(service.volumes) or len(version.paths) > len(targets)):
+            raise VolumeError("the owner does not restore a part")
+        self.check_restore(pi, service, version)
+        for path, volume in targets.items():
+            if volume.is_copied:
+                home.open_volume(pi, volume, identity=contents[path].identity if home.is_lost(pi, volume) else "")
+        if chosen:
+            home.oracle.agree_to_loss(app_of(service.name))
+        pi.running.pop(service.name, None)
+        for path, volume in targets.items():
+            with self.restoring(pi, service, volume, contents[path]):
+                copy_folder(home.directory / "nas" / version.id / path.lstrip("/"), pi.data(volume))
+            if volume.is_copied:
+                home.send(pi, volume)
