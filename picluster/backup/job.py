@@ -77,14 +77,22 @@ class Data(Protocol):
     def room_without(self, volumes: Sequence[Volume]) -> int: ...
     def await_room(self, path: str, size: int) -> None: ...
     def clear(self, volume: Volume) -> None: ...
-    def mark(self, service: Service, volumes: Iterable[Volume]) -> None: ...
-    def unmark(self, service: Service, volumes: Iterable[Volume]) -> None: ...
+    def mark(self, volumes: Iterable[Volume]) -> None: ...
+    def unmark(self, volumes: Iterable[Volume]) -> None: ...
     def download_place(self, volume: Volume) -> str: ...
     def room(self, path: str) -> int: ...
     def empty(self, path: str) -> str: ...
     def empty_or_new(self, path: str) -> None: ...
     def remove(self, path: str) -> None: ...
     def exchange(self, volume: Volume, source: str) -> None: ...
+
+
+class Stamps(Protocol):
+    """`picluster.backup.system.data_stamps`. Every method raises BackupError."""
+
+    def check_present(self, service: Service) -> None: ...
+    def stamped(self, service: Service, volume: Volume, content: Content, before: Sequence[Version]) -> Content: ...
+    def restored(self, service: Service, volume: Volume, content: Content, known: Sequence[Version]) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +117,7 @@ class JobDependencies:
     """Whether any node is known to have made one. It counts while this node has noted no place."""
     parts: Callable[[Service], Sequence[Service]] = lambda service: (service,)
     """The services that have one backup with it (`picluster.backup.places.parts_of`)."""
+    stamps: Stamps | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,6 +157,8 @@ class Job:
         try:
             with node.data.locked(service):
                 node.data.check_present(service, node.read_record(service.name).mounts)
+                if node.stamps:
+                    node.stamps.check_present(service)
                 result = self._store(service, *(["--force"] if everything else []))
         except BackupError as error:
             result = Result(service.name, node.now_s() - began_s, failure=str(error))
@@ -187,7 +198,7 @@ class Job:
             node.data.dump(part)
         paths = [volume.path for volume in service.volumes]
         earlier = self._with_contents(before)
-        contents = tuple(compared(node.data.content(volume), earlier, began_s) for volume in service.volumes)
+        contents = tuple(compared(self._content(service, volume, before), earlier, began_s) for volume in service.volumes)
         words = (*words, *(f"--exclude={content_pattern(content)}" for content in contents))
         summary: Message = {}
         vanished = False
@@ -222,6 +233,10 @@ class Job:
             note,
             doubts=doubts,
         )
+
+    def _content(self, service: Service, volume: Volume, before: Sequence[Version]) -> Content:
+        content, stamps = self._node.data.content(volume), self._node.stamps
+        return stamps.stamped(service, volume, content, before) if stamps else content
 
     def _with_contents(self, versions: Sequence[Version]) -> Sequence[Version]:
         """If the last of them is from before 0.4.0, its files are counted now."""

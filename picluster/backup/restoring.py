@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from picluster.backup.job import Job, JobDependencies
-from picluster.backup.versions import Version
+from picluster.backup.versions import Content, Version
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.services import Service
 from picluster.errors import BackupError, DoesNotFitError
@@ -66,7 +66,7 @@ class Restoring:
     """Every method raises BackupError."""
 
     def __init__(self, node: JobDependencies, job: Job) -> None:
-        self._restic, self._data, self._job = node.restic, node.data, job
+        self._restic, self._data, self._job, self._stamps = node.restic, node.data, job, node.stamps
 
     def plan(self, service: Service, version: Version, into: Mapping[str, str] | None = None) -> Plan:
         """How the version gets into the service's volumes. Changes nothing."""
@@ -107,10 +107,14 @@ class Restoring:
 
     def exchange(self, service: Service, plan: Plan) -> None:
         """Replace the present data by the fetched version."""
-        self._data.mark(service, plan.targets.values())
+        known = self._job.versions([service]) if self._stamps and not all(v.is_copied for v in service.volumes) else ()
+        contents = {content.path: content for content in plan.version.contents}
+        self._data.mark(plan.targets.values())
         for path, volume in plan.targets.items():
             self._data.exchange(volume, path)
-        self._data.unmark(service, plan.targets.values())
+            if self._stamps:
+                self._stamps.restored(service, volume, contents.get(path, Content(path)), (*known, plan.version))
+        self._data.unmark(plan.targets.values())
 
     def way_back(self, service: Service, plan: Plan) -> Plan:
         """Before the present data is deleted: its version, which `Job.keep` has just made, can be read and fits."""
@@ -119,8 +123,8 @@ class Restoring:
         self._check_emptied(service, back, "the present data, if it had to come back,")
         return back
 
-    def clear(self, service: Service, plan: Plan) -> None:
-        self._data.mark(service, plan.targets.values())
+    def clear(self, plan: Plan) -> None:
+        self._data.mark(plan.targets.values())
         for volume in plan.targets.values():
             self._data.clear(volume)
 

@@ -29,7 +29,7 @@ from picluster.provision.steps import SMALL_BYTES
 from picluster.provision.trust.known_hosts import KnownHosts
 
 PRIVATE, PRIVATE_DIRECTORY = 0o600, 0o700
-NOT_COPIED = frozenset({"backed-up", ".gitignore", "known_hosts", "known_hosts.old", "lock", "history.jsonl"})
+NOT_COPIED = frozenset({"backed-up", ".gitignore", "known_hosts", "known_hosts.old", "lock", "history.jsonl", "had-data"})
 """Files that change all the time, and that nobody misses (docs/guides/nodes.md)."""
 
 

@@ -27,11 +27,16 @@ class Content:
     files: int = 0
     bytes: int = 0
     identity: str = ""
-    """Of a copied volume's data. It changes when the volume is started empty. Empty: unknown."""
+    """It changes when the volume is started empty. Empty: unknown."""
     smaller: bool = False
     """Whether it has much less than the versions before."""
     begun_anew: bool = False
     """Whether the versions before have data of another identity."""
+    position: str = ""
+    """As in `picluster.volumes.rules.admission.Stamp`. This and the next two are empty before 0.5.0."""
+    images: tuple[str, ...] = ()
+    """Those of the version that wrote it."""
+    earlier_images: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +57,11 @@ class Version:
     """Whether it lacks files that could not be read."""
     damaged: bool = False
     """Whether the repository has lost some of it."""
+
+    @property
+    def short_id(self) -> str:
+        """As restic shows it."""
+        return self.id[:8]
 
     @property
     def data_paths(self) -> tuple[str, ...]:
@@ -213,12 +223,20 @@ def protected(versions: Sequence[Version], days: int) -> set[str]:
     return {version.id for version in (*recent, *versions[-1:], *sound[-1:])}
 
 
-def chosen(versions: Iterable[Version], service: str, until_s: float | None = None) -> Version:
-    """Of these ordered versions, the service's newest one, or the newest that is not later. Raises BackupError."""
+def chosen(versions: Iterable[Version], service: str, until_s: float | None = None, id_start: str = "") -> Version:
+    """Of these ordered versions, the service's newest one, the newest that is not later, or the one with that ID. Raises
+    BackupError."""
     own = [version for version in versions if version.service == service]
+    if id_start and own:
+        if len(named := [version for version in own if version.id.startswith(id_start)]) == 1:
+            return named[0]
+        wrong = (
+            f"{'several versions' if named else 'no version'} of {service} {'have' if named else 'has'} the ID {id_start}"
+        )
+        raise BackupError(f"{wrong}. See picluster backup {service} --list")
     fitting = own
     if until_s is not None:
-        named = [version for version in own if 0 <= until_s - version.time_s < 2e-3]  # as the controller names one
+        named = [version for version in own if 0 <= until_s - version.time_s < 2e-3]  # as a controller of 0.4.0 names one
         earlier = [version for version in own if version.time_s <= until_s]
         fitting = named or [version for version in earlier if not version.wrong_date] or earlier
     if fitting:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import posixpath
 import re
 import zlib
@@ -14,6 +15,8 @@ from picluster.errors import Mistake
 from picluster.inventory.groups import group_of
 
 LONGEST_NAME = 32
+COMPOSE_LINE = re.compile(r"^# picluster: the app (\S+) is made from (\".*\")$", re.MULTILINE)
+"""In the inventory that nodes get. It is a comment, so that earlier releases can read that."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +64,15 @@ class App:
 
 def apps_of(inventory: Inventory) -> dict[str, App]:
     return {app.name: app for app in inventory.settings if isinstance(app, App)}
+
+
+def compose_line(app: str, path: str) -> str:
+    return f"# picluster: the app {app} is made from {json.dumps(posixpath.normpath(path))}\n"
+
+
+def compose_files(text: str) -> dict[str, str]:
+    """By app, its Compose file, from an inventory as nodes get it."""
+    return dict(COMPOSE_LINE.findall(text))
 
 
 def part_name(app: str, part: str, main: str = "") -> str:

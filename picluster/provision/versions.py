@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from picluster.core.model.serialization import plain, rebuilt
 
 STAMPS = "/var/lib/picluster/stamps"
 OFFERED = ".next"
 """Ends the names under which a node keeps a version, and its images, until their trial has ended."""
+MOST_REPLACED = 20
+EARLIER_IMAGES = "earlier-images"
+"""A stamp (`picluster.provision.remote.edits.earlier_images`)."""
+CONSENT = "consent-{}"
+"""By volume, a stamp with the digest of a version that the owner lets start on it without a trial, once."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,10 +32,27 @@ class Version:
     """`SERVICE DIGEST WHAT` for its `image`, `settings` and `place`, and for the path of each file."""
     earlier: tuple[str, ...] = ()
     """Parts that were replaced, the latest first."""
+    replaces: tuple[str, ...] | None = None
+    """The digests of the versions that this card had before, the latest first. None in a stamp of 0.4.0."""
 
-    def can_use(self, data: Version) -> bool:
-        """A later version may migrate data; an earlier one must never see it."""
-        return not data.digest or self.digest == data.digest or self.number > data.number
+    @property
+    def images(self) -> tuple[str, ...]:
+        return _images(self.parts)
+
+    @property
+    def earlier_images(self) -> tuple[str, ...]:
+        return tuple(image for image in _images(self.earlier) if image not in self.images)
+
+    @property
+    def undone_images(self) -> tuple[str, ...]:
+        """Those that a rollback has taken back: they are later ones."""
+        earlier = _images(self.earlier)
+        return earlier[: max((earlier.index(image) for image in self.images if image in earlier), default=0)]
+
+    def after(self, *before: Version) -> Version:
+        """This version, installed in the place of those."""
+        digests = (digest for version in before for digest in (version.digest, *(version.replaces or ())) if digest)
+        return replace(self, replaces=tuple(dict.fromkeys(digests))[:MOST_REPLACED])
 
     @property
     def mark(self) -> str:
@@ -68,3 +90,7 @@ class VersionChange:
 
 def stamp_name(service: str) -> str:
     return f"version-{service}"
+
+
+def _images(parts: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(part.split()[1] for part in parts if part.split()[2:] == ["image"])

@@ -11,7 +11,7 @@ from picluster.agent.clients.agents import FAILED_S
 from picluster.agent.clients.waiting import Wait
 from picluster.core.conditions.cluster import failure_of
 from picluster.core.conditions.condition import Condition
-from picluster.core.conditions.reasons import LASTING, Code
+from picluster.core.conditions.reasons import FOR_THE_OWNER, LASTING, Code
 from picluster.core.conditions.services import LOG
 from picluster.core.console.log_lines import plain_line
 from picluster.core.model.services import Run, Service, ServiceState
@@ -67,6 +67,7 @@ def until_all_answer(
                 continue
             states = {there.state for there in view.nodes}
             is_blocked = not given_up.isdisjoint(service.after)
+            is_blocked |= bool(view.nodes) and all(there.because(*LASTING, *FOR_THE_OWNER) for there in view.nodes)
             if states & {ServiceState.STARTING, ServiceState.STOPPING} and not is_blocked:
                 busy_s[service.name] = wait.waited_s
             is_hopeless = bool(view.nodes) and all(there.because(*LASTING) for there in view.nodes)

@@ -394,6 +394,7 @@ PART = Section(
             "disks",
             "shares",
             "volume",
+            "was",
             "folders",
             "volumes",
             "main",

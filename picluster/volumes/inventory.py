@@ -35,7 +35,11 @@ def read_volumes(sections: Mapping[str, Table], members: Sequence[str]) -> dict[
         for key in ("size", "size_mb"):
             if key in section and not size_mb:
                 section.warn(key, "it is ignored, since only copied volumes have a size", 'Add keep = "10 s", or delete it')
-        volume = Volume(name, _read_path(name, section), nodes, copy_s, size_mb, mirrored, disks)
+        volume = Volume(
+            name, _read_path(name, section), nodes, copy_s, size_mb, mirrored, disks, section.text("was", '"old-name"')
+        )
+        if volume.was and volume.was in sections:
+            section.add("was", f"{quoted(volume.was)} is still a volume", "Delete this key, or that volume")
         if mirrored:
             _check_mirrored(section, volume, volumes)
         for other in volumes.values():
@@ -124,5 +128,5 @@ def _read_nodes(section: Table, members: Sequence[str]) -> tuple[str, ...]:
     return nodes or ()
 
 
-PART = Section(keys={"": ("volumes",), "volumes.*": ("nodes", "path", "keep", "size", "size_mb", "disks")})
+PART = Section(keys={"": ("volumes",), "volumes.*": ("nodes", "path", "keep", "size", "size_mb", "disks", "was")})
 """Only the keys: volumes are read with the services that use them."""

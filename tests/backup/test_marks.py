@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.backup.commands.backup import lines_of, summary
-from picluster.backup.commands.chosen_version import exact, found_version, until
+from picluster.backup.commands.chosen_version import found_version, naming, until
 from picluster.backup.commands.restore import question
 from picluster.backup.restoring import targets_of
 from picluster.backup.versions import COMPARED_S, Content, Version, compared, protected
@@ -55,8 +55,8 @@ def backed_up(desk):
     return desk.job.versions([desk.service])[-1]
 
 
-def default(versions, at=None):
-    return found_version(versions, argparse.Namespace(service="home", at=at), replaces=True)
+def default(versions, at=None, id_start=""):
+    return found_version(versions, argparse.Namespace(service="home", at=at, id=id_start), replaces=True)
 
 
 @with_restic
@@ -69,7 +69,7 @@ def test_an_interrupted_restore_is_marked_in_every_snapshot_and_is_not_backed_up
     os.link(copied.data / "note", copied.data / "same")
     before, version = copied.content(), backed_up(copied)
     plan = copied.restoring.plan(copied.service, version)
-    copied.restoring.clear(copied.service, plan)
+    copied.restoring.clear(plan)
     sent = VolumeFiles(copied.place / "volumes", "pi1").snapshot(volume, 1)
     assert [path.name for path in (copied.place / "volumes/home" / sent).iterdir()] == [RESTORING]
     assert "was interrupted, so it is not backed up" in copied.job.back_up(copied.service).failure
@@ -181,10 +181,15 @@ def test_an_emptied_volume_is_marked_also_after_a_version_of_an_earlier_release(
     old, empty = versions = desk.job.versions([desk.service])
     with pytest.raises(BackupError, match="much smaller than before") as refused:
         default(versions)
-    assert f"--at {exact(old)}" in str(refused.value)
-    assert (default(versions, until(exact(old))), default(versions, until(exact(empty)))) == (old, empty)
+    assert f"--id {old.short_id}" in str(refused.value)
+    for version in (old, empty):
+        assert default(versions, id_start=naming(version, {"knows_ids": True})[1]) == version
+        assert default(versions, until(naming(version, {})[1])) == version, "a node with 0.4.0 gets a time"
+    with pytest.raises(BackupError, match="no version of home has the ID ffff"):
+        default(versions, id_start="ffff")
     answer = {"here": ["home"], "versions": plain(versions), "records": {}}
-    assert [line[0] + line[20:] for line in lines_of(summary({"pi1": answer}))][1:] == [" , much smaller than before", " "]
+    lines = [line[:14] + line[30:] for line in lines_of(summary({"pi1": answer}))][1:]
+    assert lines == [f"    {empty.short_id}  , much smaller than before", f"    {old.short_id}  "]
     desk.data.rmdir()
     desk.files.make_directory(desk.service.volumes[0])
     desk.restore(old)

@@ -61,14 +61,15 @@ TARGETS = {
         "controller/edits",
         "controller/edits",
         "controller/edits/test_verdict.py",
-        "controller/edits/test_random_edits.py controller/edits/test_real_file_systems.py",
+        "controller/edits/test_random_edits.py controller/edits/test_real_file_systems.py data_safety "
+        "volumes/system/test_folder_gate.py",
     ),
     "controller/plan": Target(
         "controller/plan/desired_state.py",
         "controller/plan/test_desired_*.py",
         "services/install/test_desired_services.py volumes/install",
     ),
-    "controller/recovery": Target("controller/recovery/**", "controller/recovery/**"),
+    "controller/recovery": Target("controller/recovery/**", "controller/recovery/**", "data_safety"),
     "core/conditions": Target("core/conditions", "core/conditions core/texts", "monitoring/doctor lights"),
     "doctor": Target("monitoring/doctor", "monitoring/doctor", "monitoring/commands"),
     "failover": Target(
@@ -113,7 +114,8 @@ TARGETS = {
         "volumes/rules volumes/daemon/handovers.py volumes/daemon/stalls.py volumes/daemon/warm_starts.py",
         "volumes/rules volumes/daemon",
         "volumes/daemon/test_daemon.py volumes/daemon/test_failing_storage.py volumes/daemon/test_simulation.py",
-        "volumes/daemon/test_lineage.py volumes/daemon/test_mirrors.py volumes/system/test_stored_data.py",
+        "volumes/daemon/test_lineage.py volumes/daemon/test_mirrors.py volumes/system/test_stored_data.py "
+        "volumes/system/test_folder_gate.py",
     ),
     "wire": Target("failover/wire", "failover/wire", "failover/wire/test_fuzz.py agent/test_service_data.py"),
 }

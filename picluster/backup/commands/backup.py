@@ -159,6 +159,7 @@ def list_here(arguments: argparse.Namespace) -> int:
         "versions": [plain(version) for name, line in lines.items() if not names or name in names for version in line],
         "records": {name: plain(record) for name, record in node.records.all().items()},
         "damage": damage_of(node),
+        "knows_ids": True,
     }
     shown = [*lines_of(summary({node.name: words})), *(f"✗ {text}" for text in words["damage"])]
     answer(words, shown, as_json=arguments.json)
@@ -294,4 +295,5 @@ def lines_of(services: Iterable[Mapping[str, Any]]) -> Iterator[str]:
                 yield f"    {service['rehearsal']}"
         for version in reversed(versions):
             marks = (*version.marks, *(["by a wrong clock"] if version.wrong_date else []))
-            yield ", ".join([f"    {datetime.fromtimestamp(version.time_s).astimezone():%Y-%m-%d %H:%M}", *marks])
+            made = f"{datetime.fromtimestamp(version.time_s).astimezone():%Y-%m-%d %H:%M}"
+            yield f"    {version.short_id}  {', '.join([made, *marks])}"

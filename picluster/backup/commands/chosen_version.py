@@ -30,7 +30,9 @@ def add_choice(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("service", metavar="SERVICE", help="its name in the inventory")
     add_inventory_option(parser)
     help_text = f"the version of that time, or of the end of that day: {FORMS} (default: the newest)"
-    parser.add_argument("--at", type=until, metavar="TIME", help=help_text)
+    which = parser.add_mutually_exclusive_group()
+    which.add_argument("--at", type=until, metavar="TIME", help=help_text)
+    which.add_argument("--id", default="", help="the version with this ID in backup --list")
     parser.add_argument("--node", metavar="NODE", help="which node's data, if the service has data on each node")
     parser.add_argument("--json", action="store_true", help="print the result as JSON")
     add_here(parser)
@@ -45,9 +47,11 @@ def until(word: str) -> float:
     return (found + timedelta(days=1) if WHOLE_DAY.fullmatch(word) else found).timestamp()
 
 
-def exact(version: Version) -> str:
-    """A time that only this version and older ones have; restic's times have nanoseconds."""
-    return datetime.fromtimestamp(version.time_s + 1.5e-3).astimezone().isoformat(timespec="milliseconds")
+def naming(version: Version, answer: Mapping[str, Any]) -> list[str]:
+    """The words that name it to the node which has listed it. One with 0.4.0 takes only a time, to the millisecond."""
+    if answer.get("knows_ids"):
+        return ["--id", version.id]
+    return ["--at", datetime.fromtimestamp(version.time_s + 1.5e-3).astimezone().isoformat(timespec="milliseconds")]
 
 
 def found_version(
@@ -60,11 +64,11 @@ def found_version(
     if not own and (others := sorted(former)):
         mend = f"For one of these, run picluster restore {arguments.service} --from {others[0]}"
         raise BackupError(f"there is no backup of {name} yet, only of {' and '.join(others)}. {mend}")
-    version = chosen(own, name, arguments.at)
-    if replaces and arguments.at is None and version.doubts:
-        mend = f"To restore it all the same, add --at {exact(version)}"
+    version = chosen(own, name, arguments.at, arguments.id)
+    if replaces and arguments.at is None and not arguments.id and version.doubts:
+        mend = f"To restore it all the same, add --id {version.short_id}"
         if sound := [other for other in own if not other.marks]:
-            mend = f"For the last unmarked one, of {told_version(sound[-1])}, add --at {exact(sound[-1])}. {mend}"
+            mend = f"For the last unmarked one, of {told_version(sound[-1])}, add --id {sound[-1].short_id}. {mend}"
         raise BackupError(f"the newest version of {name}, of {told_version(version)}, may lack data. {mend}")
     return version
 

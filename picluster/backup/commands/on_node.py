@@ -22,6 +22,7 @@ from picluster.backup.job import Job, JobDependencies
 from picluster.backup.places import backed_up, parts_of
 from picluster.backup.repository import Repository, repository_of
 from picluster.backup.restoring import Restoring
+from picluster.backup.system.data_stamps import DataStamps
 from picluster.backup.system.node_files import Records, check_disk, cluster_files, credentials
 from picluster.backup.system.presence import PORT_STEP, alone
 from picluster.backup.system.restic import Restic
@@ -34,6 +35,7 @@ from picluster.core.model.services import Run, Service
 from picluster.core.system.clock import BootClock
 from picluster.errors import BackupError
 from picluster.inventory.groups import group_of
+from picluster.provision.remote.node import Node
 from picluster.services.containers.container_mounts import paths_without_volume
 from picluster.services.containers.install import unit_path
 from picluster.volumes.system.service_leases import lease_end_ns
@@ -52,6 +54,7 @@ class Here:
     data: ServiceData
     records: Records
     damage: Damage
+    stamps: DataStamps
 
     @property
     def name(self) -> str:
@@ -115,7 +118,8 @@ def here(*, also: bool = False) -> Here:
     records, progress = Records(), Progress()
     volumes = [volume for service in place.inventory.services for volume in service.volumes]
     paths = [volume.path for volume in volumes if place.node.name in volume.nodes]
-    data = ServiceData(paths=paths, identity=identity_of, emit=say)
+    data = ServiceData(paths=paths, emit=say)
+    stamps = DataStamps(Node(), identity_of)
     find = partial(repository, place, backup, own_url=has_url != also)
     node = JobDependencies(
         place.node.name,
@@ -131,9 +135,10 @@ def here(*, also: bool = False) -> Here:
         records.write_place,
         lambda: not also and has_backups(backup, records),
         partial(parts_of, place.inventory),
+        stamps,
     )
     job = Job(node, backup)
-    return Here(place, backup, job, Restoring(node, job), data, records, Damage(node, job))
+    return Here(place, backup, job, Restoring(node, job), data, records, Damage(node, job), stamps)
 
 
 def identity_of(volume: Volume) -> str:

@@ -9,7 +9,8 @@ import argparse
 import json
 import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import Any
 
 from picluster.backup.commands.chosen_services import current, known_services
@@ -86,10 +87,25 @@ def cluster(arguments: argparse.Namespace, services: Sequence[str], *, former: b
     """Raises BackupError where these services have no backups. With `former`, they may have left the inventory."""
     arguments.inventory = find_inventory(arguments.inventory)
     path, inventory = opened(arguments)
-    nodes = concerned(inventory, () if former and len(current(inventory, services)) < len(services) else services)
+    named = () if former and len(current(inventory, services)) < len(services) else services
+    with cluster_at(path, inventory, named, looks=any(map(vars(arguments).get, ("list", "dry_run")))) as there:
+        yield there
+
+
+@contextmanager
+def cluster_at(path: Path, inventory: Inventory, services: Sequence[str] = (), *, looks: bool = False) -> Iterator[Cluster]:
+    """Raises BackupError like `cluster`."""
+    nodes = concerned(inventory, services)
     listening = Listening(nodes)
     with session(path, inventory, listening) as there:
-        yield Cluster(there, listening, nodes, looks=any(map(vars(arguments).get, ("list", "dry_run"))))
+        yield Cluster(there, listening, nodes, looks=looks)
+
+
+def relist_backups(path: Path, inventory: Inventory, names: Sequence[str]) -> None:
+    """A node with a new card knows of no backup, and the others may know of some that are gone. A listing corrects both."""
+    with suppress(BackupError), cluster_at(path, inventory) as there:  # if there are none
+        if inventory.backup and inventory.backup.node in ("", *names) and there.named(names):
+            there.run(["backup", "--list"], there.named(names))
 
 
 def concerned(inventory: Inventory, services: Sequence[str]) -> list[Node]:

@@ -18,7 +18,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from picluster.backup.commands.backup import place_option
-from picluster.backup.commands.chosen_version import add_choice, exact, found_version, version_there
+from picluster.backup.commands.chosen_version import add_choice, found_version, naming, version_there
 from picluster.backup.places import SPARE, parts_of
 from picluster.core.model.serialization import Plain
 from picluster.core.texts.amounts import duration
@@ -50,8 +50,8 @@ def rehearse_there(arguments: argparse.Namespace) -> int:
 
     with cluster(arguments, [arguments.service]) as there:
         arguments.service = data_service(there.inventory, arguments.service)
-        name, version, _ = version_there(there, arguments)
-        words = ["rehearse", arguments.service, "--at", exact(version), *place_option(arguments)]
+        name, version, listed = version_there(there, arguments)
+        words = ["rehearse", arguments.service, *naming(version, listed[name]), *place_option(arguments)]
         answers, failures = there.run(words, there.named([name]))
     if name not in answers:
         raise BackupError(f"{name}: {failures[name]}")

@@ -26,6 +26,8 @@ class Replacement:
         self._users: list[str] = []
         """The services that run again afterwards."""
         self._is_stopped = False
+        self.was_awaited = False
+        """Whether `recover` held the service back on this node; then it may do so on others."""
 
     def carry_out(self, *, then_start: bool) -> tuple[bool, str]:
         """Whether the service runs with that version, and a sentence about it."""
@@ -54,6 +56,7 @@ class Replacement:
                 raise BackupError(f"{error}. {mend}") from error
             raise
         closed(service)
+        self.was_awaited = node.stamps.release(node.users_of(service))
         views = []
         for name in self._users:
             say(f"starting {name}")
@@ -119,7 +122,7 @@ class Replacement:
         for path, volume in lost.items():
             start_empty(volume, identities.get(path, ""))
             opened(replace(self._service, volumes=(volume,)))
-            self._node.data.mark(self._service, [volume])
+            self._node.data.mark([volume])
         opened(self._service)
         for volume in self._service.volumes:
             self._node.data.check_place(volume)  # until now a service could have put a link there
@@ -130,7 +133,7 @@ class Replacement:
         for attempt in filter(None, (plan, way_back)):
             try:
                 say(f"emptying its volumes, and fetching {service.name} of {told_version(attempt.version)}")
-                restoring.clear(service, attempt)
+                restoring.clear(attempt)
                 closed(service)  # the other nodes get the empty volume at once, and the snapshots that hold the space can go
                 opened(service)
                 restoring.refill(service, attempt)

@@ -2,12 +2,13 @@
 
     picluster restore wiki                      the newest version
     picluster restore wiki --at yesterday       yesterday's last version
+    picluster restore wiki --id 3fa9c1d2        a version of `picluster backup --list`
     picluster restore wiki --to /var/tmp/wiki   only extract the files, on the service's node
     picluster restore wiki --from notes         a version from before the service was renamed
 
 It asks before it replaces anything. The service keeps running during the download. Then it stops, its current
 data is backed up, and it starts with the restored data. With a mirrored volume, or without room for both, it
-stops before the download. If the newest version is incomplete or much smaller, you have to choose with --at.
+stops before the download. If the newest version is incomplete or much smaller, you have to choose with --id.
 See docs/guides/backup.md.
 
 Exit code 0: done; 1: the service does not run with the restored data; 2: it was not restored.
@@ -17,19 +18,20 @@ from __future__ import annotations
 
 import argparse
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from picluster.agent.clients.agents import Agents, holder_of
 from picluster.agent.requests import Move, StartService
-from picluster.backup.commands.awaited_restores import AwaitedRestores
 from picluster.backup.commands.backup import place_option
 from picluster.backup.commands.chosen_services import current, known_services
-from picluster.backup.commands.chosen_version import add_choice, exact, found_version, told_version, version_there
+from picluster.backup.commands.chosen_version import add_choice, found_version, naming, told_version, version_there
 from picluster.backup.restoring import targets_of
+from picluster.core.model.services import Run
 from picluster.errors import BackupError, PiclusterError
 from picluster.inventory.apps import data_service
+from picluster.inventory.groups import group_of
 
 if TYPE_CHECKING:  # loaded where they are wanted
     from picluster.backup.commands.on_node import Here
@@ -45,6 +47,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--from", dest="source", metavar="NAME", help="use the versions of this name in backup --list")
     help_text = "which volume gets a path of the version, if volumes were renamed; without VOLUME, none"
     parser.add_argument("--into", action="append", default=[], type=_pair, metavar="PATH=VOLUME", help=help_text)
+    parser.add_argument("--any-version", action="store_true", help="also if a later version of the service has written it")
     parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
     parser.add_argument("--then-start", action="store_true", help=argparse.SUPPRESS)
 
@@ -71,24 +74,40 @@ def restore_there(arguments: argparse.Namespace) -> int:
         arguments.service = data_service(there.inventory, arguments.service)
         service = None if arguments.to else service_of(there.inventory, arguments.service)
         name, version, listed = version_there(there, arguments, replaces=not arguments.to, anywhere=bool(arguments.to))
-        words = ["restore", arguments.service, "--at", exact(version), "--yes", *place_option(arguments)]
-        words += [f"--from={arguments.source}"] if arguments.source else []
+        words = [*place_option(arguments), *([f"--from={arguments.source}"] if arguments.source else [])]
         words += [f"--into={path}={volume}" for path, volume in arguments.into]
+        words += ["--any-version"] if arguments.any_version and listed[name].get("knows_ids") else []
         if service is None:
-            answers, failures = there.run([*words, "--to", arguments.to], there.named([name]))
+            result = _result(there, name, [arguments.service, *naming(version, listed[name]), *words, "--to", arguments.to])
         elif confirmed(question(service, version, name, dict(arguments.into)), arguments):
-            with held_by(there, service, name, listed) as more:
-                answers, failures = there.run([*words, *more], there.named([name]))
+            result = restore_on(there, service, name, version, listed, words)
         else:
             show_message("nothing was done")
             return 0
-    if name not in answers:
-        raise BackupError(f"{name}: {failures[name]}")
-    result = answers[name]
-    if service is not None:
-        AwaitedRestores(arguments.inventory).remove(service.name, "" if service.moving_volumes else name)
     show_lines(json.dumps(result) if arguments.json else str(result["told"]))
     return 0 if result["well"] else 1
+
+
+def restore_on(
+    there: Cluster, service: Service, node: str, version: Version, listed: Answers, words: Sequence[str]
+) -> Mapping[str, Any]:
+    """`listed` is what the nodes have listed, and `words` are further options. Raises PiclusterError."""
+    from picluster.provision.commands.ssh_session import who  # noqa: PLC0415  SSH is loaded where it is wanted
+    from picluster.provision.nodes.edit_steps import edit_step, hold_request  # noqa: PLC0415  as above
+
+    with held_by(there, service, node, listed) as more:
+        result = _result(there, node, [service.name, *naming(version, listed.get(node, {})), *words, *more])
+    if result.get("was_awaited") and service.run is Run.ONCE:
+        parts = group_of(there.inventory.services, service.name).services
+        edit_step(there.pool, there.named(listed.keys() - {node}), who(), "await", lambda _node: hold_request((), parts))
+    return result
+
+
+def _result(there: Cluster, node: str, words: Sequence[str]) -> Mapping[str, Any]:
+    answers, failures = there.run(["restore", *words, "--yes"], there.named([node]))
+    if node not in answers:
+        raise BackupError(f"{node}: {failures[node]}")
+    return answers[node]
 
 
 def service_of(inventory: Inventory, name: str) -> Service:
@@ -109,7 +128,7 @@ def held_by(there: Cluster, service: Service, node: str, listed: Answers) -> Ite
     from picluster.agent.clients.cluster import Cluster as AgentsOverSsh  # noqa: PLC0415  SSH is loaded late
     from picluster.services.control import change, view_of  # noqa: PLC0415  as above
 
-    if not service.address or not service.moving_volumes or "able" not in listed[node]:
+    if not service.address or not service.moving_volumes or "able" not in listed.get(node, {}):
         yield []
         return
     agents = AgentsOverSsh(there.pool, there.inventory)
@@ -177,12 +196,18 @@ def restore_here(arguments: argparse.Namespace) -> int:
     if not node.services([service.name]):
         raise BackupError(f"{service.name} does not run here, so its data is in use elsewhere. See picluster services")
     version = found_version(versions, arguments, former, replaces=True)
+    untried = node.stamps.check_restore(service, version, is_agreed=arguments.any_version)
     if not confirmed(question(service, version, node.name, into), arguments):
         return 0
     with node.data.locked(service):
-        well, told = Replacement(node, service, version, into).carry_out(then_start=arguments.then_start)
-    told += told_paths(service, version, into)
-    answer({"well": well, "told": told}, [told], as_json=arguments.json)
+        replacement = Replacement(node, service, version, into)
+        well, told = replacement.carry_out(then_start=arguments.then_start)
+    told += told_paths(service, version, into) + untried
+    answer(
+        {"well": well, "told": told, **({"was_awaited": True} if replacement.was_awaited else {})},
+        [told],
+        as_json=arguments.json,
+    )
     return 0 if well else 1
 
 
@@ -191,7 +216,7 @@ def extracted(node: Here, version: Version, target: str) -> str:
     node.data.empty_or_new(target)
     if not (files := node.restoring.extract(version, target)):
         wrong = f"{version.service} of {told_version(version)} has no files"
-        raise BackupError(f"{wrong}. Choose another version with --at; picluster backup --list has them")
+        raise BackupError(f"{wrong}. Choose another version with --id; picluster backup --list has them")
     told = f"✓ {version.service} of {told_version(version)} is in {target} on {node.name}: {files} file"
     told += "s" if files > 1 else ""
     if node.data.file_system(target) == "tmpfs":

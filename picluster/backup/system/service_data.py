@@ -21,11 +21,12 @@ from pathlib import Path
 from picluster.agent.system.service_processes import ROOTS
 from picluster.backup.places import CACHE, FETCHED
 from picluster.backup.versions import Content
-from picluster.core.model.backup import RESTORING, restore_conditions
+from picluster.core.model.backup import RESTORING
 from picluster.core.model.containers import Volume, is_within
-from picluster.core.model.services import Run, Service
+from picluster.core.model.services import Service
 from picluster.core.system.programs import run
 from picluster.errors import BackupError
+from picluster.provision.remote.edits import swap
 from picluster.volumes.system.btrfs import PLACE
 
 SNAPSHOT = "backup"
@@ -33,7 +34,6 @@ DUMP_S = 3_600.0
 ROOM_S = 180.0
 """btrfs gives the space of deleted files back some time after their last snapshot has gone."""
 LOOK_S = 0.05
-UNITS = Path("/etc/systemd/system")
 _run = partial(run, kind=BackupError)
 
 
@@ -46,13 +46,12 @@ class ServiceData:
         locks: Path = Path(CACHE),
         *,
         paths: Collection[str] = (),
-        identity: Callable[[Volume], str] = lambda _volume: "",
         emit: Callable[[str], None] = lambda _text: None,
         fstab: str = "/etc/fstab",
     ) -> None:
         """`place` has the copied volumes, and `paths` are those of all volumes. `emit` receives why it waits."""
         self._place, self._locks, self._paths, self._fstab = place, locks, paths, fstab
-        self._identity, self._emit = identity, emit
+        self._emit = emit
 
     @contextmanager
     def locked(self, service: Service) -> Iterator[None]:
@@ -111,7 +110,7 @@ class ServiceData:
                 with suppress(OSError):
                     size += os.lstat(os.path.join(directory, name)).st_size  # noqa: PTH118  there may be a million
             files += len(names)
-        return Content(volume.path, files, size, self._identity(volume) if volume.is_copied else "")
+        return Content(volume.path, files, size)
 
     def _fstab_mounts(self) -> list[str]:
         with suppress(BackupError, ValueError):  # there is no such file, or it is empty
@@ -228,7 +227,7 @@ class ServiceData:
         """Wait for that many free bytes; where they do not come, writing fails and says so."""
         deadline_s = time.monotonic() + ROOM_S
         while self.room(path) < size and time.monotonic() < deadline_s:
-            _sync(path)
+            swap.sync(_run, Path(path))
             time.sleep(1.0)
 
     def make_directory(self, volume: Volume) -> None:
@@ -241,36 +240,17 @@ class ServiceData:
         """Whether a restore of it is unfinished."""
         return os.path.lexists(f"{volume.path}/{RESTORING}")
 
-    def mark(self, service: Service, volumes: Iterable[Volume]) -> None:
-        """Before anything in them changes. `up` gives a service that runs once the start conditions which look for the
-        marker; one that runs everywhere gets them here."""
-        if service.run is Run.EVERYWHERE:
-            lines = restore_conditions(service.name, (volume.path for volume in service.volumes))
-            with _writing(file := _drop_in(service)):
-                file.parent.mkdir(exist_ok=True)
-                file.write_text("\n".join(["[Service]", *lines, ""]), encoding="utf-8")
-            _sync(str(file))
-            _run("systemctl", "daemon-reload")
+    def mark(self, volumes: Iterable[Volume]) -> None:
+        """Before anything in them changes."""
         for volume in volumes:
-            if Path(volume.path, RESTORING).is_symlink():
-                self.remove(f"{volume.path}/{RESTORING}")
-            with _writing(volume.path), suppress(FileExistsError):
-                os.close(os.open(f"{volume.path}/{RESTORING}", os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o644))
-            _sync(volume.path)
+            with _writing(volume.path):
+                swap.hold(_run, Path(volume.path, RESTORING))
 
-    def unmark(self, service: Service, volumes: Iterable[Volume]) -> None:
-        """When all of them are complete, and on their disks."""
+    def unmark(self, volumes: Iterable[Volume]) -> None:
+        """When all of them are complete."""
         for volume in volumes:
-            top = Path(volume.path)
-            with _writing(top):
-                about = top.stat()
-                (top / RESTORING).unlink(missing_ok=True)
-                os.utime(top, ns=(about.st_atime_ns, about.st_mtime_ns))
-            _sync(volume.path)
-        if service.run is Run.EVERYWHERE:
-            with _writing(_drop_in(service)):
-                _drop_in(service).unlink(missing_ok=True)
-            _run("systemctl", "daemon-reload")
+            with _writing(volume.path):
+                swap.release(_run, Path(volume.path, RESTORING))
 
     def download_place(self, volume: Volume) -> str:
         """A directory for a version, on the volume's file system. It is beside the volume if there is a place that no
@@ -287,13 +267,11 @@ class ServiceData:
 
     def clear(self, volume: Volume) -> None:
         """Delete its data. The marker and a download stay."""
-        kept = (Path(volume.path, RESTORING), Path(self.download_place(volume)))
         with _writing(volume.path):
-            for entry in sorted(set(Path(volume.path).iterdir()).difference(kept)):
-                if entry.is_symlink() or not entry.is_dir():
-                    entry.unlink()
-                else:
-                    _run("find", str(entry), "-xdev", "-delete", most_s=DUMP_S)
+            swap.empty(_run, Path(volume.path), self._spared(volume))
+
+    def _spared(self, volume: Volume) -> tuple[Path, ...]:
+        return Path(volume.path, RESTORING), Path(self.download_place(volume))
 
     def empty(self, path: str) -> str:
         """Make an empty directory there, whatever it was before; returns its path."""
@@ -320,27 +298,16 @@ class ServiceData:
     def exchange(self, volume: Volume, source: str) -> None:
         """Put the downloaded version in the place of the present data; `source` is the path that it had. No data is
         copied."""
-        top, fetched, live = Path(volume.path), Path(self.download_place(volume)), self._place / volume.name / "live"
+        top, fetched = Path(volume.path), Path(self.download_place(volume))
         new = Path(f"{fetched}{source}")
         if not new.is_dir() or new.resolve() != Path(f"{fetched.resolve()}{source}"):
             raise BackupError(f"this version has no directory {source}. Choose another one")
         with _writing(top):
-            about = new.stat()
             self.remove(str(new / RESTORING))
-            attributes = {name: os.getxattr(new, name) for name in os.listxattr(new)}
-            self.clear(volume)
-            if fetched.parent == live.parent:  # nothing can be renamed into another subvolume
-                _run("cp", "--archive", "--reflink=auto", f"{new}/.", str(live), most_s=DUMP_S)
-            else:
-                for entry in sorted(new.iterdir()):
-                    entry.rename(top / entry.name)
+            swap.swap(_run, top, new, self._spared(volume))
+            about = top.stat()
             shutil.rmtree(fetched)
-            os.chown(top, about.st_uid, about.st_gid)
-            top.chmod(about.st_mode & 0o7777)
-            for name, value in attributes.items():
-                os.setxattr(top, name, value)
             os.utime(top, ns=(about.st_atime_ns, about.st_mtime_ns))
-        _sync(volume.path)
 
 
 @contextmanager
@@ -349,14 +316,6 @@ def _writing(path: str | Path) -> Iterator[None]:
         yield
     except OSError as error:
         raise BackupError(f"{error.filename or path} cannot be written: {error.strerror}") from error
-
-
-def _sync(path: str) -> None:
-    _run("sync", "--file-system", path, most_s=DUMP_S)
-
-
-def _drop_in(service: Service) -> Path:
-    return UNITS / f"{service.unit}.d" / "picluster-restore.conf"
 
 
 def _mount_of(path: str) -> Path:

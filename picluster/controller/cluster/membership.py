@@ -16,6 +16,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from picluster.controller.cluster.config_push import Arrival, Dispatch, Electorate, PushedFiles, electorate
+from picluster.controller.cluster.installed_inventory import Installed
 from picluster.core.model.inventory import Configuration, Inventory, Node, Role
 from picluster.core.model.timing import LONGEST_LEASE_MS, grant_length_ns
 from picluster.core.texts.reasons import by_reason
@@ -55,6 +56,8 @@ class Membership:
         self.edition = Edition(text, load(text, source))
         self.missed: dict[str, str] = {}
         """Nodes that do not run with the file, and why; they get it with the next `up`."""
+        self.installed = Installed()
+        """The services that nodes get, if they are not those of the file."""
         self._source, self._key, self._dispatch, self._write = source, key, dispatch, write
         self._silenced: set[str] = set()
         self._living: set[str] = set()
@@ -65,10 +68,6 @@ class Membership:
     def count_as_silent(self, node: str) -> None:
         """Treat this node as one that cannot vote any more: its agent was stopped, or its machine is off for good."""
         self._silenced.add(node)
-
-    def has_agent(self, node: str) -> bool:
-        """Whether it ran with the file after the last push."""
-        return node in self._living
 
     # ── steps ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -105,7 +104,7 @@ class Membership:
             self.let_leases_pass(max(longest_lease_ms(inventory.configuration) for inventory in (before, after)))
 
     def _deliver(self, stage: str) -> Mapping[str, Outcome[Arrival]]:
-        cargo = PushedFiles(*load_for_nodes(self.edition.text, self._source), self._key)
+        cargo = PushedFiles(*self.installed.merged(*load_for_nodes(self.edition.text, self._source)), self._key)
         nodes = [node for node in self.edition.inventory.nodes if node.name not in self._silenced]
         outcomes = self._dispatch.deliver(cargo, nodes, stage)
         self.missed = {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}

@@ -80,8 +80,7 @@ def rotate_everywhere(arguments: argparse.Namespace) -> int:
     # SSH is loaded only here: making a key does not need it.
     from picluster.controller.cluster.config_push import Dispatch  # noqa: PLC0415
     from picluster.controller.cluster.key_rotation import KeyFile, Rotation  # noqa: PLC0415
-    from picluster.controller.commands.follow_up import renew_daemons  # noqa: PLC0415
-    from picluster.controller.commands.up import read  # noqa: PLC0415
+    from picluster.controller.commands.up import UpOptions, UpRun, read  # noqa: PLC0415
     from picluster.core.console.dialogue import confirmed, show_message  # noqa: PLC0415
     from picluster.provision.commands.console import watcher_for  # noqa: PLC0415
     from picluster.provision.commands.ssh_session import alone, session, who  # noqa: PLC0415
@@ -102,7 +101,8 @@ def rotate_everywhere(arguments: argparse.Namespace) -> int:
 
         take = partial(rotate, file)
         Rotation(inventory, text, KeyFile(secrets.cluster_key, take), Dispatch(opened.pool, who())).run(say)
-        for failure in renew_daemons(opened, inventory.node_names) if inventory.backup else ():
+        daemons = UpRun(opened, UpOptions(json=True, only=("agent",)))
+        for failure in daemons.renew_daemons(inventory.node_names) if inventory.backup else ():
             say(f"! {failure}")
     [known] = read_keyring(file).ids
     print(f"{file}: key {known.hex()} seals, and no other is accepted")

@@ -15,7 +15,7 @@ from __future__ import annotations
 import argparse
 import math
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -25,23 +25,24 @@ from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.health import spared
 from picluster.agent.commands.own_machine import add_own_machine, own_agreed
 from picluster.agent.commands.remote_agent import ask_in
-from picluster.backup.commands.awaited_restores import AwaitedRestores
-from picluster.backup.commands.chosen_services import known_services
-from picluster.backup.places import backed_up
 from picluster.controller.cluster.config_push import Dispatch
+from picluster.controller.cluster.installed_inventory import Installed, installed_on
 from picluster.controller.cluster.membership import Membership
 from picluster.controller.commands import up
-from picluster.controller.commands.follow_up import arguments_of, renew_daemons
-from picluster.controller.commands.up import UpRun, read
+from picluster.controller.commands.up import UpOptions, UpRun, read
+from picluster.controller.edits.guard import ANSWER_S, ask_holdings
 from picluster.controller.plan.up import STEPS_S
 from picluster.controller.recovery.system.own_verbs import run_verb
-from picluster.core.console.dialogue import confirmed, show_message
-from picluster.core.model.containers import Volume
+from picluster.controller.recovery.text import replacement
+from picluster.core.conditions.cluster import of_kind
+from picluster.core.conditions.condition import Kind
+from picluster.core.conditions.services import RECOVER
+from picluster.core.console.dialogue import confirmed, show_lines, show_message
 from picluster.core.model.inventory import Node, Role
 from picluster.core.model.timing import LONGEST_LEASE_MS
 from picluster.core.system.files import create_file, replace_file
 from picluster.core.texts.reasons import by_reason
-from picluster.errors import AccessError, PiclusterError, ProvisionError
+from picluster.errors import AccessError, ControlError, PiclusterError, ProvisionError
 from picluster.failover.wire import Keyring
 from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
@@ -82,6 +83,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     help_text = "write no card, and wait so long for one that you write yourself, such as 10m"
     replace.add_argument("--wait", type=up.duration, metavar="TIME", help=help_text)
     for action in (add, replace):
+        action.add_argument(
+            "--with-edits", action="store_true", help="install this inventory's services, not those of the Pis"
+        )
         action.add_argument("--wheels", type=Path, metavar="DIR", help="as for `picluster up`")
     for action in (add, remove, replace):
         add_yes(action)
@@ -89,12 +93,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     path = find_inventory(arguments.inventory)
-    action = {"add": add_node, "remove": remove_node, "replace": retire_board}[arguments.do]
     with alone(path, f"node {arguments.do}"):
-        code = action(path, arguments)
-    if code is None:
-        return 0
-    return set_up_board(path, arguments, code) if arguments.do == "replace" else code
+        if arguments.do != "replace":
+            return (add_node if arguments.do == "add" else remove_node)(path, arguments)
+        retired = retire_board(path, arguments)
+    return 0 if retired is None else set_up_board(path, arguments, *retired)
 
 
 # ── add ─────────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -106,14 +109,13 @@ def add_node(path: Path, arguments: argparse.Namespace) -> int:
         show_message(NOTHING_DONE)
         return 0
     with at_work(path, newcomer=name) as place:
+        is_known = place.keep_services(name, arguments)
         place.members.settle()
         show_kept(place, path, arguments)
-        if not place.members.has_agent(name) and name not in place.members.missed:
-            await_restores(path, name)
         place.members.announce(name, settings_of(arguments))
         missed = place.show_missed(name)
         make_host_key(path, name)
-        if code := bring_up(place.session, arguments):
+        if code := bring_up(place, arguments, expects_data=is_known):
             vote = " It does not vote yet." if arguments.voter else ""
             show_message(f"{name} is in {path}, but not set up.{vote} When it can be reached, run this again")
             return code
@@ -122,26 +124,9 @@ def add_node(path: Path, arguments: argparse.Namespace) -> int:
             place.members.give_vote(name)
             missed = place.show_missed()
         missed |= place.renew_daemons()
+        place.show_recovery()
     show_parity(path)
-    if any(node == name for _, node in AwaitedRestores(path).read()):
-        show_message(f"! {name} has none of the data that only its old card had. To restore it: picluster recover")
     return 1 if missed else 0
-
-
-def await_restores(path: Path, name: str) -> None:
-    """The node gets a new card. Note the services whose data no other node will send to it."""
-    inventory = read(path)[0]
-
-    def is_gone(volume: Volume) -> bool:
-        has_no_half = volume.mirrored and {*volume.nodes}.isdisjoint(inventory.configuration.voters)
-        return not volume.is_copied or has_no_half
-
-    services = [
-        service
-        for service in known_services(inventory, ())
-        if service.name in {own.name for own in backed_up(inventory, name)}
-    ]
-    AwaitedRestores(path).add((service.name, name) for service in services if any(map(is_gone, service.volumes)))
 
 
 def show_kept(place: Place, path: Path, arguments: argparse.Namespace) -> None:
@@ -163,10 +148,11 @@ def settings_of(arguments: argparse.Namespace) -> Mapping[str, Setting]:
     return {key: value for key, value in given.items() if value is not None}
 
 
-def bring_up(there: Session, arguments: argparse.Namespace) -> int:
-    """Run `picluster up --limit NODE`; returns its exit code, or 0 if only other nodes have problems."""
+def bring_up(place: Place, arguments: argparse.Namespace, *, expects_data: bool) -> int:
+    """Set the node up; returns the exit code of that, or 0 if only other nodes have problems."""
     name = arguments.node
-    work = UpRun(there, arguments_of(up.add_arguments, "--limit", name, wheels=arguments.wheels, yes=arguments.yes))
+    options = UpOptions(arguments.yes, limit=(name,), wheels=arguments.wheels, installed=place.members.installed)
+    work = UpRun(place.session, replace(options, expects_data=expects_data))
     done = work.once([name])
     if done.report is None:
         return 0
@@ -207,13 +193,15 @@ def remove_node(path: Path, arguments: argparse.Namespace) -> int:
 # ── replace ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def retire_board(path: Path, arguments: argparse.Namespace) -> int | None:
-    """None if the user declines."""
+def retire_board(path: Path, arguments: argparse.Namespace) -> tuple[int, Installed] | None:
+    """The exit code, and the services for the new card; None if the user declines."""
     name = arguments.node
     with at_work(path) as place:
+        place.keep_services(name, arguments)
         place.members.settle()
         node = place.members.node(name)
         place.session.watcher.leave()
+        show_lines(*replacement(place.members.installed.merged(*read(path))[0], name))
         if not confirmed(f"Replace {name}? The present node of this name is stopped.", arguments):
             show_message(NOTHING_DONE)
             return None
@@ -226,11 +214,10 @@ def retire_board(path: Path, arguments: argparse.Namespace) -> int | None:
     make_host_key(path, name)
     show_message(f"{name} may be another board now; do not switch the old one on again with its old card")
     show_message(f"  its new host key, for the card: {private}")
-    await_restores(path, name)
-    return 1 if missed else 0
+    return 1 if missed else 0, place.members.installed
 
 
-def set_up_board(path: Path, arguments: argparse.Namespace, code: int) -> int:
+def set_up_board(path: Path, arguments: argparse.Namespace, code: int, installed: Installed) -> int:
     """Write the card, wait for the Pi, and add it. `code` is the exit code if that is left to the user."""
     name, place = arguments.node, ("-i", str(path))
     show_message(f"  if you stop here, go on with: picluster image flash {name}, then: picluster node add {name}")
@@ -240,10 +227,11 @@ def set_up_board(path: Path, arguments: argparse.Namespace, code: int) -> int:
         if run_verb("image", "flash", name, *place) != 0:
             return 1
     show_message(f"Put the new card into {name}, and switch it on.")
-    agreed = {"inventory": path, "wheels": arguments.wheels, "yes": True}
-    up.run(arguments_of(up.add_arguments, "--limit", name, wait=arguments.wait or FIRST_BOOT_S, **agreed))
+    options = UpOptions(yes=True, limit=(name,), wait=arguments.wait or FIRST_BOOT_S, wheels=arguments.wheels)
+    up.set_up(path, replace(options, installed=installed, expects_data=True))
+    as_it_was = {"yes": True, "address": None, "user": None, "voter": False, "witness": False}
     with alone(path, "node replace"):
-        return add_node(path, arguments_of(add_arguments, "add", name, **agreed))
+        return add_node(path, argparse.Namespace(**vars(arguments) | as_it_was))
 
 
 def refuse_to_break(place: Place, node: Node) -> None:
@@ -264,6 +252,31 @@ class Place:
     session: Session
     members: Membership
     dispatch: Dispatch
+
+    def keep_services(self, name: str, arguments: argparse.Namespace) -> bool:
+        """A node that the Pis know gets the services that they run. Returns whether it may have had a card before."""
+        there = self.session
+        if there.inventory.node(name) is None:
+            return False
+        asked = there.pool.each(there.inventory.nodes, lambda _node, shell: ask_holdings(shell), ANSWER_S, quietly=True)
+        seen = [outcome.value for outcome in asked.values() if outcome.value and outcome.value.inventory]
+        is_known = any(has.inventory and has.inventory.node(name) for has in seen)
+        if is_known and not arguments.with_edits:
+            self.members.installed = installed_on(seen, read(there.path)[1])
+            there.watcher.leave()
+            for line in self.members.installed.told:
+                show_message(line)
+        return is_known or not seen
+
+    def show_recovery(self) -> None:
+        """Name the services that lack their data now."""
+        with suppress(ControlError):
+            down = of_kind(
+                Cluster(self.session.pool, self.session.inventory).snapshot(), Kind.SERVICE_DOWN, Kind.SERVICE_DEGRADED
+            )
+            self.session.watcher.leave()
+            for condition in (condition for condition in down if condition.command == RECOVER):
+                show_message(f"! {condition}")
 
     def hand_over(self, node: Node) -> bool:
         """Put the node on standby; returns whether it was reached."""
@@ -314,7 +327,9 @@ class Place:
     def renew_daemons(self) -> bool:
         """Returns whether that failed on some node."""
         names = [name for name in self.members.edition.inventory.node_names if name not in self.members.missed]
-        failures = renew_daemons(self.session, names)
+        failures = UpRun(
+            self.session, UpOptions(json=True, only=("agent",), installed=self.members.installed)
+        ).renew_daemons(names)
         self.session.watcher.leave()
         for failure in failures:
             show_message(f"✗ {failure}")

@@ -23,16 +23,18 @@ import json
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
 from picluster import features
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.commands.own_machine import add_own_machine, own_agreed
+from picluster.backup.commands.over_ssh import relist_backups
 from picluster.backup.install import PAPER_FILES
 from picluster.backup.places import CLUSTER_FILES
 from picluster.backup.secrets import Makers, backup_material
+from picluster.controller.cluster.installed_inventory import Installed
 from picluster.controller.edits.guard import EditGuard
 from picluster.controller.plan import report as report_text
 from picluster.controller.plan.desired_state import PARTS
@@ -68,7 +70,7 @@ from picluster.provision.plan_text import told
 from picluster.provision.secrets import Secrets
 from picluster.provision.software.agent_wheels import wheels_for
 from picluster.provision.software.unit_files import unit_files
-from picluster.provision.steps import Blob
+from picluster.provision.steps import Blob, MakeEnvironment
 from picluster.services.commands.app_sizes import SizeOffers
 from picluster.services.commands.container_images import container_images
 from picluster.services.commands.rollback import new_update_id
@@ -82,6 +84,8 @@ from picluster.volumes.install.replicator import copied_volumes
 
 REACH_S = 8.0
 """A front door that has just stopped keeps new connections waiting for 4 s, and TCP may not ask again before the seventh."""
+HAD_DATA = "had-data"
+"""In the folder of secrets: the only witness if all cards are new."""
 REDRAFTS = 5
 """How often the inventory may change during one run."""
 LONGEST_WAIT_S = 86_400
@@ -159,7 +163,11 @@ def run(arguments: argparse.Namespace) -> int:
         raise PiclusterError("--wait and --dry-run exclude each other: a missing node has no plan; leave one out")
     if arguments.json and not (arguments.yes or arguments.dry_run):
         raise PiclusterError("--json asks no questions; add --yes to apply the plan, or --dry-run to see it")
-    path = find_inventory(arguments.inventory)
+    return set_up(find_inventory(arguments.inventory), arguments)
+
+
+def set_up(path: Path, arguments: argparse.Namespace) -> int:
+    """With a session of its own."""
     inventory = read(path)[0]
     nodes = chosen(inventory, arguments.limit)
     awaited = {} if arguments.wait is None else expected(nodes)
@@ -211,12 +219,38 @@ class Round:
     """None if nothing was done: after a declined question or with --dry-run."""
 
 
+@dataclass
+class UpOptions(argparse.Namespace):
+    """For verbs that set nodes up as a part of their own plan. The first ones are the options of `up`."""
+
+    yes: bool = False
+    json: bool = False
+    limit: tuple[str, ...] = ()
+    only: tuple[str, ...] = ()
+    wait: float | None = None
+    wheels: Path | None = None
+    erase: tuple[str, ...] = ()
+    dry_run: bool = False
+    diff: bool = False
+    reboot: bool = False
+    allow_downgrade: bool = False
+    installed: Installed = field(default_factory=Installed)
+    """The services to install, if they are not those of the file."""
+    keeps_versions: bool = False
+    """Whether updates of installed services are left to `up`."""
+    lost: frozenset[str] = frozenset()
+    expects_data: bool = False
+    """These two as in `EditGuard`."""
+
+
 class UpRun:
     """One run of the verb."""
 
     def __init__(self, opened: Session, arguments: argparse.Namespace, *, offers: bool = False) -> None:
         """`offers`: whether it may offer to end the sudo password, which edits the inventory."""
         self._session, self._arguments, self._offers = opened, arguments, offers
+        self._options = arguments if isinstance(arguments, UpOptions) else UpOptions()
+        self._expects_data = self._options.expects_data or (opened.path.with_suffix(".secrets") / HAD_DATA).exists()
         self._images = container_images(opened.path, self._say)
         self._erasure = Erasure(arguments, opened.path)
         self._sizes = SizeOffers(arguments, opened.path, self._snapshot)
@@ -235,7 +269,7 @@ class UpRun:
         """Survey, plan, ask, apply. Plans again if the inventory was edited meanwhile, so that only confirmed changes are
         applied."""
         for _ in range(REDRAFTS):
-            inventory, content = read(self._session.path)
+            inventory, content = self._read()
             up = self._up(inventory, content)
             noted = dict(self._images.notes)
             survey = up.survey(chosen(inventory, limit), self._arguments.only)
@@ -262,14 +296,39 @@ class UpRun:
             if not self._agreed(survey):
                 show_message("nothing was done")
                 return Round(survey.plan)
-            if read(self._session.path) == (inventory, content):
+            if self._read() == (inventory, content):
                 self._images.fetch(survey.plan)
                 noted, report = dict(self._images.notes), self._apply(up, survey)
                 if inventory.backup and self._images.notes != noted and "agent" in (survey.only or PARTS):
                     report = _with_new_archive(self._up(inventory, content), report)
+                has_data = inventory.backup and any(service.volumes for service in inventory.services)
+                if has_data and report.exit_code == 0:
+                    note_data(self._session.path)
                 return Round(survey.plan, report)
             show_message(f"{self._session.path} has been edited since it was read; planning again")
         raise PiclusterError(f"{self._session.path} keeps changing; run this again when you have finished editing")
+
+    def renew_daemons(self, names: Sequence[str]) -> list[str]:
+        """After a change of nodes, voters or keys: replicators go to new voters, and backups get the new host keys and the
+        new archive of this controller's files. Other software is left to `up`. Returns what went wrong."""
+        inventory, content = self._read()
+        if not names or not any(service.volumes for service in inventory.services):
+            return []
+        up = self._up(inventory, content)
+        survey = up.survey(chosen(inventory, names), self._arguments.only)
+        own = [
+            one for one in survey.plan.nodes if not (one.problem or any(isinstance(x, MakeEnvironment) for x in one.steps))
+        ]
+        if other := [plan.node for plan in survey.plan.nodes if plan not in own]:
+            self._session.watcher.leave()
+            show_message(f"! copies and backups on {listed(other)} learn of this with the next picluster up")
+        failed = up.apply(replace(survey, plan=Plan(tuple(own)))).failed if own else ()
+        self._session.watcher.leave()
+        relist_backups(self._session.path, inventory, [plan.node for plan in own])
+        return [f"{node.node} needs picluster up: {node.text}" for node in failed]
+
+    def _read(self) -> tuple[Inventory, bytes]:
+        return self._options.installed.merged(*read(self._session.path))
 
     def _show_warnings(self) -> None:
         """Print each warning once, before anything is done."""
@@ -310,8 +369,8 @@ class UpRun:
         cookbook = NodePlanner(inventory, self._material(inventory, content), self._software, images)
         allowed = self._arguments.allow_downgrade
         updates = self._updates(inventory, content)
-        pool, waits = self._session.pool, bool(vars(self._arguments).get("wait"))
-        edits = EditGuard(inventory, content.decode(), pool, who(), asks_others=not waits)
+        pool, options = self._session.pool, self._options
+        edits = EditGuard(inventory, content.decode(), pool, who(), options.lost, self._expects_data)
         return Up(inventory, pool, cookbook, who(), reach, allow_downgrade=allowed, updates=updates, edits=edits)
 
     def _updates(self, inventory: Inventory, content: bytes) -> PlanUpdates | None:
@@ -320,7 +379,10 @@ class UpRun:
             return None
         rollout = Rollout(self._session.pool, inventory, who(), time.sleep, self._confirmed)
         rehearses = not given.get("no_rehearsal")
-        return PlanUpdates(rollout, inventory, content.decode(), new_update_id(), who(), rehearses, self._images.return_to)
+        updates = PlanUpdates(
+            rollout, inventory, content.decode(), new_update_id(), who(), rehearses, self._images.return_to
+        )
+        return replace(updates, are_left_out=self._options.keeps_versions)
 
     def _confirmed(self, question: str) -> bool:
         self._session.watcher.leave()
@@ -392,6 +454,12 @@ def _with_new_archive(up: Up, report: Report) -> Report:
     failures = up.write_only((node.node for node in report.nodes if node not in report.failed), (CLUSTER_FILES, PAPER_FILES))
     stale = (f"backups of {name} name the failed image until the next picluster up: {why}" for name, why in failures.items())
     return replace(report, troubles=(*report.troubles, *stale))
+
+
+def note_data(path: Path) -> None:
+    """For the cluster of this inventory."""
+    if not (file := path.with_suffix(".secrets") / HAD_DATA).exists():
+        create_file(file, "This cluster has had data. If all cards are new, it needs: picluster recover\n", 0o600)
 
 
 def volume_key(secrets: Secrets, inventory: Inventory) -> bytes:

@@ -145,9 +145,7 @@ def apply(path: Path, file: Path, before: str, after: str, arguments: argparse.N
     from picluster.provision.commands.console import watcher_for  # noqa: PLC0415  as above
     from picluster.provision.commands.ssh_session import alone, session  # noqa: PLC0415  as above
 
-    parser = argparse.ArgumentParser()
-    up.add_arguments(parser)
-    options, inventory = parser.parse_args(["--yes"] if arguments.yes else []), read_inventory(path)
+    options, inventory = up.UpOptions(yes=arguments.yes), read_inventory(path)
     with (
         redirect_stdout(sys.stderr) if arguments.json else nullcontext(),
         alone(path, "vpn"),

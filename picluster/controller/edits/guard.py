@@ -6,25 +6,26 @@ next. Until the switch a failure undoes everything; after it the services stay s
 
 from __future__ import annotations
 
-import math
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from typing import Any
 
 from picluster.agent.clients.agents import Agents
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import StartService
 from picluster.controller.edits.findings import listed, stay_stopped
 from picluster.controller.edits.holdings import Holdings, Journal, Situation, read_holdings, runners
+from picluster.controller.edits.needs import FolderNeeds
+from picluster.controller.edits.node_notes import NodeNotes, unmarked
 from picluster.controller.edits.verdict import Verdict, is_edited, judge, paths_to_look_at
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.serialization import plain
 from picluster.core.model.services import Run
 from picluster.errors import ControlError, PiclusterError, ProvisionError
 from picluster.power.last_copies import await_copies, stop_running
-from picluster.provision.nodes.node_client import WORDLESS, refuse
+from picluster.provision.nodes.edit_steps import ask, edit_step
+from picluster.provision.nodes.node_client import WORDLESS
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
@@ -46,35 +47,39 @@ class EditGuard:
     """The inventory as nodes get it."""
     pool: NodePool
     who: str
-    asks_others: bool = True
-    """Whether nodes outside of the plan are asked what they have."""
+    lost: frozenset[str] = frozenset()
+    """The nodes that the owner has given up."""
+    expects_data: bool = False
+    """Whether new cards are known to replace earlier ones."""
     pause: Callable[[float], None] = time.sleep
     cluster: Callable[[NodePool, Inventory, Callable[[float], None]], Agents] = Cluster
     verdict: Verdict = field(default_factory=Verdict)
+    notes: NodeNotes | None = None
+    """After a review that has judged the edit, and not refused it."""
     _now: Situation | None = None
     _stopped: tuple[str, ...] = ()
+    _freed: Sequence[str] = ()
 
     def review(self, plan: Plan, answered: Collection[str], only: Collection[str]) -> Plan:
         """The plan with what the user will notice, or without any changes if the edit is refused."""
-        self.verdict, self._now = Verdict(), None
+        self.verdict, self._now, self.notes = Verdict(), None, None
         if only and not PARTS & {*only}:
             return plan
         seen, failures = self._look(answered)
         nodes = tuple(
             NodePlan(node.node, problem=failures[node.node]) if node.node in failures else node for node in plan.nodes
         )
-        if any(is_edited(self.inventory, has) for has in seen.values()):
-            others = {*self.inventory.node_names} - {node.node for node in nodes} if self.asks_others else ()
-            seen |= self._look(others)[0]
-            seen = self._look(seen, paths_to_look_at(self.inventory, seen))[0]
-        changeable = frozenset(
-            node.node for node in nodes if not node.problem and node.node in seen and {*(only or PARTS)} >= PARTS
-        )
+        planned = tuple(node.node for node in nodes if not node.problem and node.node in seen)
+        if any(is_edited(self.inventory, has) for has in seen.values()) or unmarked(self.inventory, seen):
+            seen |= self._look({*self.inventory.node_names} - {node.node for node in nodes} - self.lost)[0]
+            seen = self._look(seen, seen)[0]
+        changeable = frozenset(node for node in planned if node in seen and {*(only or PARTS)} >= PARTS)
         unable = {(node.node, service): why for node in nodes for service, why in node.unable}
-        self._now = Situation(self.inventory, seen, changeable, unable)
+        self._now = Situation(self.inventory, seen, changeable, unable, self.text, self.lost)
         self.verdict = judge(self._now)
         if not self.verdict.refusals:
-            return Plan(nodes, self.verdict.notices)
+            self.notes = NodeNotes(self._now, planned, self.expects_data, lambda names: self._look(names)[0], self._step)
+            return Plan(nodes, (*self.verdict.notices, *dict.fromkeys(self.notes.notices())))
         return Plan(tuple(NodePlan(node.node, problem=node.problem or REFUSED) for node in nodes), (), self.verdict.refusals)
 
     def begin(self) -> bool:
@@ -84,6 +89,7 @@ class EditGuard:
             return False
         if any(is_edited(self.inventory, has) and has.inventory for has in now.seen.values()):
             self._check(now)  # a service may have moved while the user read the plan
+        self._freed = self.notes.before_services() if self.notes else ()
         if verdict.removed or verdict.returned:
             volumes = {volume.name: plain(volume) for volume in verdict.removed}
             self._step("remember", sorted(now.changeable), lambda _node: {"volumes": volumes, "forget": verdict.returned})
@@ -94,7 +100,9 @@ class EditGuard:
         if not verdict.nodes:
             return False
         if verdict.carries:
-            names = [volume.name for carry in verdict.carries for volume in (carry.home.volume, carry.to)]
+            names = [
+                volume.name for carry in verdict.carries if not carry.folders for volume in (carry.home.volume, carry.to)
+            ]
             try:
                 self._step(
                     "switch", verdict.nodes, lambda node: {"names": names, "inventory": self.text, **self._disks(node)}
@@ -105,6 +113,12 @@ class EditGuard:
 
     def end(self, ready: Collection[str]) -> tuple[str, ...]:
         """Start the services again if all nodes that need the edit are `ready`. Returns what went wrong."""
+        if self._freed:
+            with suppress(ControlError):  # a refusal counts until the next attempt, or a stop
+                agents = self._agents(ready)
+                for view in (view for view in agents.snapshot().services if view.name in self._freed and not view.stopped):
+                    change(agents, "stop", view.name)
+                    agents.ask(None, StartService(view.name))
         if not self.verdict.nodes:
             self._start_new_services(ready)
             return ()
@@ -163,7 +177,7 @@ class EditGuard:
             raise ProvisionError(f"{error}\n{result}") from error
 
     def _check(self, before: Situation) -> None:
-        seen = self._look(before.seen, paths_to_look_at(self.inventory, before.seen))[0]
+        seen = self._look(before.seen, before.seen)[0]
         again = judge(replace(before, seen=seen, changeable=before.changeable & {*seen}))
         if again.refusals:
             raise ProvisionError(f"{again.refusals[0].reason}. {again.refusals[0].way}")
@@ -185,8 +199,10 @@ class EditGuard:
             )
             return {"enable": [service.unit for service in here if is_applied]}
 
-        self._step("release", self.verdict.nodes, units)
-        self._order("start", self._stopped)
+        try:
+            self._step("release", self.verdict.nodes, units)
+        finally:  # a node that has kept its journal starts nothing, and may never return to tell what was stopped
+            self._order("start", self._stopped)
 
     def _by_hand(self) -> set[str]:
         with suppress(ControlError):  # without an agent nothing runs
@@ -203,7 +219,8 @@ class EditGuard:
         for name in (name for name in names if name in known):
             if action == "start":  # one may wait for another
                 agents.ask(None, StartService(name))
-        for name in (name for name in names if name in known):
+        # Without a lost voter, a new volume cannot begin yet.
+        for name in (name for name in names if name in known and not (self.lost and action == "start")):
             change(agents, action, name)
 
     def _agents(self, names: Collection[str]) -> Agents:
@@ -214,44 +231,41 @@ class EditGuard:
         return f"{waiting} until picluster up has succeeded on {listed(self.verdict.nodes)}. No data is lost"
 
     def _copies(self, node: str) -> dict[str, object]:
-        mine = [(carry.home, carry.to) for carry in self.verdict.carries if node in carry.copiers]
+        mine = sorted((carry for carry in self.verdict.carries if node in carry.copiers), key=lambda carry: carry.folders)
         copies = [
-            {"name": old.name, "path": old.path, "kind": home.kind, "disk": old.disk_on(node), "to": to.path}
-            for home, to in mine
-            for old in (home.volume,)
+            {"name": old.name, "path": old.path, "kind": carry.home.kind, "disk": old.disk_on(node)}
+            | {"to": carry.to.path, "folders": carry.folders}
+            for carry in mine
+            for old in (carry.home.volume,)
         ]
         return {"copies": copies, **self._disks(node)}
 
     def _disks(self, node: str) -> dict[str, object]:
         return {"disks": sorted({carry.home.volume.disk_on(node) for carry in self.verdict.carries} - {""})}
 
-    def _look(self, names: Collection[str], paths: Sequence[str] = ()) -> tuple[dict[str, Holdings], dict[str, str]]:
-        """What the nodes have, and why the others do not tell."""
+    def _look(
+        self, names: Collection[str], known: Mapping[str, Holdings] | None = None
+    ) -> tuple[dict[str, Holdings], dict[str, str]]:
+        """What the nodes have, and why the others do not tell. With what is `known` of them, edited folders are measured."""
+        paths, needs = paths_to_look_at(self.inventory, known) if known else (), FolderNeeds(self.inventory, known or {})
 
-        def task(_node: Node, shell: Shell) -> Holdings:
-            answers = _ask(shell, {"do": "holdings", "paths": list(paths)})
-            if not answers:
-                raise ProvisionError(WORDLESS)
-            return read_holdings(answers[-1])
+        def task(node: Node, shell: Shell) -> Holdings:
+            return ask_holdings(shell, paths=list(paths), folders=[volume.path for volume in needs.volumes(node.name)])
 
         outcomes = self.pool.each(self._nodes(names), task, ANSWER_S, quietly=True)
         seen = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
         return seen, {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}
 
     def _step(self, step: str, names: Collection[str], more: Callable[[str], Mapping[str, object]]) -> None:
-        def task(node: Node, shell: Shell) -> None:
-            _ask(shell, {"do": "edit", "who": self.who, "step": step, **more(node.name)})
-
-        outcomes = self.pool.each(self._nodes(names), task, math.inf, "moving data" if step == "copy" else "", quietly=True)
-        if failures := [f"{name}: {outcome.failure}" for name, outcome in outcomes.items() if not outcome.ok]:
-            raise ProvisionError("\n".join(failures))
+        edit_step(self.pool, self._nodes(names), self.who, step, more)
 
     def _nodes(self, names: Collection[str]) -> list[Node]:
         return [node for node in self.inventory.nodes if node.name in names]
 
 
-def _ask(shell: Shell, request: Mapping[str, object]) -> list[dict[str, Any]]:
-    answers = list(shell.talk(request))
-    for answer in answers:
-        refuse(answer)
-    return answers
+def ask_holdings(shell: Shell, **more: object) -> Holdings:
+    """Raises ProvisionError."""
+    answers = ask(shell, {"do": "holdings", **more})
+    if not answers:
+        raise ProvisionError(WORDLESS)
+    return read_holdings(answers[-1])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import Any
+from typing import Any, TypeVar
 
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
@@ -14,9 +14,12 @@ from picluster.core.model.services import Service
 from picluster.errors import InventoryError
 from picluster.inventory import load
 from picluster.volumes.install.volume_space import COPIES
+from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown, admit
+from picluster.volumes.rules.folders import Folder, FolderNeed
 from picluster.volumes.rules.record import Record, read_record
 
 KINDS = ("btrfs", "drbd")
+Value = TypeVar("Value")
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +42,8 @@ class Carry:
     to: Volume
     copiers: tuple[str, ...]
     """The nodes that copy their data; none if it is in the right directory already."""
+    folders: tuple[str, ...] = ()
+    """If only one folder goes there, and the old volume stays as it is: its path in each of the two, after a slash."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,15 +54,6 @@ class Journal:
     stopped: tuple[str, ...] = ()
     """The services that are started again at its end."""
     carries: tuple[Carry, ...] = ()
-
-
-@dataclass(frozen=True, slots=True)
-class Copy:
-    """The newest data that a node has of a volume with snapshots."""
-
-    snapshot: str
-    """Empty if a service has used it, and none was taken."""
-    age_s: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +77,24 @@ class Holdings:
     """How far that edit is here: `held`, `switching` or `switched`."""
     made: tuple[str, ...] = ()
     """Directories that have nothing but a copy made for that edit."""
-    copies: Mapping[str, Copy] = field(default_factory=dict)
+    copies: Mapping[str, Stamp] = field(default_factory=dict)
+    """By copied volume, the newest data that it has ready."""
+    disks: Mapping[str, Mapping[str, Stamp]] = field(default_factory=dict)
+    """The same on those of the requested disks that are connected, by serial number."""
+    folders: Mapping[str, Folder] = field(default_factory=dict)
+    needs: Mapping[str, FolderNeed] | None = None
+    """Of its own folders, by path. None: it has noted nothing yet, as with 0.4.0."""
+    others_needs: Mapping[str, Mapping[str, FolderNeed]] = field(default_factory=dict)
+    awaited: tuple[str, ...] = ()
+    """The services that `recover` holds back here."""
+    text: str = ""
+    """Of its inventory."""
+    installed_s: float = 0.0
+    """When it got that."""
+    earlier_images: frozenset[str] = frozenset()
+    """As in `picluster.provision.remote.edits.earlier_images`."""
+    undone: Mapping[str, list[str]] = field(default_factory=dict)
+    """By service whose update has failed, that section of the inventory, and the one that it still runs by."""
 
     def kinds(self, name: str) -> tuple[str, ...]:
         return tuple(kind for kind in KINDS if f"{name}.{kind}" in self.files)
@@ -92,20 +105,33 @@ class Holdings:
 
 def read_holdings(answer: Mapping[str, Any]) -> Holdings:
     """From the answer of `picluster.provision.remote.edits.holdings`."""
-    journal, records = answer["journal"], answer["records"].items()
+    journal, records, needs = answer["journal"], answer["records"].items(), answer["needs"]
     return Holdings(
         read_installed(answer["inventory"]),
         answer["files"],
         {name: read_record(stored) for name, stored in records if isinstance(stored, list)},
-        {name: rebuilt(Volume, words) for name, words in answer["left"].items()},
+        _each(Volume, answer["left"]),
         tuple(answer["mounts"]),
         answer["filled"],
         answer["free"],
         rebuilt(Journal, journal["edit"]) if journal else None,
         journal.get("stage", ""),
         tuple(journal.get("made", ())),
-        {name: Copy(**copy) for name, copy in answer.get("copies", {}).items()},
+        _each(Stamp, answer["copies"]),
+        {serial: _each(Stamp, copies) for serial, copies in answer["disks"].items()},
+        _each(Folder, answer.get("folders", {})),
+        _each(FolderNeed, needs.get("own", {})) if needs else None,
+        {node: _each(FolderNeed, some) for node, some in needs.get("others", {}).items()},
+        tuple(answer["awaited"]),
+        answer["inventory"],
+        answer["installed_s"],
+        frozenset(answer["earlier_images"]),
+        answer["undone"],
     )
+
+
+def _each(kind: type[Value], found: Mapping[str, Any]) -> dict[str, Value]:
+    return {name: rebuilt(kind, words) for name, words in found.items()}
 
 
 @lru_cache(maxsize=16)
@@ -128,6 +154,10 @@ class Situation:
     """The nodes that get the whole inventory in this run."""
     unable: Mapping[tuple[str, str], str] = field(default_factory=dict)
     """By node and service, what the node lacks for it."""
+    text: str = ""
+    """Of the inventory that is asked for."""
+    lost: frozenset[str] = frozenset()
+    """The nodes that the owner has given up."""
 
     def installed(self) -> Iterator[tuple[str, Inventory]]:
         return ((node, has.inventory) for node, has in self.seen.items() if has.inventory is not None)
@@ -158,7 +188,7 @@ class Situation:
         """None for a volume that the nodes have never had."""
         versions = self.versions(name) or [(node, has.left[name]) for node, has in self.seen.items() if name in has.left]
         was = versions[0][1] if versions else None
-        source = self._last_user(name, was) if was is None or was.is_copied else ""
+        source = self._newest_copy(name, was) if was is None or was.is_copied else ""
         was = dict(versions).get(source, was)
         if source and not (was and self._runs_on_own_mount(was, source)):
             kinds = self.seen[source].kinds(name) if source in self.seen else ()
@@ -170,14 +200,23 @@ class Situation:
         nodes = (source,) if source else was.nodes[:1] if was.is_copied else was.nodes
         return Home(was, "", tuple(node for node in nodes if node not in self.seen or self.seen[node].has_data(was.path)))
 
-    def _last_user(self, name: str, was: Volume | None) -> str:
-        """The node with the newest data of a copied volume; empty if it was never used."""
+    def _newest_copy(self, name: str, was: Volume | None) -> str:
+        """The node that has it or may have it, else the one that had it last; empty if the volume was never used."""
         record = self.record(name)
+
+        def source(node: str) -> Source:
+            has = self.seen.get(node)
+            is_there = has and (has.kinds(name) or (was and was.disk_on(node)) or not record.turn)
+            return Source(
+                node, Unknown("it is silent") if has is None else has.copies.get(name, Stamp()) if is_there else None
+            )
+
+        nodes = sorted(record.current, key=lambda node: node != record.writer)
         if not record.turn:  # the voters may have got new cards
-            return next((node for node, has in self.seen.items() if f"{COPIES}/{name}/live" in has.filled), "")
-        current = sorted(record.current, key=lambda node: node != record.writer)
-        with_files = (n for n in current if n not in self.seen or self.seen[n].kinds(name) or (was and was.disk_on(n)))
-        return next(with_files, current[0] if current else "")
+            nodes = [node for node, has in self.seen.items() if f"{COPIES}/{name}/live" in has.filled]
+        answer = admit(None, Need(record.identity, tuple(nodes[:1])), [source(node) for node in nodes])
+        named = [one.name for one in (answer.source, *answer.unseen) if one]
+        return next((node for node in nodes if node in named), "".join(nodes[:1]))
 
     def _runs_on_own_mount(self, volume: Volume, node: str) -> bool:
         """Earlier versions accepted `keep` on the user's mount point, and the service went on writing to that disk."""

@@ -7,7 +7,7 @@ SECTIONS = ("addresses", "services", "volumes", "backup")
 JUDGED = {
     "addresses.*": ("candidates",),
     "services.*": ("unit", "image", "run", "address", "volumes", "devices", "memory_mb", "ports", "ports_at"),
-    "volumes.*": ("nodes", "path", "keep", "size", "size_mb", "disks"),
+    "volumes.*": ("nodes", "path", "keep", "size", "size_mb", "disks", "was"),
     "backup": ("to", "also", "without", "days", "weeks", "months"),
 }
 """These decide where data is, or who may write it. `verdict.judge` has a rule for each, and a test edits each."""

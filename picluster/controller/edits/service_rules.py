@@ -6,35 +6,11 @@ from collections.abc import Iterator, Mapping
 
 from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Stop, listed
 from picluster.controller.edits.holdings import Situation, runners
-from picluster.core.model.containers import LOCAL_DATA, MOUNTS, Mount, is_within
+from picluster.controller.edits.renames import data_mounts, places_of
+from picluster.core.model.containers import LOCAL_DATA
 from picluster.core.model.services import Run, Service
 from picluster.provision.plan import Refusal
 from picluster.sites.settings import HTTP_PORTS, Sites
-
-
-def successors_of(now: Situation) -> dict[Service, Service]:
-    """For each installed service that stays, what the edit makes of it, also under another name."""
-    asked, installed = {service.name: service for service in now.asked.services}, now.services()
-    found = {old: asked[old.name] for old in installed if old.name in asked}
-    names = {old.name for old in installed}
-    for old in (old for old in installed if old not in found):
-        # A node that was off may still have the old name, while the others have the new one.
-        others = (new for new in asked.values() if new.name not in names or _is_ahead(now, old, new))
-        likeness = {new: _likeness(old, new) for new in others}
-        if any(likeness.values()):
-            found[old] = max(likeness, key=likeness.__getitem__)
-    return found
-
-
-def _is_ahead(now: Situation, old: Service, new: Service) -> bool:
-    names = ({service.name for service in inventory.services} for _, inventory in now.installed())
-    return not any({old.name, new.name} <= some for some in names)
-
-
-def _likeness(old: Service, new: Service) -> int:
-    images = [service.container.image.rpartition(":")[0] for service in (old, new) if service.container]
-    shares = {volume.name for volume in old.volumes} & {volume.name for volume in new.volumes}
-    return 2 * (old.unit == new.unit or (len(images) == 2 and images[0] == images[1])) + bool(shares)
 
 
 def judge_services(now: Situation, successors: Mapping[Service, Service]) -> Iterator[Finding]:
@@ -88,16 +64,15 @@ def _node_ports(now: Situation, service: Service) -> set[str]:
 
 
 def _folders(now: Situation, old: Service, new: Service) -> Iterator[Finding]:
-    """A container that finds another folder at the same place starts without its data."""
-    targets = {mount.target: mount for mount in _data_mounts(new)}
-    still_seen = {_folder(service, mount) for service in now.asked.services for mount in _data_mounts(service)}
+    """A container that finds another folder at the same place starts without its data. One in another volume is carried."""
+    before, after = places_of(old), places_of(new)
+    still_seen = {place.key for service in now.asked.services for place in places_of(service).values()}
     names = {volume.name for service in now.asked.services for volume in service.volumes}
-    for mount in _data_mounts(old):
-        volume, folder = before = _folder(old, mount)
-        if before in still_seen or (volume and volume not in names):
+    for mount in data_mounts(old):
+        volume, folder = before[mount.target].key
+        new_volume, new_folder = after[mount.target].key if mount.target in after else ("", "")
+        if (volume, folder) in still_seen or (volume and (volume not in names or new_volume not in ("", volume))):
             continue
-        other = targets.get(mount.target)
-        new_volume, new_folder = _folder(new, other) if other else ("", "")
         place = next((f"{volume.path}{new_folder}" for volume in old.volumes if volume.name == new_volume), "")
         if volume and volume == new_volume and not any(has.has_data(place) for has in now.seen.values()):
             reason = f"{new.name} would find an empty folder at {mount.target}, while its data is in {mount.source}"
@@ -107,17 +82,6 @@ def _folders(now: Situation, old: Service, new: Service) -> Iterator[Finding]:
             yield Refusal(Code.FOLDER_CHANGED, new.name, reason, way)
         elif not mount.read_only:
             yield Notice(f"{new.name} no longer has {mount.source} at {mount.target}. The files stay where they are")
-
-
-def _data_mounts(service: Service) -> list[Mount]:
-    return [mount for mount in service.container.mounts if not is_within(mount.source, MOUNTS)] if service.container else []
-
-
-def _folder(service: Service, mount: Mount) -> tuple[str, str]:
-    """The name of a volume and the path in it; or no name, and the path on the node."""
-    inside = (volume for volume in service.volumes if is_within(mount.source, volume.path))
-    volume = max(inside, key=lambda volume: len(volume.path), default=None)
-    return (volume.name, mount.source.removeprefix(volume.path)) if volume else ("", mount.source)
 
 
 def _runnable(now: Situation, old: Service, new: Service, before: tuple[str, ...]) -> Iterator[Refusal]:

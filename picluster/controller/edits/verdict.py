@@ -7,7 +7,8 @@ from dataclasses import dataclass
 
 from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Removed, Stop, listed, stay_stopped
 from picluster.controller.edits.holdings import Carry, Holdings, Journal, Situation, kind_of, runners, volumes_of
-from picluster.controller.edits.service_rules import judge_backups, judge_services, successors_of
+from picluster.controller.edits.renames import places_of, successors_of
+from picluster.controller.edits.service_rules import judge_backups, judge_services
 from picluster.controller.edits.volume_rules import judge_volumes
 from picluster.core.model.containers import LOCAL_DATA, Volume
 from picluster.core.model.inventory import Inventory
@@ -38,7 +39,9 @@ def judge(now: Situation) -> Verdict:
     for journal in journals:
         found += [Needs("", "finishing the interrupted edit", journal.nodes), *map(Stop, journal.stopped)]
     needs = [finding for finding in found if isinstance(finding, Needs)]
-    refusals = [finding for finding in found if isinstance(finding, Refusal)] or list(_missing(now, needs))
+    begins = half_done is None and any(isinstance(finding, Carry) for finding in found)
+    missing = _missing(now, needs, now.changeable if begins else now.changeable | now.lost, is_begun=bool(journals))
+    refusals = [finding for finding in found if isinstance(finding, Refusal)] or list(missing)
     if refusals:
         return Verdict(tuple(dict.fromkeys(refusals)))
     stops = tuple(dict.fromkeys(finding.service for finding in found if isinstance(finding, Stop)))
@@ -82,13 +85,15 @@ def _finish(now: Situation, journal: Journal) -> Iterator[Finding]:
             yield Refusal(Code.UNFINISHED, carry.to.name, reason, way)
 
 
-def _missing(now: Situation, needs: Iterable[Needs]) -> Iterator[Refusal]:
+def _missing(now: Situation, needs: Iterable[Needs], there: frozenset[str], *, is_begun: bool) -> Iterator[Refusal]:
     for need in needs:
-        missing = [node for node in need.nodes if node in now.asked.node_names and node not in now.changeable]
+        missing = [node for node in need.nodes if node in now.asked.node_names and node not in there]
         if missing:
             way = "Run picluster up without --limit and --only"
-            if any(node not in now.seen for node in missing):
-                way += " when they all answer. If a Pi is lost for good, undo this edit, and replace or remove that Pi first"
+            if silent := [node for node in missing if node not in now.seen]:
+                command = "picluster recover" if is_begun else f"picluster node replace {silent[0]}"
+                way += f" when they all answer. If {silent[0]} is lost for good, first run: {command}"
+                way += "" if is_begun else ". To do without it, undo this edit, and remove that Pi first"
             yield Refusal(Code.NODES_MISSING, need.subject, f"{need.change} needs {listed(missing)} in the same run", way)
 
 
@@ -155,4 +160,11 @@ def paths_to_look_at(asked: Inventory, seen: Mapping[str, Holdings]) -> tuple[st
             volume for volume in volumes[0] if volume.name in kept and f"{source}/".startswith(f"{volume.path}/")
         ):
             paths.add(kept[volume.name].path + source.removeprefix(volume.path))
+    places = [[pair for service in some.services for pair in places_of(service).items()] for some in inventories]
+    unchanged = set.intersection(*({(target, place.key[0]) for target, place in some} for some in places))
+    for target, place in (pair for some in places for pair in some):
+        if place.volume and (target, place.key[0]) not in unchanged:  # it may go into another volume, or come from one
+            paths |= {
+                top + end for top in (place.volume.path, f"{COPIES}/{place.key[0]}/live") for end in ("", place.folder)
+            }
     return tuple(sorted(paths))

@@ -6,46 +6,57 @@ from collections.abc import Iterator, Mapping
 
 from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Removed, Stop, listed
 from picluster.controller.edits.holdings import Carry, Home, Situation, kind_of, runners, volumes_of
+from picluster.controller.edits.needs import FolderNeeds
+from picluster.controller.edits.renames import Place, moved_folders, places_of
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.readable_sizes import size
 from picluster.core.model.services import Service
 from picluster.core.units import MEGABYTE
+from picluster.inventory.apps import apps_of
 from picluster.provision.plan import Refusal
 from picluster.volumes.install.volume_sizes import why_it_stays
 from picluster.volumes.install.volume_space import COPIES
+from picluster.volumes.rules.admission import Verdict
 from picluster.volumes.rules.record import is_majority
 
 SET_ASIDE = f"{COPIES}/_set-aside"
 SPARE_BYTES = 100 * MEGABYTE
 USABLE = 0.9
 """About so much of a small file system is for data."""
-START_EMPTY = "To give that data up, remove the service, run picluster up, and add it again with a volume of another name"
+START_EMPTY = 'To give that data up, give the volume another name and path, and write was = "" there'
 
 
 def judge_volumes(now: Situation, successors: Mapping[Service, Service]) -> Iterator[Finding]:
     """`successors` has, for installed services, what the edit makes of them."""
-    homes = {name: now.home(name) for name in volumes_of(now.asked)}
     gone = {name: home for name in _removed_names(now) if (home := now.home(name))}
+    moves, homes = moved_folders(successors), {name: now.home(name) for name in volumes_of(now.asked)}
+    new = [volume for volume in volumes_of(now.asked).values() if homes[volume.name] is None]
+    for volume in new:
+        if earlier := _earlier_name(volume, gone, successors, new):
+            homes[volume.name] = gone.pop(earlier, None) or now.home(earlier)
+            moves = {to: was for to, was in moves.items() if (to.key[0], was.key[0]) != (volume.name, earlier)}
+    in_use = {place.key for service in now.services() for place in places_of(service).values()}
+    moves = {to: was for to, was in moves.items() if to.key not in in_use and not (to.volume in new and to.volume.was == "")}
+    unclaimed = [name for name in gone if name not in {was.key[0] for was in moves.values()}]
     for volume in volumes_of(now.asked).values():
-        home = homes[volume.name]
-        if home is None:
-            earlier = _earlier_names(volume, gone, successors, homes)
-            if len(earlier) > 1:
-                reason = f"{volume.name} may be the new name of {listed(earlier)}"
-                yield Refusal(Code.UNCLEAR_RENAME, volume.name, reason, "Rename or remove one volume in each picluster up")
-                continue
-            home = gone.pop(earlier[0]) if earlier else None
-        if refusals := [*_foreign_mounts(now, volume, home), *_two_versions(now, volume, home)]:
+        home, arriving = homes[volume.name], {to: was for to, was in moves.items() if to.volume == volume}
+        refusals = [*_foreign_mounts(now, volume, home), *_two_versions(now, volume, home)]
+        refusals += _unclear(now, volume, [] if arriving else unclaimed) if home is None else ()
+        if refusals:
             yield from refusals
         elif home is None:
-            yield from _new(now, volume)
+            yield from () if arriving else _new(now, volume)
+        elif home.kind:
+            yield from _from_copies(now, home, volume, begins_anew=bool(arriving))
         else:
-            yield from _from_copies(now, home, volume) if home.kind else _from_directory(now, home, volume)
+            yield from _from_directory(now, home, volume)
+        for to, was in () if refusals else arriving.items():
+            yield from _arriving(now, was, volume, to.folder)
     for name, home in gone.items():
         yield Removed(home.volume)
-        for old, new in successors.items():  # only the replicator with the old inventory can close it
+        for old, heir in successors.items():  # only the replicator with the old inventory can close it
             if any(volume.name == name and volume.is_copied for volume in old.volumes):
-                yield from (Stop(old.name), Stop(new.name))
+                yield from (Stop(old.name), Stop(heir.name))
         if home.nodes:
             yield Notice(f"the volume {name} is no longer used or backed up. Its data stays in {_places(home)}")
 
@@ -55,37 +66,36 @@ def _removed_names(now: Situation) -> list[str]:
     return [name for name in sorted(names) if now.versions(name)]
 
 
-def _earlier_names(
-    volume: Volume, gone: Mapping[str, Home], successors: Mapping[Service, Service], homes: Mapping[str, Home | None]
-) -> list[str]:
-    """The removed volumes whose place this new one takes: at the same path, or in the same service."""
-    if same_path := [name for name, home in gone.items() if home.volume.path == volume.path]:
-        return same_path
-    found: list[str] = []
-    for old, new in successors.items():
-        if volume not in new.volumes:
-            continue
-        lost = [
-            volume
-            for volume in old.volumes
-            if volume.name in gone and volume.path not in {other.path for other in new.volumes}
-        ]
-        if old.container and new.container:
-            found += [former.name for former in lost if _targets(old, former) & _targets(new, volume)]
-        elif lost:
-            rivals = [other.name for other in new.volumes if other != volume and homes[other.name] is None]
-            taken = {volume.path for volume in old.volumes}
-            found += [former.name for former in lost] + [name for name in rivals if _path_of(new, name) not in taken]
-    return list(dict.fromkeys(found))
+def _earlier_name(volume: Volume, gone: Mapping[str, Home], successors: Mapping[Service, Service], new: list[Volume]) -> str:
+    """Of a new volume, as far as the inventory proves it: by `was`, by the same path, or since a service that stays has
+    the whole of it in the place of the other one."""
+    if volume.was is not None:
+        return volume.was
+    found = {name for name, home in gone.items() if home.volume.path == volume.path}
+    for old, heir in successors.items() if not found else ():
+        lost = {other.name for other in old.volumes if other.name in gone} - {other.was for other in new}
+        lost -= {name for name in lost if gone[name].volume.path in {other.path for other in new}}
+        if old.container and heir.container:
+            before, after = places_of(old), places_of(heir)
+            pairs = [(place.key, after[target].key) for target, place in before.items() if target in after]
+            ways = {name: {(to[0], to[1] == was[1]) for was, to in pairs if was[0] == name} for name in lost}
+            found |= {name for name in lost if ways[name] == {(volume.name, True)}}
+        elif [one for one in heir.volumes if one in new and one.path not in {own.path for own in old.volumes}] == [volume]:
+            found |= lost
+    return found.pop() if len(found) == 1 else ""
 
 
-def _path_of(service: Service, name: str) -> str:
-    return next(volume.path for volume in service.volumes if volume.name == name)
-
-
-def _targets(service: Service, volume: Volume) -> set[str]:
-    mounts = service.container.mounts if service.container else ()
-    return {mount.target for mount in mounts if is_within(mount.source, volume.path)}
+def _unclear(now: Situation, volume: Volume, unclaimed: list[str]) -> Iterator[Refusal]:
+    """A new volume may be one that goes in the same edit."""
+    app = next((app.name for app in apps_of(now.asked).values() if app.volume == volume.name), "")
+    section = f"[apps.{app}]" if app else f"[volumes.{volume.name}]"
+    if volume.was is None and unclaimed:
+        reason = f"{volume.name} is new, and may be the new name of {' or '.join(unclaimed)}"
+        way = f'To give it that data, write was = "{unclaimed[0]}" in {section}. To begin empty, write was = ""'
+        yield Refusal(Code.UNCLEAR_RENAME, volume.name, reason, way)
+    elif volume.was and any(now.installed()):
+        reason = f"{volume.name} is to get the data of {volume.was}, which no node has"
+        yield Refusal(Code.UNCLEAR_RENAME, volume.name, reason, f'Correct was in {section}. To begin empty, write was = ""')
 
 
 def _foreign_mounts(now: Situation, volume: Volume, home: Home | None) -> Iterator[Refusal]:
@@ -134,6 +144,9 @@ def _from_directory(now: Situation, home: Home, volume: Volume) -> Iterator[Find
     was = home.volume
     if was == volume and now.versions(volume.name):
         return
+    if missing := list(_missing_folder(now, was, volume)):
+        yield from missing
+        return
     kinds = {kind for has in now.seen.values() for kind in has.kinds(was.name)}
     if not was.is_copied and was.name == volume.name and now.record(was.name).turn and kinds == {kind_of(volume)}:
         yield Notice(f"{volume.name} goes back to the data that it had when it was last copied, not that in {was.path}")
@@ -167,21 +180,31 @@ def _from_directory(now: Situation, home: Home, volume: Volume) -> Iterator[Find
         yield from _stopped(now, was.name, f"the new place of {volume.name}", was.nodes)
 
 
+def _missing_folder(now: Situation, was: Volume, volume: Volume) -> Iterator[Refusal]:
+    """In another place, nothing would show any more that its data is missing."""
+    needs = FolderNeeds(now.asked, now.seen)
+    for node in (node for node in was.nodes if node in now.seen and (was.path != volume.path or volume.is_copied)):
+        if needs.admitted(node, was).verdict is not Verdict.START:
+            reason = f"{was.path} on {node} does not have the data of {was.name}"
+            yield Refusal(Code.DATA_MISSING, volume.name, reason, "Bring that back first: picluster recover")
+
+
 # ── the data is in a copied volume ──────────────────────────────────────────────────────────────────────────────────────
 
 
-def _from_copies(now: Situation, home: Home, volume: Volume) -> Iterator[Finding]:
+def _from_copies(now: Situation, home: Home, volume: Volume, *, begins_anew: bool) -> Iterator[Finding]:
+    """`begins_anew`: a folder of another volume comes into it."""
     was, [source] = home.volume, home.nodes
     present_mb = now.seen[source].files.get(f"{was.name}.{home.kind}", 0) if source in now.seen else 0
     stays = why_it_stays(volume, present_mb) if volume.is_copied and present_mb not in (0, volume.size_mb) else ""
     is_same = (was.name, home.kind) == (volume.name, kind_of(volume)) and not (stays and was.size_mb != volume.size_mb)
     leaves_disk = _is_on_disk(now, home, source) and volume.disk_on(source) != was.disk_on(source)
-    if not is_same or (leaves_disk and len(was.nodes) == 1):
+    if begins_anew or not is_same or (leaves_disk and len(was.nodes) == 1):
         if source not in (volume.nodes[:1] if volume.is_copied else volume.nodes):
             yield _elsewhere(now, home, volume, volume.nodes[:1], f"Name {source} first in nodes")
         elif source in now.seen and not present_mb and not was.disk_on(source):
             reason = f"the data of {was.name} was last on {source}, which no longer has it"
-            way = f"Undo this edit, and restore a backup first: picluster restore. {START_EMPTY}"
+            way = f"Bring that back first: picluster recover. {START_EMPTY}"
             yield Refusal(Code.DATA_MISSING, volume.name, reason, way)
         else:
             yield from _carried(now, Carry(home, volume, (source,)))
@@ -249,6 +272,26 @@ def _elsewhere(now: Situation, home: Home, volume: Volume, heirs: tuple[str, ...
 # ── a new beginning with the old data ───────────────────────────────────────────────────────────────────────────────────
 
 
+def _arriving(now: Situation, place: Place, volume: Volume, folder: str) -> Iterator[Finding]:
+    """A container gets this folder of the volume instead of that place."""
+    home = now.home(place.key[0])
+    if home is None:
+        return
+    was, able = home.volume, volume.nodes[:1] if volume.is_copied else volume.nodes
+    copiers = tuple(node for node in home.nodes if node in able)
+    if missing := [] if home.kind else list(_missing_folder(now, was, volume)):
+        yield from missing
+    elif home.nodes and not copiers:
+        reason = f"the files of {was.path}{place.folder} are on {listed(home.nodes)}, and would stay behind"
+        way = f"Name {home.nodes[0]} first in the nodes of {volume.name}"
+        address = next((service.address for service in _users(now, was.name)), None)
+        way += f", or first run: picluster move {address} --to {able[0]}" if home.kind and able[0] in was.nodes else ""
+        yield Refusal(Code.DATA_ELSEWHERE, volume.name, reason, way)
+    elif copiers:
+        yield from _stopped(now, volume.name, f"moving files into {volume.name}", ())
+        yield from _carried(now, Carry(home, volume, copiers, (place.folder, folder)))
+
+
 def _carried(now: Situation, carry: Carry) -> Iterator[Finding]:
     """All nodes take part: none may keep an old copy or record under the name."""
     home, volume, was = carry.home, carry.to, carry.home.volume
@@ -256,8 +299,8 @@ def _carried(now: Situation, carry: Carry) -> Iterator[Finding]:
     yield from (Stop(service.name) for service in _new_users(now, volume))
     yield from _first_start(now, volume)
     for node, has in now.seen.items():
-        data = has.filled.get(f"{COPIES}/{was.name}/live", 0) if home.kind == "btrfs" else has.filled.get(was.path, 0)
-        data *= node in carry.copiers
+        source = f"{COPIES}/{was.name}/live" if home.kind == "btrfs" else was.path
+        data = has.filled.get(source + "".join(carry.folders[:1]), 0) * (node in carry.copiers)
         if node in carry.copiers:
             yield from _fits(volume, node, data)
             yield from _path_in_use(now, carry, node)
@@ -271,11 +314,19 @@ def _carried(now: Situation, carry: Carry) -> Iterator[Finding]:
             )
             yield Refusal(Code.NO_ROOM, volume.name, reason, "Free space there, or undo this edit")
     yield carry
-    if carry.copiers:
+    if carry.folders:
+        old, new = was.path + carry.folders[0], volume.path + carry.folders[1]
+        yield Notice(
+            f"the files of {old} are copied to {new}. The old ones stay in the volume {was.name} until you delete them"
+        )
+    elif carry.copiers:
         old = f"{SET_ASIDE} on {listed(was.nodes)}" if home.kind else f"{was.path} on {listed(carry.copiers)}"
         old += ", or _set-aside on their disks" if was.disks else ""
+        listing = ": picluster services kept" if home.kind else ""
         new = f"the new volume {volume.name}" if volume.is_copied else volume.path
-        yield Notice(f"the data of {was.name} is copied to {new}. The old files stay in {old} until you delete them")
+        yield Notice(
+            f"the data of {was.name} is copied to {new}. The old files stay in {old} until you delete them{listing}"
+        )
 
 
 def _first_start(now: Situation, volume: Volume) -> Iterator[Refusal]:
@@ -291,8 +342,8 @@ def _first_start(now: Situation, volume: Volume) -> Iterator[Refusal]:
 
 def _path_in_use(now: Situation, carry: Carry, node: str) -> Iterator[Refusal]:
     was, volume = carry.home.volume, carry.to
-    if was.path == volume.path:
-        return
+    if (was.path == volume.path) or (carry.folders and (carry.folders[1] or volume.is_copied)):
+        return  # what is there is set aside
     if not carry.home.kind and (is_within(volume.path, was.path) or is_within(was.path, volume.path)):
         reason = f"{volume.name} cannot move from {was.path} to {volume.path}, since one is inside the other"
         yield Refusal(Code.PATH_IN_USE, volume.name, reason, "Write a path outside of both first, and run picluster up")

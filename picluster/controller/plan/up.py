@@ -151,6 +151,8 @@ class Up:
             results[name] = _after(results[name], outcome)
         ready = [name for name, result in results.items() if result.state is not State.FAILED]
         endings = updates.carry_out(ready) if updates else []
+        if notes := self._edits and self._edits.notes:
+            notes.after_updates([name for one in endings if one.failure and not one.updated for name in one.names])
         unfinished = self._edits.end(ready) if self._edits else ()
         touched = [name for name in ready if name in done or (updates and name in updates.left_out)]
         for name in updates.left_out.keys() & ready if updates else ():
@@ -163,7 +165,8 @@ class Up:
         report = replace(report, troubles=(*unfinished, *report.troubles), is_unfinished=bool(unfinished))
         if not report.troubles and (not survey.only or "services" in survey.only):
             report = self._with_services(report, survey)
-        return _with_endings(report, endings)
+        unmarked = notes.after_starts(has_updated=bool(endings)) if notes else ()
+        return _with_endings(replace(report, troubles=(*report.troubles, *unmarked)), endings)
 
     def write_only(self, names: Iterable[str], paths: tuple[str, ...]) -> dict[str, str]:
         """Bring the files up to date whose paths begin like these, and nothing else. Returns the failures by node."""
@@ -450,9 +453,14 @@ def _with_endings(report: Report, endings: Sequence[Ending]) -> Report:
         line
         for ending in endings
         if not ending.failure
-        for line in (f"✓ {' and '.join(ending.names)} updated", *(f"    {note}" for note in ending.notes))
+        for line in (_told_ending(ending), *(f"    {note}" for note in ending.notes))
     ]
     return replace(report, troubles=(*failures, *report.troubles), updates=tuple(lines))
+
+
+def _told_ending(ending: Ending) -> str:
+    names = " and ".join(ending.names)
+    return f"✓ {names} updated" if ending.is_tried else f"! {names} has its new version without a trial"
 
 
 def _added(before: Outcome[Applied] | None, after: Outcome[Applied]) -> Outcome[Applied]:

@@ -19,10 +19,13 @@ class Code(enum.Enum):
     CARD_FULL = "card-full"
     NO_EXECUTOR = "no-executor"
     OUTDATED = "outdated"
+    UNTRIED = "untried"
     DATA_ONLY_ON = "data-only-on"
     DATA_ELSEWHERE = "data-elsewhere"
     NEWEST_DATA_LOST = "newest-data-lost"
     DATA_LOST = "data-lost"
+    DATA_MISSING = "data-missing"
+    DATA_FOREIGN = "data-foreign"
     DATA_WAITS = "data-waits"
     COPY_UNCHECKED = "copy-unchecked"
     COPY_INCOMPLETE = "copy-incomplete"
@@ -30,6 +33,7 @@ class Code(enum.Enum):
     STORAGE_FAILED = "storage-failed"
     VOLUME_REFUSED = "volume-refused"
     RESTORE_UNFINISHED = "restore-unfinished"
+    RESTORE_AWAITED = "restore-awaited"
     REFILL_UNFINISHED = "refill-unfinished"
     # why it does not run, or not well
     STOPPED_BY_HAND = "stopped-by-hand"
@@ -78,10 +82,13 @@ SENTENCES = {
     Code.CARD_FULL: "its card is full",
     Code.NO_EXECUTOR: "no executor answers on this node",
     Code.OUTDATED: "has missed an update",
+    Code.UNTRIED: "its version there was not tried on its data",
     Code.DATA_ONLY_ON: "its data is only on {}",
     Code.DATA_ELSEWHERE: "its newest data is on {}",
     Code.NEWEST_DATA_LOST: "its newest data is lost. To use the older copy on {}: sudo picluster volumes accept {}",
     Code.DATA_LOST: "its data is lost: picluster restore, or on its Pi: sudo picluster volumes start-empty {}",
+    Code.DATA_MISSING: "its data is not in its folder: is the card new, or a disk not mounted?",
+    Code.DATA_FOREIGN: "its folder has other files than before",
     Code.DATA_WAITS: "its data {}",
     Code.COPY_UNCHECKED: "its copy was not checked yet",
     Code.COPY_INCOMPLETE: "its copy is {} % complete",
@@ -89,6 +96,7 @@ SENTENCES = {
     Code.STORAGE_FAILED: "its storage {}",
     Code.VOLUME_REFUSED: "its volume cannot be opened: {}",
     Code.RESTORE_UNFINISHED: "its restore was interrupted",
+    Code.RESTORE_AWAITED: "its recovery is not finished",
     Code.REFILL_UNFINISHED: "an update has not finished putting its earlier data back",
     Code.STOPPED_BY_HAND: "stopped by hand",
     Code.MAINTAINED: "stopped, and in maintenance",
@@ -122,6 +130,8 @@ SENTENCES = {
 """The other codes have their text as their value. Agents of 0.3.0 get these sentences, and decide by some of them."""
 LASTING = (Code.NO_DEVICE, Code.NO_IMAGE, Code.LOW_MEMORY, Code.DATA_ONLY_ON)
 """Waiting does not change these."""
+FOR_THE_OWNER = (Code.DATA_MISSING, Code.DATA_FOREIGN, Code.RESTORE_AWAITED, Code.UNTRIED)
+"""Nor these, though a start is tried again and again."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,10 @@ RECOVER, UP = "picluster recover", "picluster up"
 CURES = {
     Code.DATA_LOST: ("To see what is left", RECOVER),
     Code.NEWEST_DATA_LOST: ("To see what is left", RECOVER),
+    Code.DATA_MISSING: ("To see what is left", RECOVER),
+    Code.DATA_FOREIGN: ("To choose its data", RECOVER),
+    Code.RESTORE_AWAITED: ("To finish it", RECOVER),
+    Code.UNTRIED: ("Run picluster up with the newest inventory. To start it anyway", "picluster services accept {whole}"),
     Code.RESTORE_UNFINISHED: ("To finish it", "picluster restore {whole}"),
     Code.REFILL_UNFINISHED: ("Move it to the node that was interrupted, or run", "picluster restore {whole}"),
     Code.OUTDATED: ("To bring it up to date", UP),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import zlib
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 IMAGES = "/var/lib/picluster/images"
 """For each service a link to its image in Podman's store; it leads nowhere if somebody has deleted the image."""
@@ -53,6 +53,8 @@ class Volume:
     """Every write is on the disks of both nodes before a program is told that it is done."""
     disks: tuple[tuple[str, str], ...] = ()
     """For some nodes the serial number of the disk that has the data; on the others it is in a file on the card."""
+    was: str | None = field(default=None, compare=False)
+    """The volume whose data it gets when it begins; empty: the owner wants it to begin empty."""
 
     def disk_on(self, node: str) -> str:
         """The serial number of the disk; empty where the node has none for this volume."""

@@ -10,7 +10,7 @@ from picluster.monitoring.doctor.findings import Finding, bad, good, hint, warni
 
 NOTED = "backed-up"
 """An empty file beside the secrets; its modification time is that of the last backup."""
-PASSING = frozenset({NOTED, ".gitignore", "known_hosts", "lock", "history.jsonl"})
+PASSING = frozenset({NOTED, ".gitignore", "known_hosts", "lock", "history.jsonl", "had-data"})
 """Files beside them that need no backup (docs/guides/nodes.md)."""
 
 NEW_S = 7 * 86_400

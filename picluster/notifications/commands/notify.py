@@ -181,9 +181,7 @@ def update_nodes(path: Path, arguments: argparse.Namespace) -> int:
 
     if arguments.no_up:
         return 0
-    parser = argparse.ArgumentParser()
-    up.add_arguments(parser)
-    return up.run(parser.parse_args(["--only=packages,agent", *(["--yes"] if arguments.yes else []), "--", str(path)]))
+    return up.set_up(path, up.UpOptions(yes=arguments.yes, only=("packages", "agent")))
 
 
 def check(path: Path, inventory: Inventory, settings: Settings, *, test: bool, as_json: bool) -> int:

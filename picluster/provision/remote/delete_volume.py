@@ -11,8 +11,8 @@ import time
 from pathlib import Path
 from typing import Any
 
-from picluster.provision.remote.edits.carry import disk_device, mounted_for_now
-from picluster.provision.remote.edits.holdings import LEFT, PLACE, RECORDS, mounts, read
+from picluster.provision.remote.edits.folders import forget_folder
+from picluster.provision.remote.edits.places import LEFT, PLACE, RECORDS, disk_device, mounted_for_now, mounts, read
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import alone
 from picluster.provision.remote.manifest import synced
@@ -70,6 +70,8 @@ def delete(node: Node, name: str, serial: str = "", folder: str = "") -> None:
         finally:
             if runs:
                 node.commands.run("systemctl", "start", REPLICATOR)
+    if left := read(node, LEFT).get(name):
+        forget_folder(node, left["path"])
     _forget(node, LEFT, name)
 
 

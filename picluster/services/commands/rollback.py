@@ -79,11 +79,15 @@ def rollback(arguments: argparse.Namespace) -> int:
             ending.notes += ["backups name the newer version until you run picluster up"] if inventory.backup else []
         there.watcher.leave()
     told = ending.failure or f"{' and '.join(ending.names)} has its earlier version again"
+    told += "" if ending.failure or ending.is_tried else ", which had no trial"
     if arguments.json:
         print(json.dumps({"well": not ending.failure, "told": told, "notes": ending.notes}, indent=2))
     else:
         first, *rest = told.splitlines()
-        show_lines(f"{'✗' if ending.failure else '✓'} {first}", *(f"    {line}" for line in (*rest, *ending.notes)))
+        show_lines(
+            f"{'✗' if ending.failure else '✓' if ending.is_tried else '!'} {first}",
+            *(f"    {line}" for line in (*rest, *ending.notes)),
+        )
     return 1 if ending.failure else 0
 
 

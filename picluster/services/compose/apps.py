@@ -12,7 +12,7 @@ from typing import Any
 
 from picluster.core.model.containers import is_within
 from picluster.errors import InventoryError, PiclusterError
-from picluster.inventory.apps import App, DataFolder
+from picluster.inventory.apps import App, DataFolder, compose_line
 from picluster.inventory.section import Expansion
 from picluster.inventory.survival import program_of
 from picluster.inventory.toml.positions import KeyPath, statements
@@ -26,7 +26,7 @@ from picluster.volumes.inventory import is_path
 KEEP, LEASE_MS = "10 s", 3_000
 FIRST_ADDRESS, ADDRESSES = ipaddress.IPv4Address("10.88.144.0"), 111 * 256
 """In Podman's default network, above those of `services import`."""
-VOLUME_KEYS = ("nodes", "keep", "size", "disks")
+VOLUME_KEYS = ("nodes", "keep", "size", "disks", "was")
 DOCKER_TOOLS = {
     **dict.fromkeys(("traefik", "nginx-proxy", "caddy-docker-proxy"), "sites"),
     **dict.fromkeys(("portainer", "portainer-ce", "portainer-ee", "dockge", "dozzle"), "picluster watch"),
@@ -86,7 +86,8 @@ def expand_apps(root: Table, content: Mapping[str, Any], text: str) -> Expansion
         apps.append(app := _app(draft, sections, tuple(data.values())))
         _warn_of_split_folders(draft, app, apps[:-1])
     root.findings.raise_if_any()
-    whole = "\n".join([_without_apps(text).rstrip("\n") + "\n", *(app.sections for app in apps)])
+    origins_told = [compose_line(draft.name, draft.keys["compose"]) for draft in drafts]
+    whole = "\n".join([_without_apps(text).rstrip("\n") + "\n", *(app.sections for app in apps), *origins_told])
     left = (note for draft in drafts for note in draft.imported.left)
     return Expansion(whole, origins, tuple(apps), (*left, *root.findings.warnings))
 

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 
-from picluster.core.model.containers import Container, place_of
+from picluster.core.model.containers import Container, Volume, place_of
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import Run, Service, drain_unit, drop_in_path, slice_of
 from picluster.core.units import MEGABYTE
@@ -42,8 +42,11 @@ from picluster.services.install.service_resources import (
     Leftovers,
     Once,
     ServiceFile,
+    StartCondition,
     drop_in_text,
     file_entry,
+    folders_drop_in_path,
+    folders_drop_in_text,
     listed,
     unit_entry,
 )
@@ -51,6 +54,7 @@ from picluster.services.install.slurm_limits import is_unavailable
 from picluster.services.updates.versions import Content, GroupVersion
 from picluster.volumes.install import disk_formatting, volume_space
 from picluster.volumes.install.volume_space import COPIES
+from picluster.volumes.rules.folders import plain_volumes
 
 PART = "services"
 COPYING, MIRRORING = ("btrfs-progs",), ("drbd-utils", "e2fsprogs")
@@ -80,11 +84,14 @@ def needed_modules(inventory: Inventory, node: Node) -> tuple[str, ...]:
 
 
 def conditions(context: NodeContext) -> Iterator[Resource]:
-    """Drop-ins that prevent services that run once from starting, and what the inventory says of other units of their
-    packages. They must exist before the packages are installed, which start all of their units."""
+    """Drop-ins that prevent services from starting without their lease or their data, and what the inventory says of other
+    units of their packages. They must exist before the packages are installed, which start all of their units."""
     for service in _able(context):
         if service.run is Run.ONCE:
-            yield _drop_in(service)
+            yield _drop_in(context, service)
+        if folders := _folders(context, service):
+            text = folders_drop_in_text(service, folders).encode()
+            yield StartCondition(PART, folders_drop_in_path(service.unit), text, unit=service.unit)
         yield from (file for file in _files(context, service) if _is_of_another_unit(file))
 
 
@@ -120,6 +127,7 @@ def handlers(context: NodeContext) -> Iterator[Resource]:
     """Removes what has left the inventory, and restarts or reloads services whose files changed. This follows the agent,
     which has read the inventory by then, and no longer starts a service that left it."""
     expected = {entry for service in _expected(context) for entry in _entries(service)}
+    expected |= {file_entry(folders_drop_in_path(some.unit)) for some in _expected(context) if _folders(context, some)}
     yield Leftovers(PART, frozenset(expected))
     yield from _versions(context)
     for service in in_order(_able(context)):
@@ -127,7 +135,7 @@ def handlers(context: NodeContext) -> Iterator[Resource]:
         # A container sees the file that was there at its start.
         restart_for = tuple(file for file in brought if service.container or file.path.startswith(UNIT_FILES))
         if any(volume.is_copied for volume in service.volumes):
-            restart_for += (_drop_in(service),)  # it opens the volume
+            restart_for += (_drop_in(context, service),)  # it opens the volume
         reload_for = tuple(file for file in brought if file not in restart_for)
         handler: Everywhere | Once = Everywhere(PART, service.unit, restart_for, reload_for, service=service.name)
         if service.run is Run.ONCE:
@@ -259,8 +267,13 @@ def _path(service: Service, path: str) -> str:
     return place if service.container and any(mount.source == place for mount in service.container.mounts) else path
 
 
-def _drop_in(service: Service) -> DropIn:
-    return DropIn(PART, drop_in_path(service.unit), drop_in_text(service).encode(), unit=service.unit)
+def _folders(context: NodeContext, service: Service) -> list[Volume]:
+    return [volume for volume in plain_volumes(context.inventory.services, context.node.name) if volume in service.volumes]
+
+
+def _drop_in(context: NodeContext, service: Service) -> DropIn:
+    text = drop_in_text(service, has_folders=bool(_folders(context, service)))
+    return DropIn(PART, drop_in_path(service.unit), text.encode(), unit=service.unit)
 
 
 def _is_of_another_unit(file: ServiceFile) -> bool:

@@ -9,13 +9,13 @@ everything.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model import services as model
 from picluster.core.model.backup import REFILLING, restore_conditions
-from picluster.core.model.containers import VOLUME_CLIENT, service_of
+from picluster.core.model.containers import VOLUME_CLIENT, Volume, service_of
 from picluster.core.model.service_notes import start_check
 from picluster.provision import steps
 from picluster.provision.facts import Facts, Question, UnitFact
@@ -25,10 +25,11 @@ from picluster.provision.restarts import RUNNING, Service, digest_of, is_due
 from picluster.provision.steps import Step
 
 LIST = "services"
+FOLDER_GATE = "/opt/picluster/bin/python3 -m picluster.volumes.system.folder_gate"
 ORDERS = f"/run/picluster/{model.ORDERS_FILE_NAME}"
 
 
-def drop_in_text(service: model.Service) -> str:
+def drop_in_text(service: model.Service, *, has_folders: bool = False) -> str:
     """Volumes are opened by start conditions, since a drop-in's ExecStartPre runs after those of the unit, which may need
     the data. A refusal then skips the start. The commands run as root, outside the service's sandbox (the plus sign, man 5
     systemd.service): otherwise a service without access to /run could never start."""
@@ -42,11 +43,25 @@ def drop_in_text(service: model.Service) -> str:
         f"TimeoutStartSec={service.start_s}",
         f"TimeoutStopSec={service.stop_s}",
         *(f"ExecCondition=+{VOLUME_CLIENT} open {volume} {service.name}" for volume in copied),
-        *restore_conditions(service.name, (volume.path for volume in service.volumes), is_last=not markers),
+        *restore_conditions(service.name, (volume.path for volume in service.volumes), is_last=not (markers or has_folders)),
         *([f"ExecStartPre=+{refill_check}"] if markers else []),
         *(f"ExecStopPost=+{VOLUME_CLIENT} close {volume} {service.name}" for volume in copied),
     )
     return HEADING + "".join(f"{line}\n" for line in lines)
+
+
+def folders_drop_in_text(service: model.Service, folders: Sequence[Volume]) -> str:
+    """The start condition for its volumes without copies. Python exits with 1 while a node has an earlier release."""
+    words = " ".join(f'"{volume.name}={volume.path}"' for volume in folders).replace("%", "%%").replace("$", "$$")
+    gate = f"""/bin/sh -c '{FOLDER_GATE} "$$@"; test $$? -le 1' - {service.name} {words}"""
+    paths = (volume.path for volume in folders if service.run is model.Run.EVERYWHERE)
+    lines = ("[Service]", *restore_conditions(service.name, paths, is_last=False), f"ExecCondition=+{gate}")
+    return HEADING + "".join(f"{line}\n" for line in lines)
+
+
+def folders_drop_in_path(unit: str) -> str:
+    """It is read after the drop-in with the lease, and before that of an update."""
+    return f"/etc/systemd/system/{unit}.d/picluster.folders.conf"
 
 
 def unit_entry(unit: str) -> str:
@@ -91,6 +106,15 @@ class DropIn(ServiceFile):
         meaning = f"{self.unit} is running: it stops, and starts on the node that holds its address" if is_stray else ""
         for change in ServiceFile.changes(self, facts):
             yield replace(change, steps=(*change.steps, read), meaning=meaning)
+
+
+@dataclass(frozen=True, slots=True)
+class StartCondition(ServiceFile):
+    """A drop-in that systemd reads at once. A unit that runs is left alone."""
+
+    def changes(self, facts: Facts) -> Iterator[Change]:
+        for change in ServiceFile.changes(self, facts):
+            yield replace(change, steps=(*change.steps, steps.ChangeUnit(self.unit)))
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,8 @@
     trial       whether a new version works
     system      the node's part: its files, the data, and the program that changes both
 
-The data decides which version runs. A copied volume names the version that wrote it, and a node that lacks this version
-does not open it (`picluster.volumes.system.data_versions`). While an update is open, each start of the service first puts in
-place the files that belong to its data. So no interruption, and no takeover, starts an earlier version on later data.
+The data decides which version runs. A volume names the version that wrote it, and a node that lacks this version
+does not start on it (`picluster.volumes.system.data_versions`). While an update is open, each start of the service first
+puts in place the files that belong to its data. So no interruption, and no takeover, starts an earlier version on later
+data.
 """

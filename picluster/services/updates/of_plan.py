@@ -105,6 +105,8 @@ class PlanUpdates:
     rehearses: bool = True
     keep_image: Callable[[str, str, Facts], bool] = lambda _reference, _manifest, _facts: False
     """Makes later runs choose the image with this manifest again; returns whether they will."""
+    are_left_out: bool = False
+    """Whether installed services keep their versions."""
     left_out: dict[str, list[Change]] = field(default_factory=dict)
     """By node with updates, the changes that it has not got, since their update has failed."""
     _updates: Sequence[GroupUpdate] = ()
@@ -113,6 +115,8 @@ class PlanUpdates:
 
     def with_notes(self, plan: Plan) -> Plan:
         """The plan, which also tells what else an update affects, and what an undo would not put back."""
+        if self.are_left_out:
+            return Plan(tuple(_as_installed(node, list(updates_of(self.inventory, plan))) for node in plan.nodes))
         updates = [update for update in updates_of(self.inventory, plan) if not update.reloads]
         notes = (
             (note for update in updates if node.node in update.changes for note in update.notes()) for node in plan.nodes
@@ -218,6 +222,12 @@ class PlanUpdates:
         with suppress(ProvisionError):
             return not any(self.rollout.on(names, lambda _, shell: shell.run(KNOWS_UPDATES, lambda _line: None)).values())
         return False
+
+
+def _as_installed(node: NodePlan, updates: Sequence[GroupUpdate]) -> NodePlan:
+    held = [change for update in updates for change in update.changes.get(node.node, ())]
+    kept = (change for change in node.changes if change not in held and not (held and RemoveImages() in change.steps))
+    return replace(node, changes=tuple(kept))
 
 
 def _changes_of(node: NodePlan, planned: VersionChange, changed: Group) -> Iterator[Change]:

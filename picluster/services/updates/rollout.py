@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import shlex
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
@@ -23,12 +23,14 @@ from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.errors import ControlError, ProvisionError
 from picluster.inventory.groups import Group
-from picluster.provision.nodes.node_client import Labelled, apply_steps
+from picluster.provision.facts import Question
+from picluster.provision.nodes.node_client import Labelled, apply_steps, ask_facts
 from picluster.provision.nodes.pool import NodePool, Task, Value
 from picluster.provision.nodes.privileges import inspect
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.steps import Stamp
+from picluster.provision.versions import Version, stamp_name
 from picluster.services.updates.record import PROGRAM, Result, Update, Verdict, offer_name
 
 ANSWER_S, MOVING_S = 300.0, 60.0
@@ -49,6 +51,8 @@ class Ending:
     notes: list[str] = field(default_factory=list)
     updated: list[str] = field(default_factory=list)
     """The nodes that have the new version."""
+    is_tried: bool = True
+    """False if it was installed while the services did not run."""
     is_undone: bool = False
     """Whether the new version itself has failed."""
     reloads: bool = False
@@ -81,14 +85,24 @@ class Rollout:
 
         try:
             self.on(list(offers), stage)
-            self.decide(group, list(offers), ending, rehearses=rehearses)
+            digests = {offer.version.digest for offer in offers.values() if offer.version}
+            self.decide(group, list(offers), ending, rehearses=rehearses, digests=digests)
         except ProvisionError as error:
             unknown = f"the update of {' and '.join(ending.names)} did not end: {error}"
             ending.failure = ending.failure or f"{unknown}\nIts data decides which version starts. Run picluster up again"
 
-    def decide(self, group: Group, nodes: Sequence[str], ending: Ending, *, rehearses: bool, follows: bool = False) -> None:
+    def decide(
+        self,
+        group: Group,
+        nodes: Sequence[str],
+        ending: Ending,
+        *,
+        rehearses: bool,
+        follows: bool = False,
+        digests: Collection[str] = (),
+    ) -> None:
         """Try what is staged on these nodes, and conclude it on all of them. `follows`: it brings other data, so it needs a
-        trial, and the other nodes change when that data has reached them."""
+        trial, and the other nodes change when that data has reached them. `digests` are those of the staged version."""
         places, waiting, options = self._places(group, nodes), list(nodes), ["rehearse"] if rehearses else []
         for name in places:
             result = self._try(group, name, ending, options)
@@ -109,13 +123,35 @@ class Rollout:
                 self._finish(group, waiting, ending, "old")
                 return
             ending.updated.append(name)
-        if follows and not ending.updated:
-            ending.failure = f"{' and '.join(ending.names)} stays as it was, since no node has tried it. Run this again"
-            self._finish(group, waiting, ending, "old")
-            return
+        if not ending.updated:
+            users = self._users_apart(group, nodes)
+            ending.is_tried = any(self._installed(group, name) in digests for name in users)
+            if follows or (users and not ending.is_tried) or not nodes:
+                mend = f"Run this again with {' and '.join(users)}" if users else "Run this again"
+                ending.failure = f"{' and '.join(ending.names)} stays as it was, since no node has tried it. {mend}"
+                self._finish(group, waiting, ending, "old")
+                return
         self._finish(group, waiting, ending, "follow" if follows and group.run is Run.ONCE else "new")
         ending.updated += waiting
         self._start(group, waiting, every=group.run is Run.EVERYWHERE or bool({*places} & {*waiting}))
+
+    def _users_apart(self, group: Group, nodes: Sequence[str]) -> list[str]:
+        """The other nodes on which the services run, or may run for all that is known."""
+        seen, names = self.snapshot(nodes), {service.name for service in group.services}
+        users = [node.name for node in self._inventory.candidates(group.services[0])]
+        if seen is not None:
+            users = [node for view in seen.services if view.name in names for node in view.active_on]
+            users += filter(None, [holder_of(seen, group.services[0].address)] if group.run is Run.ONCE else [])
+        apart = (node for node in dict.fromkeys(users) if node not in nodes)
+        return [node for node in apart if not any(service.data_elsewhere(node) for service in group.services)]
+
+    def _installed(self, group: Group, name: str) -> str:
+        """The digest of the version on that node; empty if it does not tell."""
+        stamp = stamp_name(group.services[0].name)
+        with suppress(ProvisionError):
+            facts = self.on([name], lambda _node, shell: ask_facts(shell, Question(stamps=(stamp,))))[name]
+            return Version.read(facts.stamps.get(stamp, "")).digest if facts else ""
+        return ""
 
     def unaware(self, absent: Sequence[str], nodes: Sequence[str]) -> list[str]:
         """Those of the absent nodes that are not known to check the version of data: picluster 0.3.0 does not."""

@@ -20,7 +20,7 @@ from picluster.provision.node_context import NodeContext, NodeImage
 from picluster.provision.plan import Change
 from picluster.provision.resources import TextFile
 from picluster.provision.steps import Stamp
-from picluster.provision.versions import Version, VersionChange, stamp_name
+from picluster.provision.versions import EARLIER_IMAGES, Version, VersionChange, stamp_name
 from picluster.services.containers.install import image_marker
 from picluster.services.install.service_resources import listed, unit_entry
 
@@ -52,7 +52,7 @@ class GroupVersion:
 
     @property
     def question(self) -> Question:
-        return Question(stamps=tuple(map(stamp_name, self.contents)))
+        return Question(stamps=(*map(stamp_name, self.contents), EARLIER_IMAGES))
 
     def changes(self, facts: Facts) -> Iterator[Change]:
         stamps = [Version.read(facts.stamps.get(stamp_name(name), "")) for name in self.contents]
@@ -70,21 +70,27 @@ class GroupVersion:
         # A node that cannot get an image has another digest than the others, and must not count as ahead of them.
         is_whole = all(self.contents[service.name].image for service in self.group.services if service.container)
         number = max(int(self.context.now_s) if is_whole else 0, before.number + 1)
-        version = Version(number, _digest(parts), "", tuple(wanted), volumes, parts, earlier[:MOST_EARLIER])
+        version = Version(number, _digest(parts), "", tuple(wanted), volumes, parts, earlier[:MOST_EARLIER]).after(*stamps)
         new = [part for name, own in had.items() for part in wanted[name] - own]
         # The other daemons follow the inventory at once, so the earlier version could not come back to its place.
         changed = [] if any(part.endswith(" place") for part in new) else [name for name in had if had[name] != wanted[name]]
         unrecorded = tuple(sorted(part for own in had.values() for part in own))
         generated = {path for service in installed for path, _ in service.generated_files} | {"place"}
-        again = [part.split(" ", 2) for part in new if part in before.earlier]
+        again = [
+            part.split(" ", 2)
+            for part in new
+            if part in (*before.earlier, *facts.stamps.get(EARLIER_IMAGES, "").splitlines())
+        ]
         goes_back = tuple(sorted(f"{name} ({what})" for name, _, what in again if what not in generated))
         meaning = f"{', '.join(goes_back)} goes back to what it had before. If another computer has newer files, copy those"
+        untried = [] if changed else [part.split()[0] for part in new if part.endswith(" image")]
+        no_trial = f"{' and '.join(untried)} gets its new image without a trial, since its volumes or its run change too"
         yield Change(
             self.part,
             f"version of {self.group.services[0].app or self.group.name}",
             "differs" if before.parts else "is not recorded",
             stamps_of(version),
-            meaning=meaning if goes_back else "",
+            meaning=". ".join(text for text, applies in ((meaning, goes_back), (no_trial, untried)) if applies),
             version=VersionChange(version, before if before.parts else Version(parts=unrecorded), (*changed,), goes_back),
         )
 

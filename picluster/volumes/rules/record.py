@@ -64,6 +64,11 @@ class Record:
         """False for a new volume, also if its first start has failed. Records of 0.3.0 tell that only in the first turn."""
         return bool(self.floor) or self.count > 1 or len(self.current) > 1 or (self.turn > 1 and not self.identity)
 
+    @property
+    def position(self) -> str:
+        """Of a mirror, which has no snapshots: a half that is current in this record has all that was written until then."""
+        return f"{self.turn}-{self.count}"
+
     def plain(self) -> list[Any]:
         """For files and messages. Voters of 0.3.0 take exactly four values, and keep the third whatever it is."""
         return [self.turn, self.count, f"{self.writer} {self.identity} {self.floor}".rstrip(), list(self.current)]

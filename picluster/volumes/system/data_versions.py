@@ -1,9 +1,9 @@
-"""Each copied volume names the version of the services that wrote it, so that a node which has missed an update knows it."""
+"""Each volume names the version of the services that wrote it, so that a node which has missed an update knows it."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
@@ -13,7 +13,9 @@ from picluster.core.model.containers import Volume
 from picluster.core.system.programs import run
 from picluster.errors import DataElsewhereError
 from picluster.provision import versions
-from picluster.provision.versions import OFFERED, Version, stamp_name
+from picluster.provision.versions import CONSENT, OFFERED, Version, stamp_name
+from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, admit
+from picluster.volumes.rules.snapshots import sorted_names, turn_of
 from picluster.volumes.system.kept_data import BEFORE_UPDATE
 
 MARK = "trusted.picluster.update"
@@ -37,16 +39,42 @@ def installed_version(service: str, stamps: Path = STAMPS) -> Version:
 
 
 def check_version(top: Path, volume: Volume, *, is_open: bool, stamps: Path = STAMPS) -> None:
-    """Raises DataElsewhereError if this node has no version for the data. Data in use gets the mark of a later version that
-    was installed without a trial. `top` has the volume's snapshots."""
-    installed, offered = _versions(volume, stamps)
-    for place in [Path(volume.path)] if is_open else [top / "live", *(done.with_suffix("") for done in top.glob("*.done"))]:
-        data = Version.of_mark(mark_of(place))
-        if not installed.can_use(data) and offered.digest != data.digest:
-            raise DataElsewhereError(Reason(Code.OUTDATED))
-        if is_open and installed.digest not in ("", data.digest) and installed.number > offered.number:
-            with suppress(OSError):  # a full volume must not stop its service; the next look tries again
-                os.setxattr(place, MARK, installed.mark.encode())
+    """For a copied volume, whose snapshots are in `top`. Raises DataElsewhereError if this node has no version for the
+    data."""
+    place = Path(volume.path) if is_open else _newest(top)
+    if code := version_refusal(place, volume.name, _versions(volume, stamps), stamps, marks=is_open):
+        raise DataElsewhereError(Reason(code))
+
+
+def version_refusal(
+    place: Path, volume: str, versions: tuple[Version, Version], stamps: Path, *, marks: bool
+) -> Code | None:
+    """Why neither the installed nor the offered version may use the data there. With `marks`, that data gets the mark of a
+    version which was installed without a trial."""
+    (installed, offered), data = versions, Version.of_mark(mark_of(place))
+    if data.digest == installed.digest or (data.digest and data.digest == offered.digest):
+        return None
+    consent, source = stamps / CONSENT.format(volume), Source(volume, Stamp(writer=data.digest, installed=data.number))
+    is_agreed = consent.exists() and consent.read_text(encoding="ascii") == installed.digest
+    is_agreed = is_agreed and installed.number > data.number
+    verdict = admit(program_of(installed, stamps), None, [source], volume if is_agreed else "").verdict
+    if verdict is not Verdict.START:
+        return Code.OUTDATED if verdict is Verdict.LATER else Code.UNTRIED
+    if marks and installed.digest and installed.number > offered.number:
+        with suppress(OSError):  # a full volume must not stop its service; the next look tries again
+            os.setxattr(place, MARK, installed.mark.encode())
+            consent.unlink(missing_ok=True)
+    return None
+
+
+def program_of(installed: Version, stamps: Path = STAMPS) -> Program:
+    """It replaces all that this card had before: a service that was renamed has left its stamp behind."""
+    had = (
+        digest for version in _stamped(stamps, is_offered=False) for digest in (version.digest, *(version.replaces or ()))
+    )
+    return Program(
+        installed.digest, installed.number, installed.images, None if installed.replaces is None else frozenset(had)
+    )
 
 
 def keep_before_update(top: Path, volume: Volume, earlier: str, later: str, stamps: Path = STAMPS) -> None:
@@ -61,10 +89,27 @@ def keep_before_update(top: Path, volume: Volume, earlier: str, later: str, stam
             run("btrfs", "subvolume", "snapshot", str(top / earlier), str(kept))
 
 
-def _versions(volume: Volume, stamps: Path) -> Iterator[Version]:
-    """The installed version of its services, and that of an open update. A removed service leaves its stamp behind."""
-    names = [file.name.removeprefix(stamp_name("")) for file in stamps.glob(stamp_name("*"))]
-    for is_offered in (False, True):
-        found = (installed_version(name, stamps) for name in names if name.endswith(OFFERED) is is_offered)
-        own = (version for version in found if volume.name in version.volumes)
-        yield max(own, key=lambda version: version.number, default=Version())
+def versions_of(is_meant: Callable[[Version], bool], stamps: Path = STAMPS) -> tuple[Version, Version]:
+    """The installed version of some services, and that of an open update. A removed service leaves its stamp behind."""
+    installed, offered = (
+        max(filter(is_meant, _stamped(stamps, is_offered=is_offered)), key=lambda version: version.number, default=Version())
+        for is_offered in (False, True)
+    )
+    return installed, offered
+
+
+def _newest(top: Path) -> Path:
+    """What would be opened."""
+    last, turn = "".join(sorted_names(done.stem for done in top.glob("*.done"))[-1:]), "0"
+    with suppress(OSError):
+        turn = (top / "turn").read_text(encoding="ascii")
+    return top / (last if not turn.isdecimal() or turn_of(last) > int(turn) else "live")
+
+
+def _versions(volume: Volume, stamps: Path) -> tuple[Version, Version]:
+    return versions_of(lambda version: volume.name in version.volumes, stamps)
+
+
+def _stamped(stamps: Path, *, is_offered: bool) -> Iterator[Version]:
+    names = (file.name.removeprefix(stamp_name("")) for file in stamps.glob(stamp_name("*")))
+    return (installed_version(name, stamps) for name in names if name.endswith(OFFERED) is is_offered)

@@ -51,6 +51,7 @@ class App:
     ports: tuple = ()
     is_removed: bool = False
     more: str = ""
+    was: str | None = None
 
     @property
     def text(self):
@@ -63,6 +64,7 @@ class App:
             lines += [f'run = "{self.run}"\naddress = "{self.address}"\nvolumes = ["{mount}"]\nmemory_mb = {self.memory_mb}']
             lines += [f"ports = {json.dumps(self.ports)}"] * bool(self.ports)
             lines += [f"[volumes.{self.volume}]\nnodes = {json.dumps(self.nodes)}"]
+            lines += [f'was = "{self.was}"'] * (self.was is not None)
             lines += [f'path = "{self.path}"'] * bool(self.path)
             lines += [f'keep = "{self.keep}"\nsize_mb = {self.size_mb}'] * bool(self.keep)
             disks = ", ".join(f'{node} = "{serial}"' for node, serial in self.disks)

@@ -7,6 +7,7 @@ from pathlib import Path
 from picluster.controller.edits.findings import Code
 from picluster.controller.edits.holdings import Carry, Holdings, Home, Journal
 from picluster.controller.edits.verdict import is_edited, needs_up, paths_to_look_at
+from picluster.volumes.rules.folders import FolderNeed
 from tests.controller.edits.house import NAMES, PLACE, App, parsed
 from tests.controller.edits.situations import COPIED, LIVE, MB, MIRROR, NO_APP, ON_DISK, PLAIN, UNIT, Edit, free, volume_of
 from tests.support.tables import cases
@@ -106,12 +107,20 @@ REFUSED = {
         "a folder instead of the whole": (Edit(COPIED, folder="/b"), "an empty folder at /data"),
     },
     Code.UNCLEAR_RENAME: {
-        "two become one": (renamed(["a", "b"], ["new"]), "new may be the new name of a and b"),
-        "one becomes two": (renamed(["a"], ["new", "files"]), "Rename or remove one volume in each"),
+        "two become one": (renamed(["a", "b"], ["new"]), "may be the new name of a or b"),
+        "one becomes two": (renamed(["a"], ["new", "files"]), 'write was = "a" in [volumes.new]'),
+        "at another path in a container": (renamed(["a:/a"], ["new:/b"], 'image = "db:1"'), 'write was = ""'),
+        "only the image is the same": (Edit(COPIED, service="diary", volume="new"), "may be the new name of data"),
+        "nothing is the same": (Edit(UNIT, service="diary", unit="two", volume="new"), "may be the new name of data"),
+        "a name that no node has": (Edit(COPIED, volume="new", was="dada"), "the data of dada, which no node has"),
     },
     Code.DATA_MISSING: {
         "snapshots": (Edit(COPIED, volume="files").given(everywhere={"files": {}}), "last on pi1, which no longer has it"),
-        "a mirror": (Edit(MIRROR, keep="10 s").given(everywhere={"files": {}}), "picluster restore"),
+        "a mirror": (Edit(MIRROR, keep="10 s").given(everywhere={"files": {}}), "picluster recover"),
+        "a folder whose disk is not mounted": (
+            Edit(PLAIN, path="/srv/new").given(pi1={"needs": {"/srv/data": FolderNeed("id", "/srv")}}),
+            "/srv/data on pi1 does not have the data",
+        ),
     },
     Code.TWO_VERSIONS: {
         "two files": (Edit(COPIED).given(pi2={"files": {"data.btrfs": 300, "data.drbd": 300}}), "pi2 has data of data"),
@@ -225,10 +234,11 @@ def test_when_an_interrupted_move_is_half_done(stages, resumes):
             {"a": "files", "b": "new"},
             [],
         ),
-        "at another path in a container": (renamed(["a:/a"], ["new:/b"], 'image = "db:1"'), {}, ["a"]),
-        "in a renamed container": (Edit(COPIED, service="diary", volume="new"), {"data": "new"}, []),
+        "it is written": (Edit(COPIED, service="diary", volume="new", was="data"), {"data": "new"}, []),
+        "it is written that it is none": (Edit(COPIED, volume="new", was=""), {}, ["data"]),
         "in a unit that becomes a container": (Edit(UNIT, unit="", volume="new"), {"data": "new"}, []),
-        "in another service": (Edit(UNIT, service="diary", unit="two", volume="new"), {}, ["data"]),
+        "in another service": (Edit(UNIT, service="diary", unit="two", volume="new", was=""), {}, ["data"]),
+        "in a renamed service with the same unit": (Edit(UNIT, service="diary", volume="new"), {"data": "new"}, []),
         "at the same path": (Edit(UNIT, service="diary", unit="two", volume="new", path="/srv/data"), {"data": "new"}, []),
     },
 )

@@ -1,16 +1,19 @@
 """What `recover` makes of what is left, what it says, and how it edits the inventory."""
 
+import re
 from dataclasses import replace
 
 import pytest
 
-from picluster.backup.commands.chosen_services import known_services
-from picluster.backup.versions import Version
-from picluster.controller.edits.holdings import Copy, Holdings
-from picluster.controller.recovery.decision import Found, Source, decide
+from picluster.backup.versions import Content, Version
+from picluster.controller.cluster.installed_inventory import Installed
+from picluster.controller.edits.holdings import Holdings
+from picluster.controller.recovery.decision import Source, decide
+from picluster.controller.recovery.found import NOT_YET, found_with, with_backups
 from picluster.controller.recovery.text import findings, next_steps
 from picluster.inventory import load
 from picluster.inventory.editing import with_copy, with_recovery
+from picluster.volumes.rules.admission import Stamp
 from picluster.volumes.rules.record import Record, first_turn
 
 TEXT = """# Mine.
@@ -36,19 +39,35 @@ ELSEWHERE = TEXT + 'also = "rest:https://nas.lan/home"\n'
 MIRRORED = ELSEWHERE.replace("10 s", "every write")
 BOTH, ONLY_PI1 = Record(3, 2, "pi1", ("pi1", "pi2"), "id", "3-5"), Record(3, 3, "pi1", ("pi1",), "id", "3-9")
 NOW_S, HOUR_S, EPOCH = 1_800_000_000, 3_600, 1_800_000_000
-COPY, NEW_CARD = Copy("3-7", 2 * HOUR_S), "new"
+NEW_CARD, HALF = "new", Stamp()
 
 
-def found(text=TEXT, record=BOTH, backup_age_s=None, installed=None, **nodes):
+def copy(position, age_s):
+    return Stamp("id", position, NOW_S - age_s)
+
+
+COPY = copy("3-7", 2 * HOUR_S)
+
+
+def backup(age_s, position="", key="1", identity="id", paths=("/srv/diary",), **marks):
+    """Without a position, as 0.4.0 has made it."""
+    found = {name: marks.pop(name) for name in ("smaller", "begun_anew") if name in marks}
+    contents = tuple(Content(path, identity=identity, position=position, **found) for path in paths)
+    return Version(key * 64, "diary", NOW_S - age_s, paths, contents=contents, **marks)
+
+
+def found(text=TEXT, record=BOTH, backups=None, installed=None, **nodes):
+    """`backups` has the newest first. By default there is one of a day ago."""
     inventory, on_nodes = load(text, "home.toml"), load(installed or text, "cluster.toml")
     has = {
         name: Holdings()
-        if copy == NEW_CARD
-        else Holdings(on_nodes, records={"diary": record}, copies={"diary": copy} if copy else {})
-        for name, copy in nodes.items()
+        if own == NEW_CARD
+        else Holdings(on_nodes, records={"diary": record}, copies={"diary": own} if own else {})
+        for name, own in nodes.items()
     }
-    backups = {("diary", name): Version("1", "diary", NOW_S - backup_age_s, ()) for name in nodes if backup_age_s}
-    return Found(inventory, known_services(inventory, ()), has, backups=backups, now_s=NOW_S)
+    left = replace(found_with(inventory, inventory, Installed(), has, {}), now_s=NOW_S)
+    lines = {service.name: [backup(24 * HOUR_S)] if backups is None else backups[::-1] for service in left.services}
+    return with_backups(left, dict.fromkeys(nodes, backups if isinstance(backups, str) else lines), also=False)
 
 
 def outcome(left):
@@ -64,7 +83,8 @@ def said(left):
 def test_a_minority_with_a_current_copy_goes_on_alone():
     left = found(pi2=COPY)
     assert outcome(left) == (Source.CURRENT, "pi2", 0, ("pi2",))
-    assert "diary: pi2 has its data, except for the last 10 s at most" in said(left)
+    assert re.search(r"diary: it goes on with the copy on pi2 of 2027-\S+ \S+ \(2 h ago\)", said(left))
+    assert "at most" not in said(left), "it may have been off while the others ran"
     steps = "\n".join(next_steps(left, ("pi2",)))
     assert "picluster node add pi1 --voter" in steps
     assert "picluster backup --new-repository" in steps
@@ -73,6 +93,7 @@ def test_a_minority_with_a_current_copy_goes_on_alone():
 def test_one_dead_pi_of_three_needs_no_recovery():
     left = found(pi2=COPY, pi3=None)
     assert outcome(left) == (Source.CURRENT, "pi2", 0, ())
+    assert "diary: pi2 has its data, except for the last 10 s at most" in said(left)
     assert list(next_steps(left, ("pi1", "pi2", "pi3"))) == ["  for a new pi1: picluster node replace pi1"]
 
 
@@ -80,18 +101,18 @@ def test_one_dead_pi_of_three_needs_no_recovery():
     ("backup_age_s", "source"), [(None, Source.OLDER_COPY), (9 * HOUR_S, Source.OLDER_COPY), (HOUR_S, Source.BACKUP)]
 )
 def test_the_newer_of_older_copy_and_backup_is_taken(backup_age_s, source):
-    left = found(record=ONLY_PI1, backup_age_s=backup_age_s, pi2=COPY, pi3=None)
+    left = found(record=ONLY_PI1, backups=[backup(backup_age_s)] if backup_age_s else [], pi2=COPY, pi3=None)
     assert outcome(left)[:3] == (source, "pi2", 1)
-    assert "older copy on pi2 of 2 h" in said(left)
+    assert "copy on pi2 of 2027" in said(left)
     assert said(left).count(" ago") == (2 if backup_age_s else 1)
 
 
 def test_an_old_card_is_no_current_copy():
-    assert outcome(found(pi2=Copy("3-4", HOUR_S)))[:3] == (Source.OLDER_COPY, "pi2", 1)
+    assert outcome(found(pi2=copy("3-4", HOUR_S)))[:3] == (Source.OLDER_COPY, "pi2", 1)
 
 
 def test_a_survivor_without_a_copy_gets_the_volume_and_the_backup():
-    left = found(pi3=None)
+    left = found(backups=NOT_YET, pi3=None)
     assert outcome(left) == (Source.BACKUP, "pi3", 0, ("pi3",))
     assert [volume.name for volume in decide(left).work[0].new_copies] == ["diary"]
     edited = with_copy(with_recovery(TEXT, "home.toml", ["pi3"], EPOCH), "home.toml", "diary", "web", "pi3")
@@ -124,11 +145,11 @@ def test_a_silent_node_is_given_up_once_for_a_backup_though_there_is_a_majority(
 def test_a_backup_on_a_lost_pi_is_not_promised():
     left = found(pi2=None)
     assert outcome(left)[0] is Source.NOTHING
-    assert "volumes start-empty diary" in said(left)
+    assert "picluster recover --use diary=empty" in said(left)
 
 
 def test_half_of_a_mirror_is_accepted_so_that_the_other_half_is_not_overwritten():
-    assert outcome(found(MIRRORED, pi2=None)) == (Source.CURRENT, "pi2", 1, ("pi2",))
+    assert outcome(found(MIRRORED, backups=[backup(60, "3-2")], pi2=HALF)) == (Source.CURRENT, "pi2", 1, ("pi2",))
 
 
 def test_new_cards_get_the_backup_also_if_the_first_node_of_the_volume_is_missing():
@@ -141,10 +162,10 @@ def test_new_cards_get_the_backup_also_if_the_first_node_of_the_volume_is_missin
     assert outcome(found(ELSEWHERE, pi2=NEW_CARD)) == (Source.BACKUP, "pi2", 1, ("pi2",))
 
 
-def test_an_interrupted_restore_is_not_forgotten_though_the_service_runs_empty():
-    left = replace(found(pi1=COPY, pi2=COPY, pi3=None), running=frozenset({"diary"}))
-    assert decide(left).work == ()
-    assert outcome(replace(left, awaited=frozenset({("diary", "pi1")}))) == (Source.BACKUP, "pi1", 0, ())
+def test_an_interrupted_recovery_compares_again_though_the_survivor_is_a_majority_by_now():
+    left = found(with_recovery(TEXT, "home.toml", ["pi2"], EPOCH).replace('"pi3"', '"rest:https://nas.lan/a"'), pi2=COPY)
+    left = with_backups(left, {"pi2": {"diary": [backup(60, "3-20", "2")]}}, also=True)
+    assert outcome(replace(left, awaited=frozenset({("diary", "pi2")}))) == (Source.BACKUP, "pi2", 0, ())
 
 
 def test_after_an_interruption_the_survivor_still_gets_the_new_inventory():

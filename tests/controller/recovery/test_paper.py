@@ -5,10 +5,10 @@ import subprocess
 
 import pytest
 
-from picluster.backup.commands.awaited_restores import AwaitedRestores
 from picluster.backup.commands.sheet import sheet
 from picluster.backup.places import CLUSTER_FILES
 from picluster.backup.system.password import decrypted
+from picluster.controller.commands.up import note_data
 from picluster.controller.recovery.commands.lost_controller import fetched_archive
 from picluster.controller.recovery.system.controller_files import unpack
 from picluster.errors import BackupError
@@ -93,13 +93,10 @@ def test_a_changed_archive_is_refused(path):
             decrypted(damaged, line_of(path))
 
 
-def test_awaited_restores_stay_until_each_is_done_and_are_in_no_backup(path):
-    before, awaited = material(path).cluster, AwaitedRestores(path)
-    awaited.add([("dns", "pi1"), ("dns", "pi2"), ("diary", "pi1")])
+def test_the_note_that_the_cluster_has_had_data_does_not_change_the_archive(path):
+    before = material(path).cluster
+    note_data(path)
     assert material(path).cluster == before
-    awaited.remove("dns", "pi1")
-    awaited.remove("diary")
-    assert AwaitedRestores(path).read() == {("dns", "pi2")}
 
 
 def test_the_archive_has_secrets_behind_a_link_to_a_folder(path, tmp_path_factory):

@@ -2,10 +2,12 @@
 
 from dataclasses import replace
 
-from picluster.backup.versions import Version
-from picluster.controller.edits.holdings import Copy
+import pytest
+
 from picluster.controller.recovery.decision import Source, decide
+from picluster.controller.recovery.found import NOT_YET
 from picluster.controller.recovery.text import next_steps, question
+from picluster.errors import PiclusterError
 from picluster.inventory.editing import with_recovery
 from picluster.volumes.rules.record import Record
 from tests.controller.recovery.test_decision import (
@@ -13,11 +15,13 @@ from tests.controller.recovery.test_decision import (
     COPY,
     ELSEWHERE,
     EPOCH,
+    HALF,
     MIRRORED,
     NEW_CARD,
-    NOW_S,
     ONLY_PI1,
     TEXT,
+    backup,
+    copy,
     found,
     outcome,
     said,
@@ -34,27 +38,36 @@ WITNESS = FOUR.replace("[nodes.pi3]", '[nodes.pi3]\nrole = "witness"').replace('
 CANDIDATE = FOUR.replace('candidates = ["pi1", "pi2"]', 'candidates = ["pi1", "pi2", "pi4"]')
 GATEWAY = NO_SERVICE + '[network]\ngateway = "192.0.2.1"\n[quorum]\nvoters = ["pi1", "pi2"]\ntwo_node = "gateway"\n'
 SECOND_FIRST = ELSEWHERE.replace('nodes = ["pi1", "pi2"]', 'nodes = ["pi2", "pi1"]')
-RECENT, STALE = Copy("3-8", 60), Copy("3-2", 9_000)
+ON_DISK = PLAIN.replace('nodes = ["pi1"]', 'nodes = ["pi1"]\ndisks = { pi1 = "A" }')
+UNSAVED_EVERYWHERE = PLAIN.partition("[backup]")[0].replace('address = "web"', 'run = "everywhere"')
+RECENT, STALE = copy("3-8", 60), copy("3-2", 9_000)
 
 # The inventory, the voters' record, the copies on the Pis that answer, and with what the service goes on where.
 SOURCES = {
     "two current copies": (TEXT, BOTH, {"pi1": COPY, "pi2": COPY}, CURRENT, "pi1"),
     "the first node of the volume wins a tie": (SECOND_FIRST, BOTH, {"pi1": COPY, "pi2": COPY}, CURRENT, "pi2"),
-    "a current copy beats one with a later date": (THREE, BOTH, {"pi2": COPY, "pi3": RECENT}, CURRENT, "pi2"),
-    "a copy exactly at the floor": (TEXT, BOTH, {"pi2": Copy("3-5", 60)}, CURRENT, "pi2"),
-    "data without a snapshot": (TEXT, BOTH, {"pi1": Copy("", 60)}, CURRENT, "pi1"),
+    "a current copy beats one with a later date": (THREE, BOTH, {"pi2": COPY, "pi3": copy("3-6", 60)}, CURRENT, "pi2"),
+    "a copy exactly at the floor": (TEXT, BOTH, {"pi2": copy("3-5", 60)}, CURRENT, "pi2"),
     "an old card beside a current copy": (TEXT, BOTH, {"pi1": STALE, "pi2": COPY}, CURRENT, "pi2"),
     "a volume that was never used": (TEXT, Record(), {"pi1": None, "pi2": None}, CURRENT, "pi1"),
     "a plain directory": (PLAIN, Record(), {"pi1": None}, CURRENT, "pi1"),
     "the first of two older copies is newer": (THREE, ONLY_PI1, {"pi2": RECENT, "pi3": STALE}, OLDER_COPY, "pi2"),
     "the second of two older copies is newer": (THREE, ONLY_PI1, {"pi2": STALE, "pi3": RECENT}, OLDER_COPY, "pi3"),
-    "the oldest copy has a clock that is behind": (THREE, ONLY_PI1, {"pi2": Copy("3-2", 5), "pi3": COPY}, OLDER_COPY, "pi3"),
-    "the newest has a clock that is behind": (THREE, ONLY_PI1, {"pi2": STALE, "pi3": Copy("3-8", 0)}, OLDER_COPY, "pi3"),
-    "newer data without a snapshot": (THREE, ONLY_PI1, {"pi2": STALE, "pi3": Copy("", 60)}, OLDER_COPY, "pi3"),
-    "older data without a snapshot": (THREE, ONLY_PI1, {"pi2": Copy("", 9_000), "pi3": RECENT}, OLDER_COPY, "pi3"),
+    "the oldest copy has a clock that is behind": (THREE, ONLY_PI1, {"pi2": copy("3-2", 5), "pi3": COPY}, OLDER_COPY, "pi3"),
+    "the newest has a clock that is behind": (THREE, ONLY_PI1, {"pi2": STALE, "pi3": copy("3-8", 0)}, OLDER_COPY, "pi3"),
     "an older copy beats a new card": (TEXT, ONLY_PI1, {"pi1": NEW_CARD, "pi2": STALE}, OLDER_COPY, "pi2"),
     "a copy that the voters have forgotten": (TEXT, Record(), {"pi2": COPY}, OLDER_COPY, "pi2"),
-    "half of a mirror that was struck out": (MIRRORED, ONLY_PI1, {"pi2": None}, OLDER_COPY, "pi2"),
+    "half of a mirror that was struck out": (MIRRORED.partition("[backup]")[0], ONLY_PI1, {"pi2": HALF}, OLDER_COPY, "pi2"),
+    "half of a mirror and a backup of 0.4.0": (MIRRORED, BOTH, {"pi2": HALF}, Source.UNDECIDED, "pi2"),
+    "a disk that is not connected": (ON_DISK, BOTH, {"pi1": NEW_CARD, "pi3": None}, Source.UNDECIDED, "pi1"),
+    "a disk cannot go to another Pi": (ON_DISK, BOTH, {"pi2": None, "pi3": None}, Source.NO_NODE, ""),
+    "a new card for a service that runs everywhere": (
+        UNSAVED_EVERYWHERE,
+        Record(),
+        {"pi1": NEW_CARD, "pi3": None},
+        Source.EMPTY,
+        "pi1",
+    ),
     "a listed node has lost its copy": (TEXT, BOTH, {"pi1": None, "pi3": None}, BACKUP, "pi1"),
     "a plain directory on a new card": (PLAIN, Record(), {"pi1": NEW_CARD}, BACKUP, "pi1"),
     "a mirror on a new card": (MIRRORED, BOTH, {"pi2": NEW_CARD}, BACKUP, "pi2"),
@@ -76,25 +89,69 @@ def test_each_source_has_a_case():
     assert {source for *_, source, _ in SOURCES.values()} == set(Source)
 
 
+OLD, ASKED = backup(9_000, "3-1", "a"), Source.UNDECIDED
+
+
 @cases(
-    "age_s, wrong_date, source, told_age_s",
+    "backups, source, key, told",
     {
-        "a second newer": (59, False, BACKUP, 59),
-        "as old": (60, False, OLDER_COPY, 60),
-        "a second older": (61, False, OLDER_COPY, 61),
-        "this computer's clock is a little behind": (-5, False, BACKUP, 0),
-        "newer by a wrong date": (1, True, OLDER_COPY, None),
-        "dated next year": (-31_536_000, True, OLDER_COPY, None),
+        "a later position, by a clock that is behind": ([backup(61, "3-9")], BACKUP, "1", "not the copy on pi2 of"),
+        "the same position": ([backup(1, "3-8")], OLDER_COPY, None, "not the backup of"),
+        "of 0.4.0, a second newer": ([backup(59)], BACKUP, "1", "(59 s ago, 11111111)"),
+        "of 0.4.0, as old": ([backup(60)], OLDER_COPY, None, "not the backup of"),
+        "of 0.4.0, by a wrong date": ([backup(1, wrong_date=True)], ASKED, None, "--use diary=pi2"),
+        "much smaller": ([backup(5, "3-9", smaller=True), OLD], BACKUP, "1", "picluster restore diary --id aaaaaaaa"),
+        "incomplete": ([backup(5, "3-9", incomplete=True), OLD], ASKED, None, "--use diary=aaaaaaaa"),
+        "damaged": ([backup(5, "3-9", damaged=True), OLD], ASKED, None, "--use diary=11111111"),
+        "of data that a restore has replaced": ([backup(5, "3-9", before_restore=True)], ASKED, None, "before a restore"),
+        "of an empty start": (
+            [backup(5, "1-1", identity="other", begun_anew=True), OLD],
+            ASKED,
+            None,
+            "after an empty start",
+        ),
+        "of other data, long ago": ([backup(9_000, "9-1", identity="other")], OLDER_COPY, None, "not the backup of"),
+        "not seen": ("the NAS is off", ASKED, None, "it waits, since the NAS is off"),
     },
 )
-def test_a_backup_against_an_older_copy_of_a_minute_ago(age_s, wrong_date, source, told_age_s):
-    backups = {("diary", "pi2"): Version("1", "diary", NOW_S - age_s, (), wrong_date=wrong_date)}
-    [rescue] = decide(replace(found(record=ONLY_PI1, pi2=RECENT, pi3=None), backups=backups)).work
-    assert (rescue.source, rescue.copy_age_s, rescue.backup_age_s, rescue.new_copies) == (source, 60, told_age_s, ())
+def test_backups_against_an_older_copy_of_a_minute_ago(backups, source, key, told):
+    left = found(record=ONLY_PI1, backups=backups, pi2=RECENT, pi3=None)
+    [rescue] = decide(left).rescues
+    assert (rescue.source, rescue.version and rescue.version.id[0], rescue.new_copies) == (source, key, ())
+    assert told in said(left)
+    for choice in rescue.choices:
+        assert not decide(replace(left, choices={"diary": choice})).rescues[0].waits, choice
 
 
-def test_no_backup_replaces_a_current_copy():
-    assert decide(found(backup_age_s=1, pi2=COPY, pi3=None)).work == ()
+def test_a_choice_that_is_none_is_refused():
+    left = found(record=ONLY_PI1, backups="the NAS is off", pi2=RECENT, pi3=None)
+    with pytest.raises(PiclusterError, match=r"pi3 is no choice for diary\. There are: pi2"):
+        decide(replace(left, choices={"diary": "pi3"}))
+
+
+@pytest.mark.parametrize("backups", [[backup(1, "3-7")], "the NAS is off"])
+def test_no_backup_replaces_a_copy_that_a_majority_knows_to_be_current(backups):
+    assert outcome(found(backups=backups, pi2=COPY, pi3=None)) == (CURRENT, "pi2", 0, ())
+
+
+def test_a_survivor_that_had_been_off_gets_the_newer_backup():
+    assert outcome(found(ELSEWHERE, backups=[backup(60, "4-2")], pi2=COPY))[0] is BACKUP
+
+
+def test_a_disk_outlives_the_card():
+    left = found(ON_DISK, replace(BOTH, current=("pi1",)), pi1=NEW_CARD, pi2=None, pi3=None)
+    new_card = replace(left.nodes["pi1"], disks={"A": {"diary": COPY}})
+    assert outcome(replace(left, nodes={**left.nodes, "pi1": new_card})) == (CURRENT, "pi1", 0, ())
+
+
+def test_the_owner_says_whether_a_volume_that_is_left_goes_back_with_one_that_is_lost():
+    left = found(
+        with_album("web", "album", "diary"), backups=[backup(60, "3-1", paths=("/srv/diary", "/srv/album"))], pi2=None
+    )
+    [rescue] = decide(left).rescues
+    assert rescue.choices == ("11111111+pi2", "11111111", "empty")
+    [rescue] = decide(replace(left, choices={rescue.name: "11111111+pi2"})).work
+    assert [volume.name for volume in rescue.kept] == ["album"]
 
 
 def test_the_newest_record_of_any_survivor_counts():
@@ -123,26 +180,18 @@ def test_silent_pis_are_given_up_only_if_that_is_needed(text, copies, voters):
 @cases(
     "copies, accepted",
     {
-        "the other half is given up": ({"pi2": None}, 1),
-        "a majority is left": ({"pi2": None, "pi3": None}, 0),
-        "the other half has a new card": ({"pi1": NEW_CARD, "pi2": None}, 0),
+        "the other half is given up": ({"pi2": HALF}, 1),
+        "a majority is left": ({"pi2": HALF, "pi3": None}, 0),
+        "the other half has a new card": ({"pi1": NEW_CARD, "pi2": HALF}, 0),
     },
 )
 def test_when_the_current_half_of_a_mirror_is_accepted(copies, accepted):
-    assert outcome(found(MIRRORED, **copies))[:3] == (CURRENT, "pi2", accepted)
+    assert outcome(found(MIRRORED, backups=[], **copies))[:3] == (CURRENT, "pi2", accepted)
 
 
-@cases(
-    "copies, awaited_on, source, node",
-    {
-        "it is left alone": ({"pi1": STALE}, "", CURRENT, "pi1"),
-        "not on a new card": ({"pi1": NEW_CARD}, "", BACKUP, "pi1"),
-        "a restore ends where it began": ({"pi1": COPY, "pi2": None}, "pi2", BACKUP, "pi2"),
-    },
-)
-def test_a_service_that_runs(copies, awaited_on, source, node):
-    left = replace(found(ELSEWHERE, **copies), running={"diary"}, awaited={("diary", awaited_on)})
-    assert outcome(left)[:2] == (source, node)
+@pytest.mark.parametrize(("copies", "source"), [({"pi1": STALE}, CURRENT), ({"pi1": NEW_CARD}, BACKUP)])
+def test_a_service_that_runs_is_left_alone_except_on_a_new_card(copies, source):
+    assert outcome(replace(found(ELSEWHERE, **copies), running={"diary"}))[:2] == (source, "pi1")
 
 
 def with_album(address, *volumes):
@@ -168,7 +217,7 @@ EVERYWHERE = ELSEWHERE.replace('keep = "10 s"', "").replace('address = "web"', '
             {"pi1": COPY, "pi2": COPY},
             {("diary", CURRENT, "pi1"), ("album", CURRENT, "pi2")},
         ),
-        "a shared volume is restored once": (with_album("web", "album", "diary"), {"pi2": None}, {("diary", BACKUP, "pi2")}),
+        "a shared volume is decided once": (with_album("web", "album", "diary"), {"pi2": None}, {("diary", ASKED, "pi2")}),
         "each Pi has its own data": (
             EVERYWHERE,
             {"pi1": None, "pi2": NEW_CARD, "pi3": None},
@@ -187,7 +236,7 @@ def test_several_services_or_places(text, copies, rescues):
         "all is well": (TEXT, {"pi1": COPY, "pi2": COPY, "pi3": None}, ["  diary: pi1 has its data", "Go on?"]),
         "a mirror loses nothing": (
             MIRRORED,
-            {"pi2": None, "pi3": None},
+            {"pi2": HALF, "pi3": None},
             ["Only pi2 and pi3 answer.", "  diary: pi2 has its data", "Is pi1 switched off for good?"],
         ),
         "one survivor": (
@@ -205,14 +254,14 @@ def test_several_services_or_places(text, copies, rescues):
             {"pi1": NEW_CARD, "pi2": NEW_CARD, "pi3": None},
             [
                 "New cards are in pi1 and pi2, which will be set up.",
-                "  diary: it is restored on pi1 from the newest backup, whose date is shown first. Later changes are lost.",
+                "  diary: it waits until pi1 is set up and can list the backups. You are asked again then.",
                 "Go on?",
             ],
         ),
     },
 )
 def test_what_the_owner_is_told_and_asked(text, copies, lines):
-    left = found(text, **copies)
+    left = found(text, backups=NOT_YET, **copies)
     assert [*said(left).splitlines(), question(left)] == lines
 
 

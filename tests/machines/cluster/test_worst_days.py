@@ -151,8 +151,8 @@ def two_pis_die(owner):
     owner.until_status_names("recover")
     before = inventory.read_text()
     said = owner.asks("recover --dry-run", 0)
-    assert "diary: pi3 has its data" in said
-    assert "album: it is restored on pi3 from the newest backup" in said
+    assert "diary: it goes on with the copy on pi3 of" in said
+    assert "album: it is restored on pi3 from the backup of" in said
     assert inventory.read_text() == before
     assert "✓ pi3 serves alone" in owner.types("recover")
     assert (owner.note("diary"), owner.note("album")) == ("february", "photos")
@@ -202,7 +202,7 @@ def the_newest_copy_dies(owner):
     world.until_reached("pi1")
     owner.until_status_names("recover")
     said = owner.types("recover")
-    assert re.search(r"diary: it goes on with the older copy on pi1 of .* ago.* The backup of .* ago is older", said)
+    assert re.search(r"diary: it goes on with the older copy on pi1 of .* ago.*\s+not the backup of .* ago", said)
     owner.until_served(diary="april", album="photos")
 
     assert "picluster node replace pi3" in owner.read

@@ -39,7 +39,10 @@ def test_the_oldest_python_reads_it_and_needs_nothing_but_itself(name: str) -> N
         if isinstance(statement, ast.ImportFrom):
             assert statement.module is not None
             postponed |= statement.module == "__future__"
-            assert statement.module.split(".")[0] in sys.stdlib_module_names or statement.module in SOURCES
+            is_sent = statement.module in SOURCES or all(
+                f"{statement.module}.{one.name}" in SOURCES for one in statement.names
+            )
+            assert statement.module.split(".")[0] in sys.stdlib_module_names or is_sent
         elif isinstance(statement, ast.Import):
             assert all(alias.name.split(".")[0] in sys.stdlib_module_names for alias in statement.names)
     assert postponed, "annotations of today mean nothing to it"

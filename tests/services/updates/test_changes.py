@@ -191,7 +191,7 @@ def version_for(facts, image="1", conf=b"blue\n"):
 def test_a_new_node_has_the_version_of_one_that_was_updated_and_one_that_was_off_has_not():
     first, second = version_for(BOOKWORM), version_for(installed(COPIED), conf=b"a new password\n")
     assert version_for(BOOKWORM, conf=b"a new password\n").digest == second.digest
-    assert (first.can_use(second), second.can_use(first)) == (False, True)
+    assert (first.number < second.number, first.digest in second.replaces, first.replaces) == (True, True, ())
 
 
 def test_a_computer_with_an_earlier_image_is_told_so_also_if_it_brings_a_new_file():

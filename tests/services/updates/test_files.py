@@ -147,6 +147,6 @@ def test_an_update_of_release_3_is_concluded_and_rolled_back(node):
     files.conclude(files.open(), Side.NEW)
     back = reversed_update(files, "second", "9", with_data=True)
     assert (back.data_from, back.version.volumes) == ("before-first", ("home",))
-    assert not Version(8, "what the upgrade has recorded").can_use(Version.of_mark(back.mark))
+    assert Version.of_mark(back.mark).number == 9, "so it is later than what the upgrade has recorded"
     files.conclude(files.stage(back), Side.NEW)
     assert version(node)[0] == "1"

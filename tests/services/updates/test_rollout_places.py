@@ -6,7 +6,7 @@ import pytest
 
 from picluster import __version__
 from picluster.core.model.serialization import plain
-from picluster.core.model.services import Service
+from picluster.core.model.services import Run, Service
 from picluster.errors import ProvisionError
 from picluster.inventory.groups import Group
 from picluster.provision.nodes.pool import NodePool
@@ -90,6 +90,30 @@ def test_the_steps_of_an_update(snapshots, options, steps):
         rollout_with(agents, pool).update(group, offers, ending, rehearses=False)
     assert (ending.failure, ", ".join(agents.steps), sorted(ending.updated)) == ("", steps, list(NAMES))
     assert len(ending.notes) == steps.count("try")
+
+
+@cases(
+    "snapshot, on_holder, failure, is_tried",
+    {
+        "the holder is left out": (cluster(once()), "old", "no node has tried it. Run this again with pi1", False),
+        "also while it is stopped": (cluster(once(STOPPED, stopped=True)), "old", "Run this again with pi1", False),
+        "the holder has tried it before": (cluster(once()), "new", "", True),
+        "it runs nowhere": (cluster(once(STOPPED), holder=None), "old", "", False),
+    },
+)
+def test_an_update_of_the_successor_alone(snapshot, on_holder, failure, is_tried):
+    agents, ending, finished = Agents(snapshot), Ending(("wiki",)), []
+
+    def program(line, _root):
+        finished.extend(line.split()[-3:-2] if " finish " in line else ())
+        return 0, [json.dumps({"result": plain(Result(Verdict.IDLE))})]
+
+    group = Group("wiki", (Service("wiki", "wiki.service", Run.ONCE, "web"),))
+    with NodePool(lambda _node: Answering(program=program), Heard().prompts()) as pool:
+        rollout = rollout_with(agents, pool)
+        rollout._installed = lambda _group, _node: on_holder
+        rollout.decide(group, ["pi2"], ending, rehearses=False, digests={"new"})
+    assert (failure in ending.failure, ending.is_tried, finished) == (True, is_tried, ["old" if failure else "new"])
 
 
 @pytest.mark.parametrize(("version", "unaware"), [(__version__, []), ("0.3.0", ["pi3"]), ("", ["pi3"])])

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from picluster.backup.inventory import KINDS
 from picluster.backup.places import CLUSTER_FILES
-from picluster.controller.commands.up import read
+from picluster.controller.commands.up import note_data, read
 from picluster.controller.recovery.commands.survey import ASK_S
 from picluster.controller.recovery.system.controller_files import archive_in_repository, unpack
 from picluster.core.console.dialogue import show_lines, show_message, typed
@@ -29,6 +29,7 @@ def unpacked(place: str) -> Path:
             show_message("! files from outside the inventory's folder are in outside/. Put them where it expects them")
         if len(newer := archives_of_nodes(path)) == 1:
             unpack(_decrypted(newer.pop(), line), Path(), archive)
+        note_data(path)
     except OSError as error:
         raise PiclusterError(f"{error.filename} cannot be written: {error.strerror}") from error
     show_lines(f"✓ {path}, its files and its secrets are back")

@@ -2,37 +2,54 @@
 
 from __future__ import annotations
 
-import argparse
 import time
-from collections.abc import Collection
-from dataclasses import dataclass, replace
-from pathlib import Path
+from collections.abc import Mapping
+from dataclasses import replace
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.health import account_of
-from picluster.backup.commands.awaited_restores import AwaitedRestores
-from picluster.backup.commands.chosen_services import known_services
 from picluster.backup.commands.chosen_version import versions_in
-from picluster.backup.commands.over_ssh import cluster
+from picluster.backup.commands.over_ssh import cluster_at
 from picluster.backup.versions import Version
-from picluster.controller.edits.holdings import Holdings, read_holdings
-from picluster.controller.recovery.decision import Found, Source, decide
-from picluster.core.model.inventory import Node
+from picluster.controller.cluster.installed_inventory import Installed, installed_on
+from picluster.controller.commands.up import read
+from picluster.controller.edits.guard import ask_holdings
+from picluster.controller.edits.holdings import Holdings
+from picluster.controller.recovery.found import NOT_YET, Found, asked_of, found_with, with_backups
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.system.network.tcp_check import answers
 from picluster.core.texts.amounts import listed
 from picluster.errors import AccessError, PiclusterError, TrustError
 from picluster.provision.commands.ssh_session import Session
-from picluster.provision.nodes.node_client import refuse
-from picluster.provision.nodes.shell import Shell
 
 ASK_S = 60.0
 KNOCK_S = 2.0
 
 
-def survey(there: Session, agents: Cluster) -> Found:
-    """Raises PiclusterError if a node that cannot be asked may be alive, or if the inventory is an old copy."""
-    inventory = there.inventory
-    outcomes = there.pool.each(inventory.nodes, _ask, ASK_S, "asking")
+def survey(there: Session, agents: Cluster, choices: Mapping[str, str], *, with_edits: bool) -> Found:
+    """Raises PiclusterError if a node that cannot be asked may be alive, or if the inventory has an old epoch."""
+    own, content = read(there.path)
+    seen, snapshots = _answering(there, agents, own)
+    installed = Installed() if with_edits else installed_on(seen.values(), content)
+    inventory = installed.merged(own, content)[0]
+    if any(asked_of(inventory, name) != asked_of(own, name) for name in seen):
+        seen, snapshots = _answering(there, agents, inventory)
+    running = {view.name for snapshot in snapshots.values() for view in snapshot.services if view.runs_on}
+    views = (view for name, snapshot in snapshots.items() for view in snapshot.nodes if view.name == name)
+    epochs = {view.name: view.epoch for view in views if view.epoch is not None}
+    found = replace(found_with(own, inventory, installed, seen, choices), running=frozenset(running), epochs=epochs)
+    there.watcher.leave()
+    is_wanted = found.has_backups and found.services and found.nodes and not found.is_interrupted
+    return replace(_listed(there, found) if is_wanted else found, now_s=time.time())
+
+
+def _answering(
+    there: Session, agents: Cluster, inventory: Inventory
+) -> tuple[dict[str, Holdings], dict[str, ClusterSnapshot]]:
+    outcomes = there.pool.each(
+        inventory.nodes, lambda node, shell: ask_holdings(shell, **asked_of(inventory, node.name)), ASK_S, "asking"
+    )
     seen = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
     agents.leave_out(outcomes.keys() - seen.keys())
     snapshots = {name: status.cluster for name, status in agents.statuses().items()}
@@ -52,53 +69,21 @@ def survey(there: Session, agents: Cluster) -> Found:
             raise PiclusterError(f"{name} belongs to the cluster {has.inventory.cluster}. Check its address")
         if has.inventory and has.inventory.configuration.epoch > inventory.configuration.epoch:
             raise PiclusterError(f"{name} has a newer inventory than {there.path}. Use the newest copy")
-    running = {view.name for snapshot in snapshots.values() for view in snapshot.services if view.runs_on}
-    awaited = AwaitedRestores(there.path).read()
-    views = (view for name, snapshot in snapshots.items() for view in snapshot.nodes if view.name == name)
-    epochs = {view.name: view.epoch for view in views if view.epoch is not None}
-    found = Found(
-        inventory, known_services(inventory, ()), seen, frozenset(running), awaited, now_s=time.time(), epochs=epochs
-    )
-    if found.has_backups and any(rescue.source in (Source.OLDER_COPY, Source.BACKUP) for rescue in decide(found).rescues):
-        there.watcher.leave()
-        return replace(found, backups=list_backups(there.path, found, seen.keys() - set(found.fresh)).newest)
-    return found
+    return seen, snapshots
 
 
-def _ask(_node: Node, shell: Shell) -> Holdings:
-    said = list(shell.talk({"do": "holdings", "paths": []}))
-    for answer in said:
-        refuse(answer)
-    return read_holdings(said[-1])
-
-
-@dataclass(frozen=True, slots=True)
-class Listing:
-    newest: dict[tuple[str, str], Version]
-    """By service and node, the newest version without a mark; failing that, the newest."""
-    able: frozenset[tuple[str, str]] = frozenset()
-    """Services and the nodes that could restore them now."""
-    also: bool = False
-    """Whether these are the versions of the second place."""
-    failure: str = ""
-    """Why no node lists any."""
-
-
-def list_backups(path: Path, found: Found, names: Collection[str]) -> Listing:
-    """As these nodes see them, at the first place that has any."""
-    backup, failure = found.inventory.backup, ""
+def _listed(there: Session, found: Found) -> Found:
+    """With the versions at both places. A node lists its own ones only once it is set up for a service with backups."""
+    backup = found.inventory.backup
     assert backup is not None
-    places = [] if backup.node in (*found.silent, *found.fresh) else [False]
-    with cluster(argparse.Namespace(inventory=path), ()) as there:
-        nodes = there.named(names)
-        for also in (*places, *([True] if backup.also else [])) if nodes else ():
-            said, failures = there.run(["backup", "--list", *(["--also"] if also else [])], nodes)
-            lines = {
-                (service.name, node): versions_in(said[node], service.name) for node in said for service in found.services
-            }
-            newest = {key: max(reversed(line), key=lambda version: not version.marks) for key, line in lines.items() if line}
-            if newest:
-                able = frozenset((service, node) for node, answer in said.items() for service in answer.get("able", ()))
-                return Listing(newest, able, also)
-            failure = failure or "; ".join(failures.values())
-    return Listing({}, failure=failure)
+    places = [*([] if backup.node in (*found.silent, *found.fresh) else [False]), *([True] if backup.also else [])]
+    with cluster_at(there.path, found.inventory) as backups:
+        nodes = backups.named(found.nodes.keys() - {*found.fresh})
+        for also in places:
+            said, failures = backups.run(["backup", "--list", *(["--also"] if also else [])], nodes) if nodes else ({}, {})
+            lines: dict[str, dict[str, list[Version]] | str] = dict.fromkeys(found.nodes, NOT_YET)
+            lines |= {node: f"{node} cannot list the backups ({why})" for node, why in failures.items()}
+            for node, answer in said.items():
+                lines[node] = {service.name: versions_in(answer, service.name) for service in found.services}
+            found = with_backups(found, lines, also=also)
+    return found

@@ -10,9 +10,7 @@
 
 from __future__ import annotations
 
-import json
 import shutil
-import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -20,10 +18,26 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from picluster.provision.remote.edits.holdings import INVENTORY, JOURNAL, LEFT, PLACE, RECORDS, has_files, mounts, read
+from picluster.provision.remote.edits import folders
+from picluster.provision.remote.edits.places import (
+    INVENTORY,
+    JOURNAL,
+    LEFT,
+    PLACE,
+    RECORDS,
+    UNDONE,
+    disk_device,
+    has_files,
+    mounted_for_now,
+    mounts,
+    newest_data,
+    read,
+    within,
+    write,
+)
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import alone
-from picluster.provision.remote.manifest import private, synced
+from picluster.provision.remote.manifest import synced
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import Talk
 from picluster.provision.remote.steps.files import put_file
@@ -50,7 +64,7 @@ def hold(node: Node, request: Request) -> None:
     earlier = read(node, JOURNAL)
     _delete_copies(node, earlier)
     units = sorted({*earlier.get("units", ()), *request["units"]})
-    _write(node, JOURNAL, {"stage": "held", "units": units, "made": [], "edit": request["edit"]})
+    write(node, JOURNAL, {"stage": "held", "units": units, "made": [], "edit": request["edit"]})
     for unit in units:
         drop_in = node.at(DROP_IN.format(unit))
         drop_in.parent.mkdir(parents=True, exist_ok=True)
@@ -65,18 +79,23 @@ def copy(node: Node, request: Request) -> None:
     for serial in request["disks"]:
         disk_device(node, serial)  # the switch needs it, and cannot be undone
     for job in request["copies"]:
-        target = node.at(job["to"])
+        folder, to_folder = job.get("folders") or ("", "")
+        to = job["to"] + to_folder
+        target = node.at(to)
         if busy := [path for path in (job["path"], job["to"]) if mounts(node).get(path)]:
             raise Failure(f"the volume at {busy[0]} is still in use")
-        if has_files(target) and job["to"] != job["path"]:
-            raise Failure(f"{job['to']} is not empty")
-        with _source(node, job) as source:
-            if has_files(target):  # from before the volume was copied
+        if has_files(target) and job["to"] != job["path"] and not job.get("folders"):
+            raise Failure(f"{to} is not empty")
+        with _source(node, job) as top:
+            source, journal = within(top, folder), read(node, JOURNAL)
+            if has_files(within(node.at(job["to"]), to_folder)) and job["to"] in journal["made"]:
+                shutil.rmtree(target)  # a copy that this edit has made of what it replaces
+            elif has_files(target):  # from before the volume was copied
                 target.rename(_unused(target.with_name(f"{target.name}.before-edit")))
-            journal = read(node, JOURNAL)
-            _write(node, JOURNAL, {**journal, "made": [*journal["made"], job["to"]]})
+            write(node, JOURNAL, {**journal, "made": [*journal["made"], to]})
             target.mkdir(parents=True, exist_ok=True)
-            node.commands.run("cp", "--archive", f"{source}/.", str(target), most_s=LONGEST_COPY_S)
+            if source.is_dir():
+                node.commands.run("cp", "--archive", f"{source}/.", str(target), most_s=LONGEST_COPY_S)
         node.commands.run("sync", "--file-system", str(target), most_s=LONGEST_COPY_S)
 
 
@@ -84,7 +103,7 @@ def switch(node: Node, request: Request) -> None:
     journal, names, place = read(node, JOURNAL), request["names"], node.at(PLACE)
     if journal.get("stage") not in ("held", "switching"):
         return
-    _write(node, JOURNAL, {**journal, "stage": "switching", "made": []})
+    write(node, JOURNAL, {**journal, "stage": "switching", "made": []})
     has_run = _stop(node, REPLICATOR)
     for serial in request["disks"]:
         with mounted_for_now(node, disk_device(node, serial), "noatime") as disk:
@@ -93,10 +112,10 @@ def switch(node: Node, request: Request) -> None:
         _set_aside(node, place, names)
     for path in (RECORDS, LEFT):
         if (known := read(node, path)).keys() & set(names):
-            _write(node, path, {name: value for name, value in known.items() if name not in names})
+            write(node, path, {name: value for name, value in known.items() if name not in names})
     if node.at(INVENTORY).exists():  # with the old one, the replicator would make the old files again
         put_file(node.at(INVENTORY), request["inventory"].encode(), 0o644)
-    _write(node, JOURNAL, {**journal, "stage": "switched", "made": []})
+    write(node, JOURNAL, {**journal, "stage": "switched", "made": []})
     if has_run:
         node.commands.run("systemctl", "start", "--no-block", REPLICATOR)
 
@@ -118,15 +137,15 @@ def release(node: Node, request: Request) -> None:
 
 def remember(node: Node, request: Request) -> None:
     known = {name: volume for name, volume in read(node, LEFT).items() if name not in request["forget"]}
-    _write(node, LEFT, {**known, **request["volumes"]})
+    write(node, LEFT, {**known, **request["volumes"]})
+
+
+def note_undone(node: Node, request: Request) -> None:
+    write(node, UNDONE, request["sections"])
 
 
 STEPS = {"hold": hold, "copy": copy, "switch": switch, "release": release, "remember": remember}
-
-
-def _write(node: Node, path: str, value: object) -> None:
-    private(node, "stamps")  # makes the folder above it, too
-    put_file(node.at(path), json.dumps(value).encode(), 0o644)
+STEPS |= {"undone": note_undone, "needs": folders.note_needs, "give_up": folders.give_up, "await": folders.await_restores}
 
 
 def _stop(node: Node, unit: str) -> bool:
@@ -153,17 +172,21 @@ def _source(node: Node, job: Request) -> Iterator[Path]:
     if not job["kind"]:
         yield node.at(job["path"])
     elif node.at(f"{PLACE}/{job['name']}.{job['kind']}").exists() or not job["disk"]:
-        with _opened(node, node.at(PLACE), job) as data:
+        with opened(node, node.at(PLACE), job["name"], job["kind"]) as data:
             yield data
     else:
-        with mounted_for_now(node, disk_device(node, job["disk"]), "noatime") as disk, _opened(node, disk, job) as data:
+        with (
+            mounted_for_now(node, disk_device(node, job["disk"]), "noatime") as disk,
+            opened(node, disk, job["name"], job["kind"]) as data,
+        ):
             yield data
 
 
 @contextmanager
-def _opened(node: Node, place: Path, job: Request) -> Iterator[Path]:
-    top, file = place / job["name"], place / f"{job['name']}.{job['kind']}"
-    if job["kind"] == "drbd":
+def opened(node: Node, place: Path, name: str, kind: str) -> Iterator[Path]:
+    """A directory with the data of the volume whose files are there."""
+    top, file = place / name, place / f"{name}.{kind}"
+    if kind == "drbd":
         # DRBD has its own loop device, and its metadata after the file system. ext4 refuses a read-only device if it was
         # not closed cleanly.
         loop = node.commands.run("losetup", "--find", "--show", "--read-only", str(file))[-1]
@@ -180,10 +203,7 @@ def _opened(node: Node, place: Path, job: Request) -> Iterator[Path]:
 
 
 def _newest(top: Path) -> Path:
-    """What the replicator would open (`picluster.volumes.system.btrfs`)."""
-    turn = int((top / "turn").read_text(encoding="ascii")) if (top / "turn").exists() else 0
-    snapshots = sorted((tuple(map(int, done.stem.split("-"))), done.stem) for done in top.glob("[0-9]*-*[0-9].done"))
-    newest = top / (snapshots[-1][1] if snapshots and snapshots[-1][0][0] > turn else "live")
+    newest = newest_data(top)[0]
     if not newest.is_dir():
         raise Failure(f"{top} has no data")
     return newest
@@ -205,23 +225,3 @@ def _set_aside(node: Node, place: Path, names: list[str]) -> None:
 def _unused(path: Path) -> Path:
     names = (path.with_name(f"{path.name}-{number}") if number > 1 else path for number in count(1))
     return next(name for name in names if not name.exists())
-
-
-def disk_device(node: Node, serial: str) -> str:
-    device = (node.commands.ask("findfs", f"LABEL=picluster-{serial}") or "").strip()
-    if not device:
-        raise Failure(f"its disk {serial} is not connected")
-    return device
-
-
-@contextmanager
-def mounted_for_now(node: Node, device: str, options: str, *more: str) -> Iterator[Path]:
-    place = Path(tempfile.mkdtemp(prefix="picluster-edit-", dir=node.at("/run")))
-    try:
-        node.commands.run("mount", "-o", options, *more, device, str(place))
-        try:
-            yield place
-        finally:
-            node.commands.run("umount", str(place))
-    finally:
-        place.rmdir()

@@ -4,26 +4,46 @@ from __future__ import annotations
 
 import json
 import os
-import re
-import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from picluster.provision.remote.edits import earlier_images, folders
+from picluster.provision.remote.edits.places import (
+    INVENTORY,
+    JOURNAL,
+    LEFT,
+    PLACE,
+    RECORDS,
+    UNDONE,
+    disk_device,
+    has_files,
+    mounted_for_now,
+    mounts,
+    newest_data,
+    planned_mounts,
+    read,
+)
 from picluster.provision.remote.failure import Failure
-from picluster.provision.remote.node import STATE, Node
+from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import Talk
 
-INVENTORY = "/etc/picluster/cluster.toml"
-PLACE = "/var/lib/picluster-volumes"
-RECORDS = f"{PLACE}/records.json"
-JOURNAL = f"{STATE}/edit.json"
-LEFT = f"{STATE}/left-volumes.json"
+LINEAGE = "user.picluster.lineage"
+EXT4_MAGIC, EXT4_MAGIC_AT = b"\x53\xef", 1080
 MEASURE_S = 60.0
 
 
 def serve(talk: Talk, node: Node, request: dict[str, Any]) -> None:
-    """The request `holdings`."""
-    talk.say("holdings", **look(node, request.get("paths", [])))
+    """The request `holdings`. `paths` are measured, `folders` are volumes without copies, and `disks` serial numbers."""
+    found = look(node, request.get("paths", []))
+    try:
+        found["folders"] = {path: folders.look(node, path) for path in request.get("folders", ())}
+    except OSError as error:
+        raise Failure(f"{error.filename} cannot be read ({error.strerror}). Check its disk: dmesg") from error
+    for serial in request.get("disks", ()):
+        with suppress(Failure), mounted_for_now(node, disk_device(node, serial), "noatime") as disk:  # else it is unknown
+            found["disks"][serial] = _copies(disk)
+    talk.say("holdings", **found)
 
 
 def look(node: Node, paths: list[str]) -> dict[str, Any]:
@@ -31,58 +51,41 @@ def look(node: Node, paths: list[str]) -> dict[str, Any]:
     files = [file for kind in ("btrfs", "drbd") for file in node.at(PLACE).glob(f"*.{kind}")]
     return {
         "inventory": node.text(INVENTORY),
+        "installed_s": node.at(INVENTORY).stat().st_mtime if node.at(INVENTORY).exists() else 0.0,
         "files": {file.name: round(file.stat().st_size / 1_000_000) for file in files},
         "records": read(node, RECORDS),
-        "copies": {top.name: copy for top in node.at(PLACE).glob("*") if (copy := _newest_copy(top))},
+        "copies": _copies(node.at(PLACE)),
+        "disks": {},
+        "needs": read(node, folders.NEEDS),
+        "awaited": folders.awaited(node),
+        "earlier_images": earlier_images.known(node),
+        "undone": read(node, UNDONE),
         "left": read(node, LEFT),
         "journal": read(node, JOURNAL),
-        "mounts": [*(path for path, is_ours in mounts(node).items() if not is_ours), *_planned_mounts(node)],
+        "mounts": [*(path for path, is_ours in mounts(node).items() if not is_ours), *planned_mounts(node)],
         "filled": {path: _used_bytes(node, path) for path in paths if has_files(node.at(path))},
         "free": {path: _free_bytes(node, path) for path in (PLACE, *paths)},
     }
 
 
-def _newest_copy(top: Path) -> dict[str, Any]:
-    """The fields of `Copy`; empty if there is no data (`picluster.volumes.system.btrfs` has the layout)."""
-    marks = sorted(top.glob("*-*.done"), key=lambda mark: [int(number) for number in re.findall(r"\d+", mark.name)])
-    try:
-        newest = marks[-1] if marks else top / "turn"
-        return {"snapshot": newest.stem if marks else "", "age_s": max(0.0, time.time() - newest.stat().st_mtime)}
-    except OSError:
-        return {}
+def _has_file_system(file: Path) -> bool:
+    """Whether the file of a mirror has ever got data."""
+    with suppress(FileNotFoundError), file.open("rb") as opened:
+        opened.seek(EXT4_MAGIC_AT)
+        return opened.read(len(EXT4_MAGIC)) == EXT4_MAGIC
+    return False
 
 
-def read(node: Node, path: str) -> dict[str, Any]:
-    """A JSON file; empty if it is missing. Raises Failure if it is damaged, so that it never looks like a new one."""
-    try:
-        return dict(json.loads(node.at(path).read_bytes()))
-    except FileNotFoundError:
-        return {}
-    except (OSError, TypeError, ValueError) as error:
-        raise Failure(f"{path} cannot be read ({error}). Check the card: dmesg") from error
-
-
-def has_files(folder: Path) -> bool:
-    """A new ext4 counts as empty."""
-    return folder.is_dir() and any(file.name != "lost+found" for file in folder.iterdir())
-
-
-def mounts(node: Node) -> dict[str, bool]:
-    """By mount point, whether it has a volume of picluster (man 5 proc_pid_mountinfo)."""
-    lines = [line.split() for line in node.text("/proc/self/mountinfo").splitlines()]
-    devices = {words[2] for words in lines if words[4].startswith(f"{PLACE}/") and "btrfs" in words}
-    ours = [words for words in lines if words[2] in devices or words[-2].startswith("/dev/drbd")]
-    return {_unescaped(words[4]): words in ours for words in lines}
-
-
-def _planned_mounts(node: Node) -> list[str]:
-    """A disk in /etc/fstab may be unplugged just now."""
-    lines = (line.split() for line in node.text("/etc/fstab").splitlines())
-    return [_unescaped(words[1]).rstrip("/") for words in lines if len(words) > 2 and not words[0].startswith("#")]
-
-
-def _unescaped(path: str) -> str:
-    return re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), path)
+def _copies(place: Path) -> dict[str, dict[str, Any]]:
+    """By volume with data, the fields of its `Stamp`. A mirror tells none."""
+    found: dict[str, dict[str, Any]] = {file.stem: {} for file in place.glob("*.drbd") if _has_file_system(file)}
+    for top in place.glob("*/"):
+        with suppress(OSError):  # such as a disk that was unplugged
+            if position := newest_data(top)[1]:
+                changed_s = max(file.stat().st_mtime for file in (*top.glob("*.done"), *top.glob("turn")))
+                found[top.name] = {"position": position, "time_s": changed_s}
+                found[top.name]["identity"] = json.loads(os.getxattr(top, LINEAGE))["identity"]
+    return found
 
 
 def _used_bytes(node: Node, path: str) -> int:

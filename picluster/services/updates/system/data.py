@@ -17,6 +17,7 @@ from pathlib import Path
 from picluster.core.model.backup import REFILLING
 from picluster.core.system.programs import run, unmount
 from picluster.errors import VolumeError
+from picluster.provision.remote.edits import swap
 from picluster.provision.versions import Version
 from picluster.services.updates.record import Phase, Update, UpdateVolume
 from picluster.volumes.rules.snapshots import sorted_names
@@ -149,6 +150,9 @@ class CopiedFiles:
 
     def commit(self) -> None:
         self._set_mark(self._update.mark)
+        if self._update.version and not self._volume.mirrored:
+            with suppress(OSError):  # not every file system takes marks
+                os.setxattr(self._path, MARK, self._update.mark.encode())
 
     def keep_new(self) -> None:
         self.commit()
@@ -194,21 +198,17 @@ class CopiedFiles:
         """`mark` is set before any start is allowed again."""
         if not source.is_dir():
             raise VolumeError(f"{source} is gone")
-        others: tuple[str, ...] = ()
+        marker = self._path / REFILLING
+        if mark_of(source):
+            os.removexattr(source, MARK)  # it would be copied
         if self._volume.mirrored:  # the other node must not start on what it sees meanwhile
-            if mark_of(source):
-                os.removexattr(source, MARK)  # it would be copied
-            if (self._path / REFILLING).is_symlink():
-                (self._path / REFILLING).unlink()
-            (self._path / REFILLING).touch()
+            swap.hold(run, marker)
             self._set_mark(f"refilling {self._update.id}")
-            others = ("!", "-samefile", str(self._path / REFILLING))
-        run("find", f"{self._path}/", "-xdev", "-mindepth", "1", *others, "-delete", most_s=COPY_S)
-        _copy(source, self._path)
+        swap.swap(run, self._path, source, [marker], copies=True)
         if mark:
             self._set_mark(mark)
         if self._volume.mirrored:
-            (self._path / REFILLING).unlink()
+            swap.release(run, marker)
 
     def _set_mark(self, mark: str) -> None:
         if self._volume.mirrored:

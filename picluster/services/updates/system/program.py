@@ -159,7 +159,9 @@ def reversed_update(files: UpdateFiles, new_id: str, number: str, *, with_data: 
         inventory_before=last.inventory,
         rolls_back=last.id,
         data_from=last.saved_name if with_data else "",
-        version=Version(int(number), version.digest, new_id, whole.services, whole.volumes, version.parts, earlier),
+        version=Version(int(number), version.digest, new_id, whole.services, whole.volumes, version.parts, earlier).after(
+            present
+        ),
         version_before=present,
     )
 

@@ -1,0 +1,70 @@
+"""A volume without copies is a folder. It has a mark, and all nodes note that it has had data.
+
+So a node with a new card, or without its disk, knows that an empty folder is not that volume.
+`picluster.provision.remote.edits.folders` reads and writes both.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from picluster.core.model.containers import Volume, is_within
+from picluster.core.model.services import Service
+from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown
+
+UNMARKED = "unmarked"
+FOR_DISKS = ("/mnt", "/media")
+
+
+@dataclass(frozen=True, slots=True)
+class Folder:
+    """What is at the path of a volume."""
+
+    identity: str = ""
+    """Empty if it has no mark."""
+    position: str = ""
+    """It counts the backups."""
+    replaced: tuple[str, ...] = ()
+    mount: str = "/"
+    """Where its file system is mounted."""
+    is_filled: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class FolderNeed:
+    """That a folder on one node has had data."""
+
+    identity: str = ""
+    """`on:MOUNT` where the file system takes no mark. Empty: it is not known."""
+    mount: str = ""
+    floor: str = ""
+    """Its position at its last backup or restore: an old copy of the disk has less."""
+    is_guess: bool = False
+    """The nodes that would know have not answered. It ends when they do."""
+
+
+def folder_source(node: str, path: str, folder: Folder, need: FolderNeed | None) -> Source:
+    if folder.identity or need is None or need.identity == f"on:{folder.mount}":
+        return Source(node, Stamp(folder.identity, folder.position, replaced=folder.replaced))
+    if need.mount not in ("", "/", folder.mount):
+        return Source(node, Unknown(f"no disk is mounted at {need.mount} on {node}"))
+    if folder.is_filled:
+        return Source(node, Stamp(UNMARKED))
+    if not need.mount and folder.mount == "/" and any(is_within(path, place) for place in FOR_DISKS):
+        return Source(node, Unknown(f"no disk is mounted for {path} on {node}"))
+    return Source(node, None)
+
+
+def folder_need(node: str, folder: Folder, need: FolderNeed | None) -> Need | None:
+    """Any mark meets a need without an identity. Files without one do not: a package may have brought them."""
+    if need is None:
+        return None
+    return Need(need.identity or ("" if folder.identity or not folder.is_filled else "marked"), (node,), need.floor)
+
+
+def plain_volumes(services: Iterable[Service], node: str) -> list[Volume]:
+    """Those of this node. A folder within a copied volume is a part of that."""
+    volumes = dict.fromkeys(volume for service in services for volume in service.volumes if node in volume.nodes)
+    copied = [volume.path for volume in volumes if volume.is_copied]
+    return [volume for volume in volumes if not any(is_within(volume.path, path) for path in copied)]

@@ -1,0 +1,74 @@
+"""The start condition of a service with volumes that are not copied:
+
+    python3 -m picluster.volumes.system.folder_gate SERVICE VOLUME=PATH…
+
+The replicator does the same for copied volumes when it opens them.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+
+from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.model.serialization import rebuilt
+from picluster.core.model.service_notes import note_path, start_note
+from picluster.core.model.volume_notes import opening_text
+from picluster.provision.remote.edits import folders
+from picluster.provision.remote.edits.places import read
+from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.node import Node
+from picluster.volumes.rules.admission import Verdict, admit
+from picluster.volumes.rules.folders import Folder, FolderNeed, folder_need, folder_source
+from picluster.volumes.system.data_versions import version_refusal, versions_of
+
+REFUSED = 3
+
+
+def folder_refusal(node: Node, path: str) -> Code | None:
+    """Why the folder is not the data of its volume. Raises OSError or Failure."""
+    noted = read(node, folders.NEEDS).get("own", {}).get(path)
+    folder, need = rebuilt(Folder, folders.look(node, path)), rebuilt(FolderNeed, noted) if noted else None
+    verdict = admit(None, folder_need("", folder, need), [folder_source("", path, folder, need)]).verdict
+    return {Verdict.START: None, Verdict.ASK: Code.DATA_FOREIGN}.get(verdict, Code.DATA_MISSING)
+
+
+def refusal(node: Node, service: str, paths: Mapping[str, str]) -> Code | None:
+    """`paths` by volume. If the service may start, its folders have their marks afterwards. Raises OSError or Failure."""
+    stamps = node.state("stamps")
+    versions = versions_of(lambda version: service in version.services, stamps)
+    for is_start in (False, True):
+        for name, path in paths.items():
+            if code := folder_refusal(node, path) or version_refusal(node.at(path), name, versions, stamps, marks=is_start):
+                return code
+    for path in paths.values():
+        try:
+            folders.claim(node, path)
+        except OSError as error:  # a full card must not stop the service; `up` does it too
+            print(f"{path} has got no mark: {error.strerror}", file=sys.stderr)
+    return None
+
+
+def main(service: str, *volumes: str) -> int:
+    """The note tells the executor that a refusal is no crash."""
+    node = Node()
+    note = node.at(note_path(start_note(service)))
+    try:
+        code = refusal(node, service, {name: path for name, _, path in (word.partition("=") for word in volumes)})
+    except (OSError, Failure) as error:
+        print(error, file=sys.stderr)
+        code = Code.DATA_MISSING
+    if code is None:
+        note.unlink(missing_ok=True)
+        return 0
+    print(f"{service} does not start: {Reason(code)}. See picluster services", file=sys.stderr)
+    with suppress(OSError):
+        note.parent.mkdir(parents=True, exist_ok=True)
+        note.write_text(opening_text(time.clock_gettime_ns(time.CLOCK_BOOTTIME), code.value, refused=True), encoding="ascii")
+    return REFUSED
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

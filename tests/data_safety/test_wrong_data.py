@@ -1,0 +1,103 @@
+"""The faults of 0.4.0 as stories, and a few seeds. `make data-safety` plays many, on both releases."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.data_safety.search import FAULTS_OF_0_4, fault_of, play, released_tree, search
+from tests.support.tables import cases
+
+pytestmark = pytest.mark.slow
+END = ("follow_advice",)
+COPIED = ("copied",)
+STORIES = {
+    "the holder's card is full": ("untrue ✓", COPIED, [("fill_card", 0), ("update", 0), ("die", 0)]),
+    "a new card, and a night": ("empty data", ("plain",), [("back_up",), ("replace_node", 0), ("back_up",), ("recover",)]),
+    "two apps with one image": ("foreign data", COPIED, [("swap", 0), ("up",)]),
+    "the survivor had been off": (
+        "more lost than promised",
+        COPIED,
+        [("switch", 1), ("back_up",), ("surge", 1), ("recover",)],
+    ),
+    "the owner has deleted files": (
+        "a backup is passed over",
+        COPIED,
+        [("back_up",), ("delete_files", 0), ("back_up",), ("surge", 2), ("recover",)],
+    ),
+    "an older inventory": ("later data", COPIED, [("update", 0), ("older_inventory", 0), ("new_card", 2), ("recover",)]),
+    "a disk outlives its card": ("a disk is passed over", ("disk",), [("back_up",), ("new_card", 0), ("recover",)]),
+    "a folder goes to an SSD and back": ("empty folder", COPIED, [("move_files", 0), ("up",)] * 3),
+    "a Pi dies during an edit": ("no way on", COPIED, [("rename_volume", 0), ("up_while_a_pi_dies", 4)]),
+}
+"""With the fault that 0.4.0 has in each."""
+
+
+@cases("kinds, steps", {name: story[1:] for name, story in STORIES.items()})
+def test_a_story_ends_with_its_app_running_on_the_right_data(kinds, steps):
+    owner = play(kinds, [*steps, END], print)
+    assert any(pi.running for pi in owner.home.pis.values())
+
+
+def test_a_folder_goes_to_another_volume_and_back_without_a_refusal():
+    owner = play(COPIED, [("move_files", 0), ("up",)] * 2)
+    assert len(owner.history) == 4, owner.printed
+
+
+def test_the_oracle_finds_each_fault_of_0_4_0_in_its_story(tmp_path):
+    program = "import json, sys; from tests.data_safety.search import fault_of; "
+    program += "print(json.dumps([getattr(fault_of(*story), 'kind', None) for story in json.load(sys.stdin)]))"
+    stories = json.dumps([(kinds, [*steps, END]) for _, kinds, steps in STORIES.values()])
+    done = subprocess.run(
+        [sys.executable, "-B", "-c", program],
+        cwd=released_tree(Path(tmp_path)),
+        input=stories,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+    assert json.loads(done.stdout) == [fault for fault, *_ in STORIES.values()]
+    assert {fault for fault, *_ in STORIES.values()} >= FAULTS_OF_0_4
+
+
+@cases(
+    "kinds, steps",
+    {
+        "the owner's disk is not mounted at a rename": (("mounted",), [("mount_disk",), ("rename", 0), ("up",)]),
+        "the old disk returns after a restore": (
+            ("mounted",),
+            [("back_up",), ("replace_node", 0), ("recover",), ("mount_disk",)],
+        ),
+        "all cards are new, and the owner types up": (
+            COPIED,
+            [("back_up",), *(("new_card", pi) for pi in range(3)), ("up",)],
+        ),
+        "a Pi dies while an edit is undone": (COPIED, [("move_files", 0), ("up_while_a_pi_dies", 2)]),
+        "a failed update is not installed": (COPIED, [("back_up",), ("update", 0), ("update", 0), ("surge", 2)]),
+        "an edit of a service whose update has failed": (
+            COPIED,
+            [("update", 0), ("update", 0), ("rename_volume", 0), ("up_while_a_pi_dies", 5)],
+        ),
+        "a removed app returns to a new card": (
+            ("plain",),
+            [("back_up",), ("swap", 0), ("up",), ("new_card", 0), ("up",), ("older_inventory", 2), ("up",)],
+        ),
+        "the only card that knew the earlier image": (
+            ("disk",),
+            [("update", 0), ("new_card", 0), ("recover",), ("older_inventory", 0), ("up",)],
+        ),
+        "a backup after a rollback": (COPIED, [("update", 0), ("rollback", 0), ("back_up",), ("surge", 1), ("die", 1)]),
+    },
+)
+def test_a_story_that_the_search_has_found(kinds, steps):
+    assert fault_of(kinds, [*steps, END]) is None
+
+
+@pytest.mark.parametrize("first", [0, 12])
+def test_random_stories_have_no_fault(first):
+    assert [
+        f"seed {seed}: {fault}, {kinds}, {steps}" for seed, fault, kinds, steps in search(range(first, first + 12))
+    ] == []

@@ -1,0 +1,206 @@
+"""`recover` and `node replace` by today's procedure, and the marks that starts, backups and restores read and write."""
+
+from contextlib import contextmanager
+from dataclasses import replace
+
+from picluster.backup.restoring import targets_of
+from picluster.backup.system.data_stamps import DataStamps
+from picluster.backup.versions import Content
+from picluster.controller.cluster.installed_inventory import installed_on
+from picluster.controller.edits.guard import ask_holdings
+from picluster.controller.edits.verdict import needs_up
+from picluster.controller.recovery import procedure
+from picluster.controller.recovery.decision import has_steps
+from picluster.controller.recovery.found import NOT_YET, asked_of, found_with, with_backups
+from picluster.controller.recovery.text import findings
+from picluster.errors import BackupError, PiclusterError, ProvisionError
+from picluster.inventory.editing import with_copy
+from picluster.provision.nodes.edit_steps import ask, hold_request
+from picluster.provision.remote.edits import folders
+from picluster.provision.versions import CONSENT, Version
+from picluster.volumes.rules.folders import plain_volumes
+from picluster.volumes.system.btrfs import VolumeFiles
+from picluster.volumes.system.folder_gate import refusal
+from tests.data_safety.home import PLACE, parsed
+from tests.data_safety.verbs import Updates, Verbs
+
+
+class CopiedAtOnce(VolumeFiles):
+    def has_more_than(self, _volume, _name):
+        return False
+
+
+class TodaysVerbs(Verbs):
+    knows_was = True
+
+    def __init__(self, home, say):
+        super().__init__(home, say)
+        home.admits = self._admits
+
+    def _admits(self, pi, service):
+        paths = {volume.name: volume.path for volume in plain_volumes([service], pi.name)}
+        return not paths or refusal(pi.node, service.name, paths) is None
+
+    def _stamps(self, pi):
+        return DataStamps(pi.node, lambda volume: pi.holding(volume).lineage.identity, CopiedAtOnce(pi.at(PLACE)))
+
+    def up(self, *arguments, **more):
+        return super().up(*arguments, **{"expects_data": bool(self.home.oracle.last), **more})
+
+    def accept_version(self, service):
+        for pi in self.home.agents:
+            for volume in service.volumes:
+                (pi.stamps / CONSENT.format(volume.name)).write_text(pi.version(service.name).digest)
+
+    def after_updates(self, guard):
+        guard.notes.after_updates(self.failed)
+
+    def after_up(self, guard):
+        for trouble in guard.notes.after_starts(has_updated=bool(self.meanings)):
+            self.say(trouble)
+
+    def decide(self, rollout: Updates, group, offers, ending):
+        digests = {version.digest for version in offers.values()}
+        rollout.decide(group, [pi.name for pi in offers], ending, rehearses=False, digests=digests)
+
+    def reversed_version(self, present, before, number):
+        earlier = (*present.parts, *present.earlier)
+        return Version(number, before.digest, "back", present.services, present.volumes, before.parts, earlier).after(
+            present
+        )
+
+    def may_back_up(self, pi, service):
+        try:
+            self._stamps(pi).check_present(service)
+        except BackupError:
+            return False
+        return True
+
+    def content(self, pi, service, volume, files, size, before):
+        return self._stamps(pi).stamped(service, _as_mounted(pi, volume), Content(volume.path, files, size), before)
+
+    def check_restore(self, pi, service, version):
+        if untried := self._stamps(pi).check_restore(service, version):
+            self.say(untried, pi.inventory)
+
+    @contextmanager
+    def restoring(self, pi, service, volume, content):
+        """A swap leaves the folder's own mark."""
+        mark = folders.mark_of(pi.data(volume))
+        yield
+        folders.put_mark(pi.data(volume), mark)
+        self._stamps(pi).restored(service, _as_mounted(pi, volume), content, self.versions(service.name))
+
+    def push(self, inventory, content):
+        """Raises ProvisionError."""
+        if any(needs_up(pi.inventory, inventory) for pi in self.home.agents):
+            raise ProvisionError("it lacks an edit. Apply that first: picluster up")
+        for pi in self.home.agents:
+            self.write_inventory(pi, content.decode())
+
+    def add_node(self, owner, name):
+        installed = installed_on(map(self.holdings, self.home.agents), owner.text.encode())
+        inventory, content = installed.merged(parsed(owner.text), owner.text.encode())
+        try:
+            self.push(inventory, content)
+        except ProvisionError as error:
+            self.say(str(error))
+        else:
+            self.up(inventory, content.decode(), [name], expects_data=True)
+
+    def recover(self, owner, choices=()):
+        try:
+            outcome = procedure.recover(Actions(self, owner, dict(choice.split("=") for choice in choices)))
+        except PiclusterError as error:
+            self.say(f"✗ {error}")
+        else:
+            for failure in outcome.failures:
+                self.say(f"✗ {failure}")
+
+
+def _as_mounted(pi, volume):
+    """A copied volume is not mounted at its path here."""
+    return replace(volume, path=f"{PLACE}/{volume.name}/live") if volume.is_copied and pi.top(volume) else volume
+
+
+class Actions:
+    def __init__(self, verbs, owner, choices):
+        self.verbs, self.owner, self.home, self.choices = verbs, owner, verbs.home, choices
+
+    def _merged(self):
+        return self.installed.merged(parsed(self.owner.text), self.owner.text.encode())
+
+    def _pi(self, name):
+        """The connection may break before any step."""
+        self.home.tick(self.home.pis[name])
+        return self.home.pis[name]
+
+    def survey(self):
+        home = self.home
+        self.installed = installed_on(map(self.verbs.holdings, home.agents), self.owner.text.encode())
+        inventory = self._merged()[0]
+        nodes = {pi.name: ask_holdings(pi, **asked_of(inventory, pi.name)) for pi in home.pis.values() if pi.is_on}
+        found = found_with(parsed(self.owner.text), inventory, self.installed, nodes, self.choices)
+        listed = dict.fromkeys(nodes, NOT_YET)
+        for pi in (pi for pi in home.agents if any(not one.data_elsewhere(pi.name) for one in inventory.services)):
+            known = home.has_nas and {service.name: self.verbs.versions(service.name) for service in found.services}
+            listed[pi.name] = known or "the NAS does not answer"
+        running = frozenset(name for pi in home.pis.values() for name in pi.running)
+        return replace(with_backups(found, listed, also=False), running=running, now_s=home.now_s)
+
+    def agree(self, found, decision):
+        self.owner.agree_to_recovery(list(findings(found, decision)))
+        return has_steps(found, decision)
+
+    def hold(self, held, released):
+        for name in {*held, *released}:
+            ask(self._pi(name), {"do": "edit", "step": "await", **hold_request(held.get(name, ()), released.get(name, ()))})
+
+    def _up(self, names, only, lost):
+        inventory, content = self._merged()
+        more = {"lost": frozenset(lost), "expects_data": True}
+        if not self.verbs.up(inventory, content.decode(), names, only=only, updates=False, shows=False, **more):
+            raise ProvisionError("Then run picluster recover again")
+
+    def finish_edit(self, found):
+        self._up([name for name in found.nodes if name not in found.fresh], (), (*found.silent, *found.fresh))
+
+    def write_inventory(self, found, decision):
+        copies = [(volume.name, rescue.node) for rescue in decision.work for volume in rescue.new_copies]
+        self.owner.note_recovery(decision.voters, copies)
+        for volume, node in copies if self.installed.text else ():
+            self.installed = replace(self.installed, text=with_copy(self.installed.text, "home.toml", volume, "", node))
+        if decision.voters or found.behind:
+            self.verbs.push(*self._merged())
+            self.home.live()
+
+    def set_up(self, found, *, with_services):
+        self._up(list(found.nodes), () if with_services else ("agent",), found.silent)
+        return ()
+
+    def stop(self, service):
+        self.home.ask(None, {"do": "stop-service", "service": service})
+
+    def start(self, service):
+        self.home.ask(None, {"do": "start-service", "service": service})
+
+    def bring(self, _address, node):
+        self._pi(node)
+
+    def accept(self, volume, node):
+        if volume.is_copied:
+            self.home.open_volume(self._pi(node), volume, accepts=True)
+        else:
+            folders.claim(self._pi(node).node, volume.path, anew=True)
+
+    def start_empty(self, volume, node):
+        if not volume.is_copied:
+            self.accept(volume, node)
+        elif self.home.is_lost(self._pi(node), volume):
+            self.home.open_volume(self.home.pis[node], volume, identity=f"empty{self.home.oracle.number}")
+        else:
+            raise ProvisionError("its data is not lost, so it is not started empty")
+
+    def restore(self, _found, rescue):
+        left = {path: "" for path, volume in targets_of(rescue.service, rescue.version).items() if volume in rescue.kept}
+        self.verbs.replace_data(self._pi(rescue.node), rescue.service, rescue.version, into=left)
