@@ -1,12 +1,11 @@
-"""The shell lines by which a node takes an app's existing data into its open volume.
+"""The shell lines by which a node stages an app's existing data in its open volume.
 
-All folders are unpacked beside the present data first, so a copy that fails changes nothing. What they replace is kept.
+All folders are unpacked beside the present data first, so a copy that fails changes nothing.
 """
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
 
 INCOMING = ".incoming"
 
@@ -16,8 +15,8 @@ def _in_volume(path: str, *lines: str) -> str:
     return "\n".join(["set -e", f"cd {shlex.quote(path)}", "mountpoint --quiet .", *lines])
 
 
-def discarding(path: str) -> str:
-    return _in_volume(path, f"rm -rf {INCOMING}")
+def discarding(path: str, *, is_copied: bool = True) -> str:
+    return _in_volume(path, f"rm -rf {INCOMING}") if is_copied else f"rm -rf {shlex.quote(f'{path}/{INCOMING}')}"
 
 
 def free_space(path: str) -> str:
@@ -30,18 +29,3 @@ def unpacking(path: str, number: int) -> str:
     return _in_volume(
         path, f"mkdir -p {INCOMING}/{number}", f"tar -x --numeric-owner --same-owner -p -f - -C {INCOMING}/{number}"
     )
-
-
-def swapping(path: str, folders: Sequence[str], aside: str) -> str:
-    """Puts the unpacked folders in place, and those that were there into the folder `aside`."""
-    places = [shlex.quote(f"./{folder}") for folder in folders]
-    lines = [f'test "$(realpath -m {place})" = "$(realpath -ms {place})"' for place in places]  # a container can make links
-    lines.append("sync -f .")
-    for number, place in enumerate(places):
-        kept = f"{shlex.quote(aside)}/{place}"
-        lines += [
-            f'mkdir -p "$(dirname {place})" "$(dirname {kept})"',
-            f"[ ! -e {place} ] || mv -T {place} {kept}",
-            f"mv -T {INCOMING}/{number} {place}",
-        ]
-    return _in_volume(path, *lines, f"rmdir {INCOMING}", "sync -f .")

@@ -24,6 +24,7 @@ SERVES = {
     "volume_file": "picluster.provision.remote.volume_file",
     "holdings": "picluster.provision.remote.edits.holdings",
     "edit": "picluster.provision.remote.edits.carry",
+    "kept": "picluster.provision.remote.edits.kept",
     "delete_volume": "picluster.provision.remote.delete_volume",
     "check": "picluster.provision.remote.lock",
 }

@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 import argparse
-import math
 import posixpath
 import re
-import shlex
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing
 from pathlib import Path
 
-from picluster.agent.clients.cluster import Cluster
 from picluster.core.console.dialogue import confirmed, show_lines, show_message
-from picluster.core.model.containers import VOLUME_CLIENT, Volume
-from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.containers import Volume
+from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import size
 from picluster.core.portable.console import has_keyboard
 from picluster.errors import PiclusterError, ProvisionError, UseUnknownError
@@ -27,11 +24,10 @@ from picluster.provision.commands.ssh_session import alone, session
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import open_secrets
 from picluster.services import incoming_data
+from picluster.services.commands.data_swap import must, swap_data
 from picluster.services.commands.in_container import ssh_words
-from picluster.services.commands.services import change_all, finish
 from picluster.services.compose.draft import project_name
 from picluster.services.compose.mounts import DOCKER
-from picluster.services.control import view_of
 from picluster.services.system.old_data import Found, OldMachine
 
 REMOTE = re.compile(r"((?:[\w.][\w.-]*@)?\w[\w.-]+):(.*)")
@@ -63,32 +59,8 @@ def copy_data(arguments: argparse.Namespace) -> int:
     if not confirmed(f"Replace these folders of {app.name}? It stops meanwhile, and its present data is kept.", arguments):
         show_message("nothing was done")
         return 0
-    aside = f".replaced-{time.strftime('%Y-%m-%d-%H%M%S')}"
     with alone(path, "services copy"), session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
-        there.ask_for_password(node for node in inventory.nodes if node.name in volume.nodes)
-        cluster = Cluster(there.pool, inventory)
-        snapshot = cluster.snapshot()
-        users = [service.name for service in inventory.services if volume in service.volumes and service not in services]
-        running = [name for name in (*(service.name for service in services), *users) if not view_of(snapshot, name).stopped]
-        user = next(service for service in services if volume in service.volumes)
-        try:
-            if not all(view.stopped and not view.active_on for view in change_all(cluster, "stop", running)):
-                raise PiclusterError(f"{app.name} does not stop, so nothing was copied. See picluster services")
-            holder = next((address.holder for address in cluster.snapshot().addresses if address.name == user.address), None)
-            nodes = [node for node in inventory.nodes if node.name == holder and holder in volume.nodes]
-            if not nodes:
-                raise PiclusterError(f"no node with the volume of {app.name} holds its address. See picluster services")
-            filling = _Filling(volume, user.name, machine, found, aside)
-            [outcome] = there.pool.each(nodes, filling.on_node, math.inf, quietly=True).values()
-            if not outcome.ok:
-                raise PiclusterError(f"the data of {app.name} was not copied to {holder}: {outcome.failure}")
-            show_lines(
-                f"✓ {app.name} has its data on {holder}; picluster services shows when the other Pis have their copy",
-                f"  What it had before is in {volume.path}/{aside}, until you delete that",
-            )
-        finally:
-            views = change_all(cluster, "start", running)
-    return max((finish(view, "start") for view in views), default=0)
+        return swap_data(there, volume, [data.path for data in found], _Staging(volume, machine, found).on_node)
 
 
 def _app_named(inventory: Inventory, name: str, path: Path) -> App:
@@ -139,34 +111,22 @@ def _find(machine: OldMachine, app: App, folder: str, *, asks_docker: bool) -> d
     return found
 
 
-class _Filling:
-    """The work on the node that holds the app's address, while the app is stopped."""
+class _Staging:
+    """On the node that holds the app's address, while the app is stopped."""
 
-    def __init__(
-        self, volume: Volume, service: str, machine: OldMachine, found: Mapping[DataFolder, Found], aside: str
-    ) -> None:
-        self._volume, self._service, self._machine, self._found, self._aside = volume, service, machine, found, aside
+    def __init__(self, volume: Volume, machine: OldMachine, found: Mapping[DataFolder, Found]) -> None:
+        self._volume, self._machine, self._found = volume, machine, found
         self._total = sum(old.size_bytes for old in found.values())
         self._sent, self._told_s = 0, time.monotonic()
 
-    def on_node(self, _node: Node, shell: Shell) -> bool:
-        path, words = self._volume.path, shlex.join([self._volume.name, self._service])
-        _must(shell, f"{VOLUME_CLIENT} open {words}")
-        try:
-            if (free := int(_must(shell, incoming_data.free_space(path))[-1])) < self._total:
-                wrong = f"it has {size(self._total)}, and its volume has room for {size(free)}"
-                raise ProvisionError(f"{wrong}. Raise its size in the inventory, and run picluster up")
-            for number, old in enumerate(self._found.values()):
-                with closing(self._machine.archive(old.path)) as pieces:
-                    _must(shell, incoming_data.unpacking(path, number), self._counted(pieces))
-        except PiclusterError as error:
-            shell.run(f"({incoming_data.discarding(path)}); {VOLUME_CLIENT} close {words}", lambda _line: None, root=True)
-            raise ProvisionError(str(error)) from error
-        try:
-            _must(shell, incoming_data.swapping(path, [data.path for data in self._found], self._aside))
-        finally:
-            _must(shell, f"{VOLUME_CLIENT} close {words}")
-        return True
+    def on_node(self, shell: Shell) -> None:
+        path = self._volume.path
+        if (free := int(must(shell, incoming_data.free_space(path))[-1])) < self._total:
+            wrong = f"it has {size(self._total)}, and its volume has room for {size(free)}"
+            raise ProvisionError(f"{wrong}. Raise its size in the inventory, and run picluster up")
+        for number, old in enumerate(self._found.values()):
+            with closing(self._machine.archive(old.path)) as pieces:
+                must(shell, incoming_data.unpacking(path, number), self._counted(pieces))
 
     def _counted(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
         for piece in pieces:
@@ -175,12 +135,3 @@ class _Filling:
             if time.monotonic() >= self._told_s + PROGRESS_S:
                 self._told_s = time.monotonic()
                 show_message(f"copied {size(self._sent)} of about {size(max(self._sent, self._total))}")
-
-
-def _must(shell: Shell, command: str, pieces: Iterable[bytes] | None = None) -> list[str]:
-    """The lines of a command that runs as root. Raises ProvisionError if it fails."""
-    lines: list[str] = []
-    code = shell.run(command, lines.append, root=True) if pieces is None else shell.feed(command, pieces, lines.append)
-    if code:
-        raise ProvisionError("; ".join(lines[-3:]) or f"a command there ended with {code}")
-    return lines

@@ -92,6 +92,15 @@ VERB_PARTS = {
         "--keep-data --yes --dry-run --json",
         "rollback.rollback",
     ),
+    "kept": Part(
+        "[NAME]",
+        "list the data that was set aside, bring some back, or delete it",
+        "--restore --into --any-version --delete --yes --dry-run --json",
+        "kept_data.kept_data",
+    ),
+    "accept": Part(
+        "NAME", "start a version that has had no trial on its data", "--yes --dry-run", "accept_version.accept_version"
+    ),
     **{
         name: Part(
             "NAME", summary, "--dry-run --run-dir", "services.act", "No effect here:\n  --host, --key-file, --wait, --json"
@@ -129,6 +138,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--delete-data", action="store_true", help="delete the data that it left; without a name, list it")
     parser.add_argument("--to", metavar="TAG", help="write this tag; `newest` takes the newest of each major version in use")
     parser.add_argument("--keep-data", action="store_true", help="keep the present data")
+    piece = parser.add_mutually_exclusive_group()
+    piece.add_argument("--restore", metavar="ID", help="bring this data back; the present data is set aside")
+    piece.add_argument("--delete", metavar="ID", help="delete this data for good")
+    parser.add_argument("--into", metavar="VOLUME", help="the volume that gets it, if its own is gone")
+    parser.add_argument("--any-version", action="store_true", help="also if a later version of the service has written it")
     parser.add_argument("-y", "--yes", action="store_true", help="do not ask; accept all defaults")
     parser.add_argument("--json", action="store_true", help="print everything as JSON")
 

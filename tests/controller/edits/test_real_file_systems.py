@@ -6,13 +6,14 @@ import shutil
 import subprocess
 from contextlib import ExitStack
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from picluster.core.model.containers import Volume, disk_label
 from picluster.core.system.network.namespaces import run_isolated
 from picluster.provision.remote import delete_volume
-from picluster.provision.remote.edits import carry, holdings
+from picluster.provision.remote.edits import carry, holdings, kept
 from picluster.volumes.system.btrfs import VolumeFiles
 from tests.loops import MISSING, loop_device
 from tests.provision.remote.stage import Pretended
@@ -27,7 +28,7 @@ pytestmark = [
 @pytest.fixture
 def pi(tmp_path):
     pi = Pretended(tmp_path)
-    for name in ("btrfs", "cp", "findfs", "losetup", "mount", "umount"):
+    for name in ("btrfs", "cp", "findfs", "losetup", "mount", "umount", "du", "find", "rm"):
         (pi.programs / name).symlink_to(shutil.which(name))
     pi.at(holdings.PLACE).mkdir(parents=True)
     pi.at("/proc/self").symlink_to("/proc/self")
@@ -50,6 +51,32 @@ def carried(pi, kind, serial=""):
     assert not [*pi.at(holdings.PLACE).glob("diary*")]
     assert not [*pi.at("/run").glob("picluster-edit-*")]
     return pi.at("/srv/diary/note")
+
+
+def brought_back(pi, kind, disks=()):
+    """What was set aside is listed, swapped into a folder, and deleted. What the folder had is kept, and comes back too."""
+    volume, answers = {"name": "diary", "path": "/srv/diary", "is_copied": False, "folders": []}, []
+
+    def step(name, **more):
+        request = {"step": name, "volumes": [volume], "disks": disks, **volume, **more}
+        kept.serve(SimpleNamespace(say=lambda _kind, **found: answers.append(found["pieces"])), pi.node(), request)
+        return answers[-1]
+
+    def swap_in(kind, aside):
+        [piece] = (piece for piece in step("list") if piece["kind"] == kind)
+        assert (piece["volume"], piece["bytes"] > 0) == ("diary", True)
+        step("stage", place=piece["place"])
+        step("swap", folders=piece["folders"], aside=aside, writer="")
+        step("delete", place=piece["place"])
+        assert piece["place"] not in [other["place"] for other in step("list")]
+        return pi.at("/srv/diary/note").read_text()
+
+    pi.put("/srv/diary/note", "meanwhile")
+    found = swap_in(kind, ".replaced-all-1")
+    assert swap_in("replaced", ".replaced-all-2") == "meanwhile"
+    shutil.rmtree(pi.at("/srv/diary/.replaced-all-2"))
+    assert {file.name for file in pi.at("/srv/diary").iterdir()} - {"lost+found"} == {"note"}
+    return found
 
 
 @pytest.mark.parametrize("where", ["mounted", "released", "disk"])
@@ -77,6 +104,8 @@ def test_out_of_btrfs(pi, tmp_path, where):
         assert pi.at("/srv/diary.before-edit/note").read_text() == "the first day"
         files.prepare(volume)
         assert files.turn(volume) == 0, "the name is free"
+        assert brought_back(pi, "before-edit", [serial] * bool(serial)) == "today"
+        assert brought_back(pi, "in-the-way") == "the first day"
 
 
 def test_out_of_a_mirror_whose_file_is_attached(pi):
@@ -85,6 +114,7 @@ def test_out_of_a_mirror_whose_file_is_attached(pi):
     with loop_device(file, 22_000_000) as device, os.fdopen(os.open(device, os.O_RDWR | os.O_EXCL)):
         assert carried(pi, "drbd").read_text() == "today"
     assert [*pi.at(holdings.PLACE).glob("_set-aside/*/diary.drbd")]
+    assert brought_back(pi, "before-edit") == "today"
 
 
 def test_a_volume_that_was_left_mounted_at_its_path_is_deleted(pi):

@@ -6,6 +6,9 @@ import subprocess
 import pytest
 
 from picluster.errors import PiclusterError, UseUnknownError
+from picluster.provision.remote.edits.kept import swap_in
+from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.node import Node
 from picluster.services import incoming_data
 from picluster.services.system.old_data import OldMachine
 
@@ -16,6 +19,10 @@ def on_node(volume, script, content=b""):
     """The volume is a mount point, as while it is open."""
     command = ["unshare", "--mount", "sh", "-c", f'mount --bind "$0" "$0" && {script}', volume]
     return subprocess.run(command, input=content, capture_output=True, timeout=60, check=False).returncode
+
+
+def swap(volume, folder):
+    swap_in(Node(), {"path": str(volume), "is_copied": False, "folders": [folder], "aside": ".replaced", "writer": ""})
 
 
 @pytest.fixture
@@ -42,7 +49,7 @@ def test_folders_arrive_with_their_owners_and_what_they_replace_is_kept(old, vol
     found, missing = old.find(["./my data", "./none/at all"], ["app"])
     assert (found.size_bytes >= 50_000, missing) == (True, None)
     assert on_node(volume, incoming_data.unpacking(str(volume), 0), b"".join(old.archive(found.path))) == 0
-    assert on_node(volume, incoming_data.swapping(str(volume), ["a/my data"], ".replaced")) == 0
+    swap(volume, "a/my data")
     folder, file = (volume / "a/my data").stat(), (volume / "a/my data/rows").stat()
     assert (folder.st_uid, folder.st_mode & 0o777, file.st_gid, file.st_size) == (999, 0o700, 998, 50_000)
     assert (volume / ".replaced/a/my data/first").read_text() == "start"
@@ -54,7 +61,8 @@ def test_a_cut_archive_a_closed_volume_and_a_link_change_nothing(old, volume, tm
     assert on_node(volume, incoming_data.unpacking(str(volume), 0), whole[:20_000]) != 0
     assert subprocess.run(["sh", "-c", incoming_data.unpacking(str(volume), 1)], input=whole, check=False).returncode != 0
     (volume / "link").symlink_to(tmp_path / "old app")
-    assert on_node(volume, incoming_data.swapping(str(volume), ["link/my data"], ".replaced")) != 0
+    with pytest.raises(Failure, match="is a link"):
+        swap(volume, "link/my data")
     assert on_node(volume, incoming_data.discarding(str(volume))) == 0
     assert sorted(path.name for path in volume.iterdir()) == ["a", "link"]
     assert (tmp_path / "old app/my data/rows").exists()

@@ -1,0 +1,165 @@
+"""The request `kept`: lists the data that was set aside on this node, deletes some, or swaps data into a volume.
+
+Each piece stays on the file system of the data that it was, since a move there takes no time and no room:
+
+    PLACE/VOLUME/kept/NAME           a subvolume: from before an update, of one that was undone, or what the others lack
+    UPDATES/VOLUME/NAME              the same for updates of other volumes, as a copy
+    PLACE/_set-aside/DATE/VOLUME…    the files of a volume before an edit moved its data; on a disk, at its top
+    FOLDER.before-edit               what was in the way of such a move
+    PATH/.replaced-DATE              the folders that `services copy` has replaced; `.replaced-all-DATE`: all of the volume
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from picluster.provision.remote.edits import swap
+from picluster.provision.remote.edits.carry import SET_ASIDE, opened
+from picluster.provision.remote.edits.places import PLACE, disk_device, mounted_for_now, mounts, within
+from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.lock import alone
+from picluster.provision.remote.node import Node
+from picluster.provision.remote.protocol import Talk
+
+UPDATES = "/var/lib/picluster-updates"
+INCOMING, REPLACED, RESTORING = ".incoming", ".replaced-", ".picluster-restoring"
+WRITER = "trusted.picluster.update"
+OWN_MARKER = "swap"
+MEASURE_S = 120.0
+KINDS = {"before": "before-update", "update": "failed-update", "rolled": "rolled-back"}
+Piece = dict[str, Any]
+
+
+def serve(talk: Talk, node: Node, request: dict[str, Any]) -> None:
+    """`volumes` have `name`, `path`, `is_copied`, and the `folders` that containers see; `disks` are serial numbers."""
+    try:
+        with ExitStack() as stack:
+            if request["step"] != "list":
+                stack.enter_context(alone(node, request))
+            tops, unseen = {"": node.at(PLACE)}, []
+            for serial in request.get("disks", ()):
+                try:
+                    tops[serial] = stack.enter_context(mounted_for_now(node, disk_device(node, serial), "noatime"))
+                except Failure:
+                    unseen.append(serial)
+            found = dict(_pieces(node, request.get("volumes", ()), tops))
+            if request["step"] == "list":
+                talk.say("kept", pieces=[_measured(node, *pair) for pair in found.items()], unseen=unseen)
+            elif request["step"] == "swap":
+                swap_in(node, request)
+            else:
+                chosen = [pair for pair in found.items() if pair[1]["place"] == request["place"]]
+                if not chosen:
+                    raise Failure(f"{request['place']} is not there any more")
+                _delete(node, *chosen[0]) if request["step"] == "delete" else _stage(node, *chosen[0], request)
+    except OSError as error:
+        raise Failure(f"{error.filename}: {error.strerror}") from error
+
+
+def swap_in(node: Node, request: dict[str, Any]) -> None:
+    """The `folders` of the volume get what is staged for each, and their present content goes into `aside`."""
+    top, run = _open_volume(node, request), node.commands.run
+    targets, marker = [within(top, folder) for folder in request["folders"]], top / RESTORING
+    if marker.exists() and marker.read_text() != OWN_MARKER:
+        raise Failure("a restore of its volume is unfinished. Run picluster restore first")
+    aside = within(top, request["aside"])
+    spare = [marker, aside, top / INCOMING, *top.glob(f"{REPLACED}*")]
+    swap.hold(run, marker, OWN_MARKER)
+    for number, target in enumerate(targets):
+        target.mkdir(parents=True, exist_ok=True)
+        swap.swap(run, target, top / INCOMING / str(number), spare, keep_in=aside / target.relative_to(top))
+    if request["writer"] and _writer(top):
+        os.setxattr(top, WRITER, request["writer"].encode())
+    shutil.rmtree(top / INCOMING)
+    swap.release(run, marker)
+
+
+def _pieces(node: Node, volumes: list[Piece], tops: dict[str, Path]) -> Iterator[tuple[Path, Piece]]:
+    for base, pattern in ((PLACE, "*/kept/*"), (UPDATES, "*/*")):
+        for path in node.at(base).glob(pattern):
+            below = path.relative_to(node.at(base))
+            if path.name not in ("rehearsal", "part"):
+                kind = KINDS.get(path.name.partition("-")[0], "not-copied")
+                yield path, {"volume": below.parts[0], "kind": kind, "place": f"{base}/{below}", "folders": [""]}
+    for serial, top in tops.items():
+        for path in top.glob(f"{SET_ASIDE}/*/*"):
+            if path.suffix in (".btrfs", ".drbd") or (serial and not path.suffix):
+                place = f"{path.relative_to(top)} on the disk {serial}" if serial else f"{PLACE}/{path.relative_to(top)}"
+                yield path, {"volume": path.stem, "kind": "before-edit", "place": place, "folders": [""], "is_packed": True}
+    for volume in volumes:
+        yield from _beside(node, volume)
+
+
+def _beside(node: Node, volume: Piece) -> Iterator[tuple[Path, Piece]]:
+    """What is within a copied volume is listed by the node that has it open."""
+    top, is_open = node.at(volume["path"]), not volume["is_copied"] or mounts(node).get(volume["path"])
+    found = [(path, "in-the-way", [""], False) for path in top.parent.glob(f"{top.name}.before-edit*")]
+    for folder in filter(None, volume["folders"] if is_open else ()):
+        found += [(path, "in-the-way", [folder], False) for path in top.glob(f"{folder.lstrip('/')}.before-edit*")]
+    for path in top.glob(f"{REPLACED}*") if is_open else ():
+        parts = [folder for folder in volume["folders"] if folder and (path / folder.lstrip("/")).is_dir()]
+        found.append((path, "replaced", [""] if path.name.startswith(f"{REPLACED}all") else parts, True))
+    for path, kind, folders, has_layout in found:
+        if path.is_dir() and path.resolve() == path.parent.resolve() / path.name and _is_below(top, path):
+            place = os.path.normpath(f"{volume['path']}/{os.path.relpath(path, top)}")
+            yield (
+                path,
+                {"volume": volume["name"], "kind": kind, "place": place, "folders": folders, "has_layout": has_layout},
+            )
+
+
+def _is_below(top: Path, path: Path) -> bool:
+    """Or beside it. A link that a container has made may lead elsewhere."""
+    return path.parent == top.parent or path.resolve() == top.resolve() / path.relative_to(top)
+
+
+def _measured(node: Node, path: Path, piece: Piece) -> Piece:
+    """Subvolumes may share most of their blocks with the present data."""
+    said = node.commands.ask("du", "-sk", str(path), most_s=MEASURE_S)
+    about = (path.parent if piece.get("is_packed") else path).stat()
+    size = int(said.split()[0]) * 1024 if said else None
+    return {**piece, "bytes": size, "time_s": max(about.st_ctime, about.st_mtime), "writer": _writer(path)}
+
+
+def _writer(path: Path) -> str:
+    try:
+        return os.getxattr(path, WRITER).decode(errors="replace")
+    except OSError:  # it has none
+        return ""
+
+
+def _delete(node: Node, path: Path, piece: Piece) -> None:
+    if piece["kind"] in KINDS.values() and any(node.state("updates").glob("*/open.json")):
+        raise Failure("an update is under way there, which may need it. Run picluster up first")
+    if path.is_file():
+        path.unlink()
+    elif piece.get("is_packed") or piece["place"].startswith(PLACE):
+        inner = [str(one) for pattern in ("kept/*", "*") for one in path.glob(pattern) if one.lstat().st_ino == 256]
+        node.commands.run("btrfs", "subvolume", "delete", *(inner if piece.get("is_packed") else ()), str(path))
+    else:
+        node.commands.run("rm", "--recursive", "--force", "--one-file-system", str(path), most_s=swap.LONGEST_S)
+
+
+def _stage(node: Node, path: Path, piece: Piece, request: dict[str, Any]) -> None:
+    """A copy, so the piece stays."""
+    incoming = within(_open_volume(node, request), INCOMING)
+    shutil.rmtree(incoming, ignore_errors=True)
+    with ExitStack() as stack:
+        if piece.get("is_packed"):
+            path = stack.enter_context(opened(node, path.parent, path.stem, path.suffix.lstrip(".") or "btrfs"))
+        for number, folder in enumerate(piece["folders"]):
+            source, target = within(path, folder if piece.get("has_layout") else ""), incoming / str(number)
+            target.mkdir(parents=True)
+            node.commands.run("cp", "--archive", "--reflink=auto", f"{source}/.", str(target), most_s=swap.LONGEST_S)
+
+
+def _open_volume(node: Node, request: dict[str, Any]) -> Path:
+    """A volume that was closed meanwhile must not be filled on the card below it."""
+    if request["is_copied"] and not mounts(node).get(os.path.realpath(request["path"])):
+        raise Failure(f"the volume at {request['path']} is not open")
+    return node.at(request["path"])

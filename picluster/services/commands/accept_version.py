@@ -1,0 +1,56 @@
+"""`picluster services accept`: lets the installed version start on data that it has had no trial on."""
+
+from __future__ import annotations
+
+import argparse
+
+from picluster.agent.clients.cluster import Cluster
+from picluster.core.conditions.reasons import Code
+from picluster.core.console.dialogue import confirmed, show_message
+from picluster.core.model.inventory import Node
+from picluster.core.texts.amounts import listed
+from picluster.errors import PiclusterError, ProvisionError
+from picluster.inventory.groups import group_of
+from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.console import watcher_for
+from picluster.provision.commands.ssh_session import alone, session, who
+from picluster.provision.facts import Question
+from picluster.provision.nodes.node_client import Labelled, apply_steps, ask_facts
+from picluster.provision.nodes.shell import Shell
+from picluster.provision.steps import Stamp
+from picluster.provision.versions import CONSENT, Version, stamp_name
+from picluster.services.commands.services import change_all, finish, known
+
+ANSWER_S = 60.0
+
+
+def accept_version(arguments: argparse.Namespace) -> int:
+    path, inventory = opened(arguments)
+    name, group = arguments.service, group_of(inventory.services, known(inventory, arguments.service, path)[0].name)
+    names, stamp = [service.name for service in group.services], stamp_name(group.services[0].name)
+
+    def task(node: Node, shell: Shell) -> None:
+        digest = Version.read(ask_facts(shell, Question(stamps=(stamp,))).stamps.get(stamp, "")).digest
+        steps = [Labelled(Stamp(CONSENT.format(volume.name), digest), "the consent") for volume in group.volumes]
+        apply_steps(shell, node.name, steps, (), who(), lambda _progress: None)
+
+    with alone(path, "services accept"), session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
+        cluster = Cluster(there.pool, inventory)
+        reports = [report for view in cluster.snapshot().services if view.name in names for report in view.nodes]
+        nodes = [
+            node for node in inventory.nodes if any(one.node == node.name and one.because(Code.UNTRIED) for one in reports)
+        ]
+        if not nodes:
+            raise PiclusterError(f"no Pi refuses {name} for its version. See picluster services")
+        question = f"Let the version of {name} on {listed(node.name for node in nodes)} start without a trial?"
+        if arguments.dry_run or not confirmed(f"{question} It may change the data for good.", arguments):
+            show_message("nothing was done")
+            return 0
+        for node, outcome in there.pool.each(nodes, task, ANSWER_S, quietly=True).items():
+            if not outcome.ok:
+                raise ProvisionError(f"{node}: {outcome.failure}")
+        if not any(
+            report.node in view.runs_on for view in cluster.snapshot().services if view.name in names for report in reports
+        ):
+            change_all(cluster, "stop", names)  # a refusal counts until then
+        return max(finish(view, "start") for view in change_all(cluster, "start", names))

@@ -1,0 +1,96 @@
+"""Replaces folders of a volume from the controller: its services stop, the data is staged and swapped in, and they start.
+
+`picluster.provision.remote.edits.swap` has the way on the node.
+"""
+
+from __future__ import annotations
+
+import math
+import shlex
+import time
+from collections.abc import Callable, Iterable, Sequence
+
+from picluster.agent.clients.agents import holder_of
+from picluster.agent.clients.cluster import Cluster
+from picluster.agent.requests import Move
+from picluster.core.console.dialogue import show_lines
+from picluster.core.model.containers import VOLUME_CLIENT, Volume
+from picluster.core.model.inventory import Node
+from picluster.errors import PiclusterError, ProvisionError
+from picluster.inventory.groups import group_of
+from picluster.provision.commands.ssh_session import Session, who
+from picluster.provision.nodes.edit_steps import ask
+from picluster.provision.nodes.shell import Shell
+from picluster.services import incoming_data
+from picluster.services.commands.services import change_all, finish
+from picluster.services.control import view_of
+
+
+def swap_data(
+    there: Session, volume: Volume, folders: Sequence[str], stage: Callable[[Shell], None], node: str = "", writer: str = ""
+) -> int:
+    """`stage` puts the data for each folder into `picluster.services.incoming_data.INCOMING`, on that node or else on the
+    holder of the address. `writer` is the mark that the data gets. Returns the exit code. Raises PiclusterError."""
+    inventory, cluster = there.inventory, Cluster(there.pool, there.inventory)
+    user = next(service for service in inventory.services if volume in service.volumes)
+    name, words = user.app or user.name, shlex.join([volume.name, user.name])
+    aside = f".replaced-{'all-' * (list(folders) == [''])}{time.strftime('%Y-%m-%d-%H%M%S')}"
+    place = {"do": "kept", "who": who(), "path": volume.path, "is_copied": volume.is_copied}
+
+    def task(_node: Node, shell: Shell) -> None:
+        must(shell, f"{VOLUME_CLIENT} open {words}") if volume.is_copied else None
+        try:
+            stage(shell)
+            ask(shell, {**place, "step": "swap", "folders": list(folders), "aside": aside, "writer": writer})
+        except PiclusterError as error:
+            shell.run(incoming_data.discarding(volume.path, is_copied=volume.is_copied), lambda _line: None, root=True)
+            raise ProvisionError(str(error)) from error
+        finally:
+            must(shell, f"{VOLUME_CLIENT} close {words}") if volume.is_copied else None
+
+    there.ask_for_password(one for one in inventory.nodes if one.name in volume.nodes)
+    snapshot = cluster.snapshot()
+    running = [
+        one.name for one in group_of(inventory.services, user.name).services if not view_of(snapshot, one.name).stopped
+    ]
+    try:
+        if not all(view.stopped and not view.active_on for view in change_all(cluster, "stop", running)):
+            raise PiclusterError(f"{name} does not stop, so its data is as it was. See picluster services")
+        node = _holder(cluster, volume, str(user.address), node) if volume.is_copied else node
+        [outcome] = there.pool.each(
+            [one for one in inventory.nodes if one.name == node], task, math.inf, quietly=True
+        ).values()
+        if not outcome.ok:
+            raise PiclusterError(f"{name} has not got this data on {node}: {outcome.failure}")
+        copies = "; picluster services shows when the other Pis have their copy" * (
+            volume.is_copied and len(volume.nodes) > 1
+        )
+        show_lines(
+            f"✓ {name} has its data on {node}{copies}",
+            f"  What it had before is in {volume.path}/{aside}, until you delete that: picluster services kept",
+        )
+    finally:
+        views = change_all(cluster, "start", running)
+    return max((finish(view, "start") for view in views), default=0)
+
+
+def must(shell: Shell, command: str, pieces: Iterable[bytes] | None = None) -> list[str]:
+    """The lines of a command that runs as root. Raises ProvisionError if it fails."""
+    lines: list[str] = []
+    code = shell.run(command, lines.append, root=True) if pieces is None else shell.feed(command, pieces, lines.append)
+    if code:
+        raise ProvisionError("; ".join(lines[-3:]) or f"a command there ended with {code}")
+    return lines
+
+
+def _holder(cluster: Cluster, volume: Volume, address: str, wanted: str) -> str:
+    """Only the holder of the address may open the volume."""
+    holder = holder_of(cluster.snapshot(), address)
+    if holder and wanted not in ("", holder):
+        cluster.ask(holder, Move(address, wanted))
+        holder = wanted if cluster.until_held(address, wanted) else None
+    if holder not in volume.nodes:
+        raise PiclusterError(
+            f"{wanted or 'a node with the volume'} does not get the address {address}. See picluster services"
+        )
+    return str(holder)

@@ -1,0 +1,192 @@
+"""`picluster services kept`: one list of the data that was set aside on all nodes; brings a piece back, or deletes it."""
+
+from __future__ import annotations
+
+import argparse
+import hashlib
+import json
+import math
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.model.containers import Volume, is_within
+from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.readable_sizes import size
+from picluster.core.model.serialization import plain, rebuilt
+from picluster.core.texts.amounts import duration
+from picluster.errors import PiclusterError, ProvisionError
+from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.console import watcher_for
+from picluster.provision.commands.ssh_session import Session, alone, session, who
+from picluster.provision.facts import Question
+from picluster.provision.nodes.edit_steps import ask
+from picluster.provision.nodes.node_client import ask_facts
+from picluster.provision.nodes.shell import Answer, Shell
+from picluster.provision.versions import Version, stamp_name
+from picluster.services.commands.data_swap import swap_data
+from picluster.services.commands.services import known
+from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, admit
+
+ANSWER_S = 600.0
+KINDS = {
+    "before-update": "from before an update",
+    "failed-update": "what a failed update wrote",
+    "rolled-back": "from before a rollback",
+    "not-copied": "what the other Pis never got",
+    "before-edit": "from before an edit",
+    "in-the-way": "what was in the way of an edit",
+    "replaced": "what other data has replaced",
+}
+OF_LATER_VERSIONS = ("failed-update", "rolled-back")
+
+
+@dataclass(frozen=True, slots=True)
+class Piece:
+    """As `picluster.provision.remote.edits.kept` lists it."""
+
+    id: str
+    node: str
+    volume: str
+    kind: str
+    place: str
+    time_s: float
+    bytes: int | None
+    """None: it could not be measured in time."""
+    folders: tuple[str, ...]
+    """Those of the volume that it has; an empty one is all of it."""
+    writer: str
+
+
+def kept_data(arguments: argparse.Namespace) -> int:
+    path, inventory = opened(arguments)
+    services = known(inventory, arguments.service, path) if arguments.service else ()
+    names = {name for service in services for volume in service.volumes for name in (volume.name, volume.was)}
+    with session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
+        pieces, unseen = _listed(there)
+        pieces = [piece for piece in pieces if not services or piece.volume in names]
+        if not (named := arguments.restore or arguments.delete):
+            shown = [{key: value for key, value in plain(one).items() if key != "writer"} for one in pieces]  # type: ignore[union-attr]
+            print(json.dumps({"kept": shown, "unseen": unseen}, indent=2)) if arguments.json else None
+            show_lines(*lines_of(pieces, unseen, inventory, time.time())) if not arguments.json else None
+            return 1 if unseen else 0
+        if (piece := next((piece for piece in pieces if piece.id == named), None)) is None:
+            raise PiclusterError(
+                "\n".join([f"nothing that was set aside has the ID {named}. See picluster services kept", *unseen])
+            )
+        with alone(path, "services kept"):
+            return (_restore if arguments.restore else _delete)(there, piece, arguments)
+
+
+def lines_of(pieces: Sequence[Piece], unseen: Sequence[str], inventory: Inventory, now_s: float) -> Iterator[str]:
+    width = max((len(piece.volume) for piece in pieces), default=0)
+    for piece in pieces:
+        yield f"{piece.id}  {piece.volume:<{width}}  {_told(piece, now_s)}"
+        yield f"          {piece.place} on {piece.node}"
+    yield from (f"! {why}" for why in unseen)
+    if pieces:
+        yield "To bring one back: picluster services kept --restore ID. To delete one: --delete ID"
+    elif not unseen:
+        yield "no data is set aside on the Pis"
+    yield "The data of removed services: picluster services remove --delete-data"
+    yield from ["What a restore has replaced: picluster backup --list"] if inventory.backup else []
+
+
+def _told(piece: Piece, now_s: float) -> str:
+    amount = "of unknown size" if piece.bytes is None else size(piece.bytes)
+    return f"{KINDS[piece.kind]}, {duration(max(0.0, now_s - piece.time_s))} ago, {amount}"
+
+
+def _listed(there: Session) -> tuple[list[Piece], list[str]]:
+    """The newest first; and what was not seen."""
+
+    def task(node: Node, shell: Shell) -> Answer:
+        return ask(shell, {**_request(there.inventory, node.name), "step": "list"})[-1]
+
+    pieces, unseen = [], []
+    for node, outcome in there.pool.each(there.inventory.nodes, task, ANSWER_S, quietly=True).items():
+        answer = outcome.value or {"pieces": [], "unseen": []}
+        unseen += [f"{node} may have more: {outcome.failure}"] if not outcome.ok else []
+        unseen += [f"the disk {serial} of {node} is not connected" for serial in answer["unseen"]]
+        for words in answer["pieces"]:
+            key = hashlib.sha256(f"{node} {words['place']}".encode(errors="replace")).hexdigest()[:8]
+            pieces.append(rebuilt(Piece, {**words, "id": key, "node": node}))
+    return sorted(pieces, key=lambda piece: -piece.time_s), unseen
+
+
+def _request(inventory: Inventory, node: str) -> dict[str, object]:
+    volumes = {volume: None for service in inventory.services for volume in service.volumes if node in volume.nodes}
+    sources = {mount.source for service in inventory.services if service.container for mount in service.container.mounts}
+
+    def folders(volume: Volume) -> list[str]:
+        inside = {source for source in sources if is_within(source, volume.path) and source != volume.path}
+        return sorted(one.removeprefix(volume.path) for one in inside if not any(is_within(one, x) for x in inside - {one}))
+
+    told = [{"name": one.name, "path": one.path, "is_copied": one.is_copied, "folders": folders(one)} for one in volumes]
+    return {"do": "kept", "who": who(), "volumes": told, "disks": sorted({one.disk_on(node) for one in volumes} - {""})}
+
+
+def _delete(there: Session, piece: Piece, arguments: argparse.Namespace) -> int:
+    rollback = " Without it, that update cannot be rolled back there." * (piece.kind == "before-update")
+    question = f"Delete this data of {piece.volume} on {piece.node} for good: {_told(piece, time.time())}?{rollback}"
+    if not _is_agreed(question, arguments):
+        return 0
+    request = {**_request(there.inventory, piece.node), "step": "delete", "place": piece.place}
+    outcome = there.pool.each(_node(there, piece), lambda _node, shell: ask(shell, request), math.inf, quietly=True)[
+        piece.node
+    ]
+    if not outcome.ok:
+        raise ProvisionError(f"{piece.node}: {outcome.failure}")
+    show_lines(f"✓ {piece.place} on {piece.node} is deleted")
+    return 0
+
+
+def _restore(there: Session, piece: Piece, arguments: argparse.Namespace) -> int:
+    volumes = {volume: service for service in there.inventory.services for volume in service.volumes}
+    volume = next((one for one in volumes if (arguments.into or piece.volume) in (one.name, one.was)), None)
+    if volume is None or piece.node not in volume.nodes or not piece.folders:
+        own = ", ".join(one.name for one in volumes if piece.node in one.nodes) or "it has none"
+        raise PiclusterError(f"no volume of {piece.node} is known to be the place of this data. Name one with --into: {own}")
+    service, stamp = volumes[volume], stamp_name(volumes[volume].name)
+    facts = there.pool.each(_node(there, piece), lambda _node, shell: ask_facts(shell, Question(stamps=(stamp,))), ANSWER_S)
+    if (found := facts[piece.node].value) is None:
+        raise ProvisionError(f"{piece.node}: {facts[piece.node].failure}")
+    installed, name = Version.read(found.stamps.get(stamp, "")), service.app or service.name
+    if is_of_later_version(piece, installed) and not arguments.any_version:
+        raise PiclusterError(f"a later version of {name} has written this data. Install that first, or add --any-version")
+    what = " and ".join(volume.path + folder for folder in piece.folders)
+    question = (
+        f"Replace {what} on {piece.node} by {_told(piece, time.time())}? {name} stops meanwhile; its present data is kept."
+    )
+    if not _is_agreed(question, arguments):
+        return 0
+    request = {**_request(there.inventory, piece.node), "step": "stage", "place": piece.place}
+    request |= {"path": volume.path, "is_copied": volume.is_copied}
+
+    def stage(shell: Shell) -> None:
+        ask(shell, request)
+
+    return swap_data(there, volume, piece.folders, stage, piece.node, installed.mark if installed.digest else "")
+
+
+def is_of_later_version(piece: Piece, installed: Version) -> bool:
+    """A rollback is installed later than what it takes back, so that is known by its kind."""
+    data = Version.of_mark(piece.writer)
+    program = Program(installed.digest, 0 if piece.kind in OF_LATER_VERSIONS else installed.number, replaces=None)
+    return (
+        admit(program, None, [Source(piece.id, Stamp(writer=data.digest, installed=data.number))]).verdict is Verdict.LATER
+    )
+
+
+def _is_agreed(question: str, arguments: argparse.Namespace) -> bool:
+    if arguments.dry_run:
+        show_lines(question)
+    if arguments.dry_run or not confirmed(question, arguments):
+        show_message("nothing was done")
+        return False
+    return True
+
+
+def _node(there: Session, piece: Piece) -> list[Node]:
+    return [node for node in there.inventory.nodes if node.name == piece.node]
