@@ -34,6 +34,7 @@ def stages(journal, commit, labs):
         "emulated": make("emulated", *whole),
         "cuts": make("cuts"),
         "household": make("household", seed, "--minutes=8"),
+        "data-safety": make("data-safety", seed.removeprefix("--seed=")),
         "mutants": make("mutants", seed, "--each=5"),
     }
 

@@ -13,6 +13,7 @@ FIXED = (
 )
 """How their names begin."""
 COVERED = {
+    "apps/test_data_of_an_app": "controller/edits controller/recovery provision/remote/edits services/commands",
     "apps/test_life_of_an_app": "services volumes inventory",
     "apps/test_updates_of_an_app": "services/updates services/compose backup",
     "cluster/test_boards": "agent failover core/system",
