@@ -26,6 +26,7 @@
 #   make bench-wear             bytes that a copied volume writes to the cards, beside plain ext4; needs root
 #   make bench-sites            the front door: requests a second beside HAProxy by hand, requests lost; needs root, wrk
 #   make fleet     what one more node costs all others, in fleets of up to 100 in virtual time
+#   make data-safety            an owner's random months over the real planners: no program may start on the wrong data
 #   make mutants   small mistakes in the code, which the tests have to notice: a sample, in less than an hour
 #   make clean     remove what make has set up here, and what the tools keep
 #
@@ -54,7 +55,7 @@ WITHOUT_ENSUREPIP := $(PYTHON) -m venv --without-pip $(VENV) && cd $(VENV) && ap
 # Programs are started here by the hundred: Python is to keep what it has compiled, whatever this shell says.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: release-check bench-planned-work programs cuts household help demo quick test scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
+.PHONY: release-check bench-planned-work programs cuts household data-safety help demo quick test scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
 help:
 	@sed -n 's/^#   //p' Makefile
 
@@ -156,6 +157,10 @@ bench-sites: $(VENV)/console
 
 fleet: $(VENV)/console
 	@$(BIN)/python -m benchmarks.fleet $(ARGS)
+
+data-safety: $(VENV)/dev
+	@$(BIN)/python -m tests.data_safety.search 900 --released
+	@$(BIN)/python -m tests.data_safety.search 600 $(ARGS)
 
 mutants: $(VENV)/dev
 	@$(BIN)/python -m tests.mutants $(ARGS)
