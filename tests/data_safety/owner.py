@@ -209,6 +209,11 @@ class Owner:
             verb()
             said, self.printed = [*said, *self.printed], []
             home.live()
+        if any("--any-version" in line for line in said):
+            self.verbs.takes_any_version = True
+            for service in parsed(self.text).services:
+                self.read(f"Take {service.name} (image) back", parsed(self.text))
+            self.recover()
         self.printed = said
         newest = max(home.agents, key=lambda pi: pi.at(INVENTORY).stat().st_mtime)
         for service in (service for service in newest.inventory.services if not home.runs_on(service.name)):
@@ -228,6 +233,9 @@ class Owner:
             self.read(line)
             if (found := re.match(r"\s*(\w+): .*at most", line)) and (app := app_of(found[1])) in self.oracle.last:
                 self.oracle.agree_to_loss(app, self.oracle.last[app], "more lost than promised")
+            if line.startswith("There are also backups of"):
+                for name in re.split(r", | and ", line.split(" of ")[1].partition(".")[0]):
+                    self.oracle.agree_to_loss(app_of(name))
         for name, _, source in (choice.partition("=") for choice in self._chosen):
             self.oracle.give_up(app_of(name)) if "empty" in source else self.oracle.agree_to_loss(app_of(name))
 

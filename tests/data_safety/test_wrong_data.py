@@ -69,7 +69,7 @@ def test_the_oracle_finds_each_fault_of_0_4_0_in_its_story(tmp_path):
         "the owner's disk is not mounted at a rename": (("mounted",), [("mount_disk",), ("rename", 0), ("up",)]),
         "the old disk returns after a restore": (
             ("mounted",),
-            [("back_up",), ("replace_node", 0), ("recover",), ("mount_disk",)],
+            [("back_up",), ("restore", 0), ("replace_node", 0), ("recover",), ("mount_disk",)],
         ),
         "all cards are new, and the owner types up": (
             COPIED,
@@ -88,6 +88,10 @@ def test_the_oracle_finds_each_fault_of_0_4_0_in_its_story(tmp_path):
         "the only card that knew the earlier image": (
             ("disk",),
             [("update", 0), ("new_card", 0), ("recover",), ("older_inventory", 0), ("up",)],
+        ),
+        "the cards are replaced one by one, while the app is down": (
+            COPIED,
+            [("back_up",), ("die", 1), ("switch", 2), ("new_card", 0), ("up",), ("new_card", 1), ("new_card", 2), ("up",)],
         ),
         "a backup after a rollback": (COPIED, [("update", 0), ("rollback", 0), ("back_up",), ("surge", 1), ("die", 1)]),
     },

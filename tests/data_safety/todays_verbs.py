@@ -80,7 +80,7 @@ class TodaysVerbs(Verbs):
         return self._stamps(pi).stamped(service, _as_mounted(pi, volume), Content(volume.path, files, size), before)
 
     def check_restore(self, pi, service, version):
-        if untried := self._stamps(pi).check_restore(service, version):
+        if untried := self._stamps(pi).check_restore(service, version, is_agreed=self.takes_any_version):
             self.say(untried, pi.inventory)
 
     @contextmanager
@@ -145,8 +145,9 @@ class Actions:
         for pi in (pi for pi in home.agents if any(not one.data_elsewhere(pi.name) for one in inventory.services)):
             known = home.has_nas and {service.name: self.verbs.versions(service.name) for service in found.services}
             listed[pi.name] = known or "the NAS does not answer"
+        former = tuple({one.service for one in home.versions if home.has_nas} - {one.name for one in found.services})
         running = frozenset(name for pi in home.pis.values() for name in pi.running)
-        return replace(with_backups(found, listed, also=False), running=running, now_s=home.now_s)
+        return replace(with_backups(found, listed, also=False), running=running, now_s=home.now_s, former=former)
 
     def agree(self, found, decision):
         self.owner.agree_to_recovery(list(findings(found, decision)))

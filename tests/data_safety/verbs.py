@@ -82,7 +82,7 @@ class Verbs:
     """`say` gets each line that is printed. A subclass has what differs between releases."""
 
     def __init__(self, home, say):
-        self.home, self.say = home, say
+        self.home, self.say, self.takes_any_version = home, say, False
 
     def pool(self):
         return NodePool(self.home.open, Heard().prompts())

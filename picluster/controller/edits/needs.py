@@ -45,11 +45,11 @@ class FolderNeeds:
                 found |= self._guessed(volume)
         return found
 
-    def is_only_in_backups(self, volume: Volume) -> bool:
-        """Whether all cards are new, so that nothing else could tell of its data."""
-        backup, is_known = self.inventory.backup, any(has.inventory for has in self.seen.values())
-        may_be_left = backup is not None and (bool(backup.also) or backup.node not in self.seen)
-        return self.expects_data and not is_known and may_be_left and self._is_backed_up(volume)
+    def may_be_in_backups(self, volume: Volume) -> bool:
+        """Whether it may have had data, though no node tells of that."""
+        backup = self.inventory.backup
+        is_gone = backup is None or (not backup.also and backup.node in self.seen and not self.seen[backup.node].inventory)
+        return self.expects_data and not is_gone and self._is_backed_up(volume)
 
     def source(self, node: str, volume: Volume) -> tuple[Source, Need | None]:
         """Of a node that answers."""
@@ -89,7 +89,8 @@ class FolderNeeds:
                 return need
         before_marks = (has.inventory for has in self._witnesses if has.inventory and has.needs is None)
         had = {other.path for inventory in before_marks for other in plain_volumes(inventory.services, node)}
-        return FolderNeed() if volume.path in had or self.is_only_in_backups(volume) else None
+        is_lost = not any(has.inventory for has in self.seen.values()) and self.may_be_in_backups(volume)
+        return FolderNeed() if volume.path in had or is_lost else None
 
     def _guessed(self, volume: Volume) -> dict[str, FolderNeed]:
         is_unknown = not self.seen.keys() >= {*self.inventory.configuration.voters}

@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from picluster.controller.cluster.installed_inventory import undone_sections
-from picluster.controller.edits.holdings import Holdings, Situation
+from picluster.controller.edits.holdings import Holdings, Situation, volumes_of
 from picluster.controller.edits.needs import FolderNeeds
 from picluster.controller.edits.verdict import is_edited
 from picluster.core.model.containers import Volume
@@ -51,7 +51,7 @@ class NodeNotes:
         guessed = {(node, path) for node, has in seen.items() for path, need in (has.needs or {}).items() if need.is_guess}
         self._tell(seen, {*self.planned, *(node for node, _ in guessed)})
         if held := self._held():
-            self.step("await", self._fresh(), lambda _node: hold_request(held, ()))
+            self.step("await", [node for node in self.planned if node in seen], lambda _node: hold_request(held, ()))
         freed = {path for node, path in guessed if path not in needs.binding(node)}
         return [service.name for service in self.now.asked.services if freed & {one.path for one in service.volumes}]
 
@@ -105,7 +105,10 @@ class NodeNotes:
         awaited = {name for has in now.seen.values() for name in has.awaited}
 
         def is_gone(volume: Volume) -> bool:
-            return volume.is_copied and needs.is_only_in_backups(volume) and not now.record(volume.name).had_data
+            """The voters may have got their new cards one after the other, while it did not run."""
+            is_old = all(volume.name in volumes_of(inventory) for _, inventory in now.installed())
+            is_unknown = not now.record(volume.name).had_data and not any(has.journal for has in now.seen.values())
+            return volume.is_copied and is_old and is_unknown and needs.may_be_in_backups(volume)
 
         once = (service for service in now.asked.services if service.run is Run.ONCE)
         return [one for one in once if one.name in awaited or any(map(is_gone, one.volumes))] if self._fresh() else []

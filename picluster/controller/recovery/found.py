@@ -58,6 +58,8 @@ class Found:
     installed: Installed = field(default_factory=Installed)
     unknown: tuple[Service, ...] = ()
     """Services with data that only the owner's file has."""
+    former: tuple[str, ...] = ()
+    """The names of other services that have backups."""
 
     @property
     def silent(self) -> tuple[str, ...]:

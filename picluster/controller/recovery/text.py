@@ -32,6 +32,9 @@ def findings(found: Found, decision: Decision) -> Iterator[str]:
     for rescue in decision.rescues:
         yield f"  {rescue.name}: {_told(found, rescue)}"
         yield from (f"      {line}" for line in _passed_over(found, rescue))
+    if found.former and any(rescue.source is not Source.CURRENT for rescue in decision.rescues):
+        way = f"picluster restore SERVICE --from {found.former[0]}"
+        yield f"There are also backups of {listed(found.former)}. If that is another name of one of these: {way}"
     yield from choices(found, decision)
 
 

@@ -45,7 +45,8 @@ class FolderNeed:
 
 
 def folder_source(node: str, path: str, folder: Folder, need: FolderNeed | None) -> Source:
-    if folder.identity or need is None or need.identity == f"on:{folder.mount}":
+    """A mark on another file system than before may be that of a disk which was given up."""
+    if need is None or need.identity == f"on:{folder.mount}" or (folder.identity and need.mount in ("", folder.mount)):
         return Source(node, Stamp(folder.identity, folder.position, replaced=folder.replaced))
     if need.mount not in ("", "/", folder.mount):
         return Source(node, Unknown(f"no disk is mounted at {need.mount} on {node}"))

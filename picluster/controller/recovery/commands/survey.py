@@ -85,5 +85,6 @@ def _listed(there: Session, found: Found) -> Found:
             lines |= {node: f"{node} cannot list the backups ({why})" for node, why in failures.items()}
             for node, answer in said.items():
                 lines[node] = {service.name: versions_in(answer, service.name) for service in found.services}
-            found = with_backups(found, lines, also=also)
+            former = (name for answer in said.values() for name in answer.get("former", ()))
+            found = replace(with_backups(found, lines, also=also), former=tuple(dict.fromkeys((*found.former, *former))))
     return found
