@@ -412,13 +412,17 @@ class Home:
     # ── for the oracle ──────────────────────────────────────────────────────────────────────────────────────────────
 
     def newest_left(self, app):
-        """Its last write that the owner could still get, and where. A disk or the NAS may be away just now."""
+        """The last write to its database that is left, and where. A disk or the NAS may be away just now."""
         found = []
         for pi in (pi for pi in self.pis.values() if pi.is_on):
             places = {pi.at(PLACE): "a copy", pi.at("/srv"): "a copy", pi.disk: "a disk", pi.ssd: "a disk"}
             found += [(file, kind) for place, kind in places.items() for file in place.rglob(oracle.FILE)]
         found += [(file, "a backup") for file in (self.directory / "nas").rglob(oracle.FILE)]
-        written = ((oracle.read(file.parent), kind) for file, kind in found if "_set-aside" not in file.parts)
+        written = (
+            (oracle.read(file.parent), kind)
+            for file, kind in found
+            if file.parent.name == "db" and "_set-aside" not in file.parts
+        )
         return max(((data.number, kind) for data, kind in written if data.app == app), default=(0, ""))
 
 

@@ -82,7 +82,7 @@ class Owner:
                 self.oracle.give_up(app_of(service.name))
             if re.search(rf"\b{app_of(service.name)}x*\b.*(no|without a) trial", line):
                 self.oracle.tried[app_of(service.name)].add(tag_of(service))
-            if line.startswith(f"Take {service.name} (image) back"):
+            if line.startswith(f"Take {service.name} (image) back") or f"starts as {service.name}. Its other image" in line:
                 self.oracle.taken_back[app_of(service.name)].add(tag_of(service))
 
     # ── edits ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -100,6 +100,9 @@ class Owner:
     def rename(self, place):
         app = self._app(place)
         self._edit(place, name=f"{app.name}x", volume=f"{app.name}x", was=None)
+
+    def rename_service(self, place):
+        self._edit(place, name=f"{self._app(place).name}x")
 
     def rename_volume(self, place):
         self._edit(place, volume=f"{self._app(place).volume}v", was=None)
@@ -289,7 +292,7 @@ class Owner:
 PLACES, PIS, COUNTS = range(2), range(3), range(8)
 STEPS = {
     **dict.fromkeys(("next_tag", "rename", "rename_volume", "swap", "move_files", "update", "rollback", "restore"), PLACES),
-    **dict.fromkeys(("delete_files", "older_inventory"), PLACES),
+    **dict.fromkeys(("delete_files", "older_inventory", "rename_service"), PLACES),
     **dict.fromkeys(("up_on", "replace_node", "switch", "die", "surge", "new_card", "fill_card", "recover"), PIS),
     **dict.fromkeys(("cut_up", "cut_recover", "up_while_a_pi_dies"), COUNTS),
     **dict.fromkeys(("up", "back_up", "back_up_by_a_wrong_clock", "newest_inventory", "plug_disk", "mount_disk"), None),

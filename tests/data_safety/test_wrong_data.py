@@ -93,6 +93,13 @@ def test_the_oracle_finds_each_fault_of_0_4_0_in_its_story(tmp_path):
             COPIED,
             [("back_up",), ("die", 1), ("switch", 2), ("new_card", 0), ("up",), ("new_card", 1), ("new_card", 2), ("up",)],
         ),
+        "a removed app returns with a new image": (COPIED, [("swap", 0), ("up",), ("older_inventory", 0), ("update", 0)]),
+        "too few voters have the record": (("disk",), [("new_card", 0), ("up_while_a_pi_dies", 0)]),
+        "the majority dies between an edit and its first start": (
+            COPIED,
+            [("back_up",), ("rename_volume", 0), ("up_while_a_pi_dies", 7), ("die", 1), ("recover",)],
+        ),
+        "a rename brings a failed image": (COPIED, [("update", 0), ("update", 0), ("rename_service", 0), ("up",)]),
         "a backup after a rollback": (COPIED, [("update", 0), ("rollback", 0), ("back_up",), ("surge", 1), ("die", 1)]),
     },
 )

@@ -161,6 +161,7 @@ class Verbs:
             if name in changes and not changes[name].changed:
                 pi.install(name, tag_of(service), changes[name].version)
                 pi.running.pop(name, None)
+            pi.tags.setdefault(name, tag_of(service))
         return True
 
     def write_inventory(self, pi, text):

@@ -19,7 +19,10 @@ def judge_services(now: Situation, successors: Mapping[Service, Service]) -> Ite
         if new is None:
             yield Notice(f"{old.name} stops, and is removed")
         elif old.name != new.name:
-            yield Notice(f"{old.name} stops, and starts as {new.name}")
+            images = {service.container.image for service in (old, new) if service.container}
+            is_other = old.volumes and (len(images) > 1 or any(old.name in has.undone for has in now.seen.values()))
+            image = ". Its other image has no trial, and must not be an earlier version" if is_other else ""
+            yield Notice(f"{old.name} stops, and starts as {new.name}{image}")
             if old.volumes and now.asked.backup:
                 yield Notice(f"the backups so far keep the name {old.name}: picluster backup --list")
         if new is None or new.name != old.name:

@@ -1,7 +1,7 @@
 """Decides from what was found how the cluster goes on: where each service runs, and who is given up. Pure.
 
 Silent nodes are only given up if that is needed: for a majority, since nothing but a backup is left of their data, or since
-an edit or a new volume waits for them. They stay in the inventory without a vote, so a new board under the same name takes
+an edit or a volume waits for them. They stay in the inventory without a vote, so a new board under the same name takes
 up their volumes and addresses.
 """
 
@@ -36,9 +36,8 @@ def decide(found: Found) -> Decision:
     """Raises PiclusterError for a choice of the owner that is none."""
     rescues = tuple(_rescues(found))
     voting = [name for name in found.silent if name in found.inventory.configuration.voters]
-    is_awaited = found.is_interrupted or any(
-        volume.is_copied and not found.record(volume).turn for service in found.services for volume in service.volumes
-    )
+    copied = (volume for service in found.services for volume in service.volumes if volume.is_copied)
+    is_awaited = found.is_interrupted or not all(map(found.has_record, copied))
     lacks_copy = any(
         (rescue.emptied or rescue.source in (Source.BACKUP, Source.NOTHING)) and _may_be_on_silent(found, rescue)
         for rescue in rescues

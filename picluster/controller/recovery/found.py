@@ -20,12 +20,14 @@ from picluster.errors import DoesNotFitError, PiclusterError
 from picluster.failover.configuration_step import supersedes
 from picluster.inventory.value_reader import suggestion
 from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown
-from picluster.volumes.rules.folders import plain_volumes
+from picluster.volumes.rules.folders import Folder
 from picluster.volumes.rules.lineage import is_same
 from picluster.volumes.rules.record import Record, is_majority
 from picluster.volumes.rules.snapshots import is_before
 
 NOT_YET = "no node can list the backups before it is set up"
+FIRST_DATA = Stamp()
+"""Of the directory into which an edit has copied the data with which a volume is to begin."""
 STRUCK_OUT = "1-1"
 """The position of a mirror's half that has missed writes: before all others."""
 
@@ -103,6 +105,11 @@ class Found:
     def record(self, volume: Volume) -> Record:
         return max((has.records.get(volume.name, Record()) for has in self.nodes.values()), default=Record())
 
+    def has_record(self, volume: Volume) -> bool:
+        """Whether a majority has one. Otherwise the volume waits for all voters."""
+        voters = self.inventory.configuration.voters
+        return is_majority(sum(volume.name in has.records for name, has in self.nodes.items() if name in voters), voters)
+
     def copy(self, volume: Volume, node: str) -> Source:
         """What the node has of the volume."""
         has, record, serial = self.nodes[node], self.record(volume), volume.disk_on(node)
@@ -116,6 +123,13 @@ class Found:
                 else source
             )
         stamp = has.copies.get(volume.name) or has.disks.get(serial, {}).get(volume.name)
+        if (
+            stamp is None
+            and node == volume.nodes[0]
+            and not record.had_data
+            and has.folders.get(volume.path, Folder()).was_used
+        ):
+            return Source(node, FIRST_DATA)
         if stamp is None and serial and serial not in has.disks:
             return Source(node, Unknown(f"the disk {serial} of {node} is not connected"))
         if stamp and volume.mirrored and record.turn:
@@ -127,7 +141,7 @@ class Found:
         record, stamp = self.record(volume), self.copy(volume, node).seen
         was_given_up = node in self.behind and node not in self.inventory.configuration.voters
         if not isinstance(stamp, Stamp) or was_given_up or node not in record.current:
-            return False
+            return stamp is FIRST_DATA
         return volume.mirrored or (is_same(stamp.identity, record.identity) and not is_before(stamp.position, record.floor))
 
     def need(self, service: Service, volume: Volume, node: str) -> Need | None:
@@ -137,12 +151,12 @@ class Found:
         if not volume.is_copied:
             need = self._folders.source(node, volume)[1]
             return need or (Need() if is_awaited or (node in self.fresh and not knowing) else None)
-        has_copies = any(isinstance(self.copy(volume, name).seen, Stamp) for name in self.nodes)
+        copies = (self.copy(volume, name).seen for name in self.nodes)
+        has_copies = any(isinstance(seen, Stamp) and seen is not FIRST_DATA for seen in copies)
         if not record.had_data and not has_copies:
             has_first_data = node == volume.nodes[0] and node not in self.fresh
             return None if has_first_data and is_majority(len(knowing), voters) and not is_awaited else Need()
-        recording = [name for name in knowing if volume.name in self.nodes[name].records]
-        is_certain = not is_awaited and (is_majority(len(recording), voters) or {*voters} <= {*knowing})
+        is_certain = not is_awaited and (self.has_record(volume) or {*voters} <= {*knowing})
         return Need(record.identity, tuple(name for name in self.nodes if is_certain and self.is_current(volume, name)))
 
     def versions(self, service: Service, node: str) -> list[Version]:
@@ -177,8 +191,8 @@ class Found:
 
 def asked_of(inventory: Inventory, node: str) -> dict[str, list[str]]:
     """What a node has to look at, for the request `holdings`."""
-    serials = {volume.disk_on(node) for service in inventory.services for volume in service.volumes} - {""}
-    return {"folders": [volume.path for volume in plain_volumes(inventory.services, node)], "disks": sorted(serials)}
+    volumes = [volume for service in inventory.services for volume in service.volumes if node in volume.nodes]
+    return {"folders": sorted({one.path for one in volumes}), "disks": sorted({one.disk_on(node) for one in volumes} - {""})}
 
 
 def found_with(

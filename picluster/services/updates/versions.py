@@ -63,7 +63,9 @@ class GroupVersion:
         wanted = {service.name: self._wanted(service) for service in self.group.services}
         wanted |= {name: parts for name, parts in had.items() if not self.contents[name].is_able}
         parts = tuple(sorted(part for some in wanted.values() for part in some))
-        if all(stamp.parts == parts for stamp in stamps):
+        # One that returns gets a new number: its data may have had a service of another name meanwhile.
+        returns = any(content.is_able and name not in had for name, content in self.contents.items())
+        if all(stamp.parts == parts for stamp in stamps) and not returns:
             return
         earlier = tuple(part for part in dict.fromkeys((*before.parts, *before.earlier)) if part not in parts)
         volumes = tuple(volume.name for volume in self.group.volumes if volume.is_copied)
@@ -74,17 +76,17 @@ class GroupVersion:
         new = [part for name, own in had.items() for part in wanted[name] - own]
         # The other daemons follow the inventory at once, so the earlier version could not come back to its place.
         changed = [] if any(part.endswith(" place") for part in new) else [name for name in had if had[name] != wanted[name]]
+        # A service that was removed has left its stamp and its data behind.
+        left = {name: own for name, own in recorded.items() if own and name not in had and self.group.volumes}
+        untried = [part for name, own in left.items() for part in wanted[name] - own if part.endswith(" image")]
+        untried += [] if changed else [part for part in new if part.endswith(" image")]
         unrecorded = tuple(sorted(part for own in had.values() for part in own))
         generated = {path for service in installed for path, _ in service.generated_files} | {"place"}
-        again = [
-            part.split(" ", 2)
-            for part in new
-            if part in (*before.earlier, *facts.stamps.get(EARLIER_IMAGES, "").splitlines())
-        ]
+        known = {*before.earlier, *facts.stamps.get(EARLIER_IMAGES, "").splitlines()}
+        again = [part.split(" ", 2) for part in {*new, *untried} if part in known]
         goes_back = tuple(sorted(f"{name} ({what})" for name, _, what in again if what not in generated))
         meaning = f"{', '.join(goes_back)} goes back to what it had before. If another computer has newer files, copy those"
-        untried = [] if changed else [part.split()[0] for part in new if part.endswith(" image")]
-        no_trial = f"{' and '.join(untried)} gets its new image without a trial, since its volumes or its run change too"
+        no_trial = f"{' and '.join(sorted(part.split()[0] for part in untried))} gets its new image without a trial"
         yield Change(
             self.part,
             f"version of {self.group.services[0].app or self.group.name}",

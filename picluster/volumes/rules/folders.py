@@ -29,6 +29,8 @@ class Folder:
     mount: str = "/"
     """Where its file system is mounted."""
     is_filled: bool = False
+    was_used: bool = False
+    """Whether a version has marked it as its own."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,6 +22,7 @@ from picluster.provision.remote.steps.files import put_file
 
 MARK = "user.picluster.folder"
 """An extended attribute (man 7 xattr). A file would keep PostgreSQL from taking the folder."""
+WRITER = "trusted.picluster.update"
 NEEDS = f"{STATE}/needs.json"
 """`own` by path, and `others` by node and path."""
 AWAITED = f"{STATE}/awaited"
@@ -33,7 +34,16 @@ MOST_REPLACED = 8
 def look(node: Node, path: str) -> dict[str, Any]:
     """The fields of `Folder`. Raises OSError."""
     is_filled = has_files(node.at(path))  # first, since that may mount it
-    return {**mark_of(node.at(path)), "mount": _mount_of(node, path)[0], "is_filled": is_filled}
+    found = {"mount": _mount_of(node, path)[0], "is_filled": is_filled, "was_used": bool(writer_of(node.at(path)))}
+    return {**mark_of(node.at(path)), **found}
+
+
+def writer_of(folder: Path) -> str:
+    """The mark of the version that wrote it (`picluster.volumes.system.data_versions`)."""
+    try:
+        return os.getxattr(folder, WRITER).decode(errors="replace")
+    except OSError:  # it has none
+        return ""
 
 
 def mark_of(folder: Path) -> dict[str, Any]:

@@ -20,6 +20,7 @@ from typing import Any
 
 from picluster.provision.remote.edits import swap
 from picluster.provision.remote.edits.carry import SET_ASIDE, opened
+from picluster.provision.remote.edits.folders import WRITER, writer_of
 from picluster.provision.remote.edits.places import PLACE, disk_device, mounted_for_now, mounts, within
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import alone
@@ -28,7 +29,6 @@ from picluster.provision.remote.protocol import Talk
 
 UPDATES = "/var/lib/picluster-updates"
 INCOMING, REPLACED, RESTORING = ".incoming", ".replaced-", ".picluster-restoring"
-WRITER = "trusted.picluster.update"
 OWN_MARKER = "swap"
 MEASURE_S = 120.0
 KINDS = {"before": "before-update", "update": "failed-update", "rolled": "rolled-back"}
@@ -73,7 +73,7 @@ def swap_in(node: Node, request: dict[str, Any]) -> None:
     for number, target in enumerate(targets):
         target.mkdir(parents=True, exist_ok=True)
         swap.swap(run, target, top / INCOMING / str(number), spare, keep_in=aside / target.relative_to(top))
-    if request["writer"] and _writer(top):
+    if request["writer"] and writer_of(top):
         os.setxattr(top, WRITER, request["writer"].encode())
     shutil.rmtree(top / INCOMING)
     swap.release(run, marker)
@@ -123,14 +123,7 @@ def _measured(node: Node, path: Path, piece: Piece) -> Piece:
     said = node.commands.ask("du", "-sk", str(path), most_s=MEASURE_S)
     about = (path.parent if piece.get("is_packed") else path).stat()
     size = int(said.split()[0]) * 1024 if said else None
-    return {**piece, "bytes": size, "time_s": max(about.st_ctime, about.st_mtime), "writer": _writer(path)}
-
-
-def _writer(path: Path) -> str:
-    try:
-        return os.getxattr(path, WRITER).decode(errors="replace")
-    except OSError:  # it has none
-        return ""
+    return {**piece, "bytes": size, "time_s": max(about.st_ctime, about.st_mtime), "writer": writer_of(path)}
 
 
 def _delete(node: Node, path: Path, piece: Piece) -> None:
