@@ -100,6 +100,18 @@ def test_the_oracle_finds_each_fault_of_0_4_0_in_its_story(tmp_path):
             [("back_up",), ("rename_volume", 0), ("up_while_a_pi_dies", 7), ("die", 1), ("recover",)],
         ),
         "a rename brings a failed image": (COPIED, [("update", 0), ("update", 0), ("rename_service", 0), ("up",)]),
+        "an old line about a rename": (
+            COPIED,
+            [("swap", 0), ("up",), ("rename_volume", 0), ("up",), ("older_inventory", 0), ("up",)],
+        ),
+        "an earlier image under a new name": (
+            COPIED,
+            [("update", 0), ("rename", 0), ("update", 0), ("newest_inventory",), ("rename", 0), ("up",)],
+        ),
+        "a run for one node forgets no failed update": (
+            ("plain",),
+            [("back_up",), ("update", 0), ("update", 0), ("up_on", 1), ("replace_node", 0), ("recover",)],
+        ),
         "a backup after a rollback": (COPIED, [("update", 0), ("rollback", 0), ("back_up",), ("surge", 1), ("die", 1)]),
     },
 )

@@ -53,7 +53,7 @@ class TodaysVerbs(Verbs):
                 (pi.stamps / CONSENT.format(volume.name)).write_text(pi.version(service.name).digest)
 
     def after_updates(self, guard):
-        guard.notes.after_updates(self.failed)
+        guard.notes.after_updates(self.failed, self.updated)
 
     def after_up(self, guard):
         for trouble in guard.notes.after_starts(has_updated=bool(self.meanings)):

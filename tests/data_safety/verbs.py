@@ -92,7 +92,7 @@ class Verbs:
 
     def up(self, inventory, text, limit=NAMES, *, only=(), updates=True, shows=True, **more):
         """Returns whether the nodes that answer have got it. `more` is for the guard."""
-        home, self.meanings, self.failed, ready = self.home, [], [], []
+        home, self.meanings, self.failed, self.updated, ready = self.home, [], [], [], []
         reached = [name for name in limit if home.pis[name].is_on]
         problems = {name: "no answer" if name not in reached else "too full" * home.pis[name].is_full for name in limit}
         with self.pool() as pool:
@@ -129,7 +129,7 @@ class Verbs:
         return bool(ready) and not troubles
 
     def after_updates(self, guard):
-        """`failed` has the services whose update has."""
+        """`failed` and `updated` have names of services."""
 
     def after_up(self, guard):
         """When the services have answered."""
@@ -179,7 +179,7 @@ class Verbs:
             if offers:
                 ending = Ending((name,), "id")
                 self.decide(rollout, group, offers, ending)
-                self.failed += [name] if ending.failure else []
+                (self.updated if ending.updated else self.failed).append(name)
                 report = _with_endings(Report((), 0.0), [ending])
                 lines = (*report.updates, *report.troubles)
                 if f"✓ {name} updated" in lines and tag not in self.home.oracle.tried[app_of(name)]:

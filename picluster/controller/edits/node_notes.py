@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from picluster.controller.cluster.installed_inventory import undone_sections
 from picluster.controller.edits.holdings import Holdings, Situation, volumes_of
 from picluster.controller.edits.needs import FolderNeeds
+from picluster.controller.edits.renames import successors_of
 from picluster.controller.edits.verdict import is_edited
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
@@ -49,17 +50,18 @@ class NodeNotes:
         """Returns the services that have waited for the voters, and need not any more. Raises ProvisionError."""
         seen, needs = self.now.seen, self._needs(self.now.seen)
         guessed = {(node, path) for node, has in seen.items() for path, need in (has.needs or {}).items() if need.is_guess}
-        self._tell(seen, {*self.planned, *(node for node, _ in guessed)})
+        renamed = {old.name: new.name for old, new in successors_of(self.now).items() if old.name != new.name}
+        self._tell(seen, {*self.planned, *(node for node, _ in guessed)}, renamed=renamed)
         if held := self._held():
             self.step("await", [node for node in self.planned if node in seen], lambda _node: hold_request(held, ()))
         freed = {path for node, path in guessed if path not in needs.binding(node)}
         return [service.name for service in self.now.asked.services if freed & {one.path for one in service.volumes}]
 
-    def after_updates(self, failed: Collection[str]) -> None:
-        """`failed` are the services whose update has."""
+    def after_updates(self, failed: Collection[str], updated: Collection[str]) -> None:
+        """Both are names of services."""
         now = self.now
-        earlier = {name for has in now.seen.values() for name in has.undone if now.changeable != now.seen.keys()}
-        sections = undone_sections(now.seen.values(), {*failed, *earlier}, now.text)
+        noted = {name: pair for has in now.seen.values() for name, pair in has.undone.items() if name not in updated}
+        sections = noted | undone_sections(now.seen.values(), failed, now.text)
         with suppress(ProvisionError):  # a new card would get the failed version, and not start it
             self.step(
                 "undone", [n for n in now.changeable if now.seen[n].undone != sections], lambda _: {"sections": sections}
@@ -80,7 +82,9 @@ class NodeNotes:
             return (f"not every node has noted what data there is, so a new card might start without it: {error}",)
         return ()
 
-    def _tell(self, seen: Seen, names: Collection[str], *, claims: bool = False) -> None:
+    def _tell(
+        self, seen: Seen, names: Collection[str], *, claims: bool = False, renamed: Mapping[str, str] | None = None
+    ) -> None:
         needs, inventory, requests = self._needs(seen), self.now.asked, dict[str, dict[str, object]]()
         noted = {node: some for node in inventory.node_names if (some := needs.noted(node))}
         has_folders = any(map(needs.volumes, inventory.node_names))
@@ -89,13 +93,14 @@ class NodeNotes:
             own, others = needs.binding(node), {other: some for other, some in noted.items() if other != node}
             claim = [path for path in unmarked(inventory, seen).get(node, ()) if claims and path not in own]
             is_told = (own, others, earlier) == (has.needs or {}, has.others_needs, has.earlier_images)
-            if claim or not is_told or (has_folders and has.needs is None):
+            if claim or renamed or not is_told or (has_folders and has.needs is None):
                 requests[node] = {
                     "own": _plain_each(own),
                     "others": {name: _plain_each(some) for name, some in others.items()},
                     "paths": [volume.path for volume in needs.volumes(node)],
                     "claim": claim,
                     "earlier_images": sorted(earlier),
+                    "renamed": renamed or {},
                 }
         self.step("needs", requests, requests.__getitem__)
 

@@ -23,7 +23,7 @@ SET_ASIDE = f"{COPIES}/_set-aside"
 SPARE_BYTES = 100 * MEGABYTE
 USABLE = 0.9
 """About so much of a small file system is for data."""
-START_EMPTY = 'To give that data up, give the volume another name and path, and write was = "" there'
+START_EMPTY = "To give that data up, remove the service, run picluster up, and add it again with a volume of another name"
 
 
 def judge_volumes(now: Situation, successors: Mapping[Service, Service]) -> Iterator[Finding]:
@@ -36,7 +36,7 @@ def judge_volumes(now: Situation, successors: Mapping[Service, Service]) -> Iter
             homes[volume.name] = gone.pop(earlier, None) or now.home(earlier)
             moves = {to: was for to, was in moves.items() if (to.key[0], was.key[0]) != (volume.name, earlier)}
     in_use = {place.key for service in now.services() for place in places_of(service).values()}
-    moves = {to: was for to, was in moves.items() if to.key not in in_use and not (to.volume in new and to.volume.was == "")}
+    moves = {to: was for to, was in moves.items() if to.key not in in_use}
     unclaimed = [name for name in gone if name not in {was.key[0] for was in moves.values()}]
     for volume in volumes_of(now.asked).values():
         home, arriving = homes[volume.name], {to: was for to, was in moves.items() if to.volume == volume}
@@ -68,8 +68,8 @@ def _removed_names(now: Situation) -> list[str]:
 
 def _earlier_name(volume: Volume, gone: Mapping[str, Home], successors: Mapping[Service, Service], new: list[Volume]) -> str:
     """Of a new volume, as far as the inventory proves it: by `was`, by the same path, or since a service that stays has
-    the whole of it in the place of the other one."""
-    if volume.was is not None:
+    the whole of it in the place of the other one. Any other `was` may be left from an earlier edit, and comes last."""
+    if volume.was and volume.was in gone:
         return volume.was
     found = {name for name, home in gone.items() if home.volume.path == volume.path}
     for old, heir in successors.items() if not found else ():
@@ -82,7 +82,7 @@ def _earlier_name(volume: Volume, gone: Mapping[str, Home], successors: Mapping[
             found |= {name for name in lost if ways[name] == {(volume.name, True)}}
         elif [one for one in heir.volumes if one in new and one.path not in {own.path for own in old.volumes}] == [volume]:
             found |= lost
-    return found.pop() if len(found) == 1 else ""
+    return found.pop() if len(found) == 1 else volume.was or ""
 
 
 def _unclear(now: Situation, volume: Volume, unclaimed: list[str]) -> Iterator[Refusal]:

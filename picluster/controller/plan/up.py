@@ -152,7 +152,9 @@ class Up:
         ready = [name for name, result in results.items() if result.state is not State.FAILED]
         endings = updates.carry_out(ready) if updates else []
         if notes := self._edits and self._edits.notes:
-            notes.after_updates([name for one in endings if one.failure and not one.updated for name in one.names])
+            updated = [name for one in endings if one.updated for name in one.names]
+            failed = [name for one in endings if not one.updated for name in one.names]
+            notes.after_updates(failed, updated if updates else [service.name for service in self._inventory.services])
         unfinished = self._edits.end(ready) if self._edits else ()
         touched = [name for name in ready if name in done or (updates and name in updates.left_out)]
         for name in updates.left_out.keys() & ready if updates else ():

@@ -54,7 +54,6 @@ def verdict(tmp_path):
             app("wiki"),
             [("wiki", "wiki", ()), ("photos", "wiki", ("", "/library"))],
         ),
-        "without its files": (app("wiki"), app("wiki", more=ON_SSD + '["pi1", "pi2"]\nwas = ""'), []),
     },
 )
 def test_which_data_goes_where(verdict, before, after, carries):

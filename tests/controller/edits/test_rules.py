@@ -112,7 +112,10 @@ REFUSED = {
         "at another path in a container": (renamed(["a:/a"], ["new:/b"], 'image = "db:1"'), 'write was = ""'),
         "only the image is the same": (Edit(COPIED, service="diary", volume="new"), "may be the new name of data"),
         "nothing is the same": (Edit(UNIT, service="diary", unit="two", volume="new"), "may be the new name of data"),
-        "a name that no node has": (Edit(COPIED, volume="new", was="dada"), "the data of dada, which no node has"),
+        "a name that no node has": (
+            Edit(COPIED, service="diary", volume="new", was="dada"),
+            "the data of dada, which no node has",
+        ),
     },
     Code.DATA_MISSING: {
         "snapshots": (Edit(COPIED, volume="files").given(everywhere={"files": {}}), "last on pi1, which no longer has it"),
@@ -235,7 +238,7 @@ def test_when_an_interrupted_move_is_half_done(stages, resumes):
             [],
         ),
         "it is written": (Edit(COPIED, service="diary", volume="new", was="data"), {"data": "new"}, []),
-        "it is written that it is none": (Edit(COPIED, volume="new", was=""), {}, ["data"]),
+        "a line that is left from an earlier edit": (Edit(COPIED, volume="new", was=""), {"data": "new"}, []),
         "in a unit that becomes a container": (Edit(UNIT, unit="", volume="new"), {"data": "new"}, []),
         "in another service": (Edit(UNIT, service="diary", unit="two", volume="new", was=""), {}, ["data"]),
         "in a renamed service with the same unit": (Edit(UNIT, service="diary", volume="new"), {"data": "new"}, []),

@@ -28,3 +28,13 @@ def learn(node: Node, parts: Iterable[str]) -> None:
     before = known(node)
     if (found := sorted({*before, *parts})) != before:
         put_file(private(node, "stamps") / STAMP, "\n".join(found).encode(), 0o600)
+
+
+def inherit(node: Node, renamed: dict[str, str]) -> None:
+    """By old name, the new one of a service. All its images so far count under that."""
+    parts = known(node)
+    for old in renamed:
+        with suppress(ValueError, LookupError, TypeError):
+            parts += json.loads(node.text(f"{STATE}/stamps/version-{old}"))["parts"]
+    images = (part.split(" ", 1) for part in parts if part.endswith(" image"))
+    learn(node, [f"{renamed[name]} {rest}" for name, rest in images if name in renamed])

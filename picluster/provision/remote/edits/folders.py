@@ -103,6 +103,7 @@ def note_needs(node: Node, request: dict[str, Any]) -> None:
         own = {**request["own"], **kept}
         needs.update(own={path: own[path] for path in own if path in request["paths"]}, others=request["others"])
     earlier_images.learn(node, request["earlier_images"])
+    earlier_images.inherit(node, request["renamed"])
     for path in request["claim"]:
         claim(node, path)
 
