@@ -58,7 +58,7 @@ TARGETS = {
         "cards/flashing/test_boot_partition.py cards/commands",
     ),
     "controller/edits": Target(
-        "controller/edits",
+        "controller/edits provision/remote/edits/swap.py",
         "controller/edits",
         "controller/edits/test_verdict.py",
         "controller/edits/test_random_edits.py controller/edits/test_real_file_systems.py data_safety "

@@ -51,8 +51,10 @@ searching for them takes a third of Python's start."""
 
 LEFT_OUT = re.compile(r'\A"""[^"]*"""')
 """The text at the beginning of a module."""
-DOCSTRING = re.compile(r'^( *)"""[^"\n]*"""$', re.MULTILINE)
-"""A docstring of one line. An empty string replaces it, since it may be the whole body of a class."""
+DOCSTRING = re.compile(r'^( *)"""[^"]*"""$', re.MULTILINE)
+"""Any other docstring. An empty string replaces it, since it may be the whole body of a class."""
+COMMENT = re.compile(r"(^ *|  )# [^\n\"']*$", re.MULTILINE)
+"""One with a quote may be in a string."""
 
 
 @functools.cache
@@ -69,4 +71,8 @@ def payload() -> bytes:
 
 
 def _shortened(source: str) -> str:
-    return DOCSTRING.sub(r'\1""', LEFT_OUT.sub(lambda found: "\n" * found[0].count("\n"), source))
+    source = COMMENT.sub("", source)
+    return DOCSTRING.sub(
+        lambda found: f'{found[1]}""' + "\n" * found[0].count("\n"),
+        LEFT_OUT.sub(lambda found: "\n" * found[0].count("\n"), source),
+    )
