@@ -28,6 +28,7 @@ from picluster.provision.node_context import services_of
 from picluster.provision.nodes.node_client import ask_facts
 from picluster.services.commands.container_images import container_images
 from picluster.services.updates.rollout import Ending, Rollout
+from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown, Verdict, admit
 
 BY_HAND = "Write the earlier version into the inventory and run picluster up; picluster restore brings earlier data"
 Previous = Mapping[str, Any]
@@ -49,7 +50,8 @@ def rollback(arguments: argparse.Namespace) -> int:
     with alone(path, "rollback"), session(path, inventory, watcher_for(inventory.nodes, quiet=arguments.json)) as there:
         rollout = Rollout(there.pool, inventory, who(), time.sleep, lambda question: confirmed(question, arguments))
         places, known, others = _last_update(rollout, inventory, whole, arguments.service, parts)
-        node = _with_data(whole, places, known, keeps_data=arguments.keep_data)
+        silent = [name for name in others if name in rollout.cluster.silent]
+        node = _with_data(whole, places, known, silent, keeps_data=arguments.keep_data)
         last = known[next((name for name in places if name in known), node)]
         units = last.get("units", [service.unit for service in whole.services if service.name in last["changed"]])
         group = Group(last.get("name", whole.name), tuple(service for service in whole.services if service.unit in units))
@@ -132,14 +134,20 @@ def _last_update(
     return places, known, others
 
 
-def _with_data(group: Group, places: Sequence[str], known: Mapping[str, Previous], *, keeps_data: bool) -> str:
+def _with_data(
+    group: Group, places: Sequence[str], known: Mapping[str, Previous], silent: Sequence[str], *, keeps_data: bool
+) -> str:
     """The node for the rollback. Raises PiclusterError if the earlier data is needed, and cannot be used."""
-    node = max(known, key=lambda name: (known[name]["has_data"], name in places))
+    names = sorted(known, key=lambda name: (not known[name]["has_data"], name not in places))
     other_way = f"add --keep-data to go back with the present data, or see picluster restore {group.name}"
-    if keeps_data or not known[node]["uses_data"]:
-        return node
-    if not known[node]["has_data"]:
-        raise PiclusterError(f"no node that answers has the data of {group.name} from before its update; {other_way}")
+    if keeps_data or not known[names[0]]["uses_data"]:
+        return names[0]
+    sources = [Source(name, Stamp() if known[name]["has_data"] else None) for name in names]
+    answer = admit(None, Need(current=tuple(names)), [*sources, *(Source(name, Unknown("")) for name in silent)])
+    if answer.source is None:
+        where = f"; {' and '.join(silent)} may have it" if answer.verdict is Verdict.WAIT else ""
+        raise PiclusterError(f"no node that answers has the data of {group.name} from before its update{where}; {other_way}")
+    node = answer.source.name
     if not places or (node not in places and group.run is not Run.ONCE):
         raise PiclusterError(f"{group.name} does not run. Run picluster services start {group.name}; or {other_way}")
     return node
