@@ -73,6 +73,7 @@ class Replacement:
     def _replace(self) -> str:
         """Returns what to know about the data from before."""
         node, service = self._node, self._service
+        node.data.guard_starts(service)
         for volume in service.volumes:
             if volume.is_copied:
                 node.data.check_place(volume)

@@ -21,9 +21,9 @@ from pathlib import Path
 from picluster.agent.system.service_processes import ROOTS
 from picluster.backup.places import CACHE, FETCHED
 from picluster.backup.versions import Content
-from picluster.core.model.backup import RESTORING
+from picluster.core.model.backup import RESTORING, restore_conditions
 from picluster.core.model.containers import Volume, is_within
-from picluster.core.model.services import Service
+from picluster.core.model.services import Run, Service
 from picluster.core.system.programs import run
 from picluster.errors import BackupError
 from picluster.provision.remote.edits import swap
@@ -34,6 +34,7 @@ DUMP_S = 3_600.0
 ROOM_S = 180.0
 """btrfs gives the space of deleted files back some time after their last snapshot has gone."""
 LOOK_S = 0.05
+UNITS = Path("/etc/systemd/system")
 _run = partial(run, kind=BackupError)
 
 
@@ -239,6 +240,18 @@ class ServiceData:
     def is_marked(self, volume: Volume) -> bool:
         """Whether a restore of it is unfinished."""
         return os.path.lexists(f"{volume.path}/{RESTORING}")
+
+    def guard_starts(self, service: Service) -> None:
+        """`up` gives each unit the start condition that looks for the marker. That of 0.4.0 has left it out for a service
+        that runs everywhere."""
+        folder = UNITS / f"{service.unit}.d"
+        if service.run is Run.EVERYWHERE and not any(RESTORING in file.read_text() for file in folder.glob("*.conf")):
+            lines = restore_conditions(service.name, (volume.path for volume in service.volumes), is_last=False)
+            with _writing(folder):
+                folder.mkdir(exist_ok=True)
+                (folder / "picluster-restore.conf").write_text("\n".join(["[Service]", *lines, ""]), encoding="utf-8")
+            swap.sync(_run, folder)
+            _run("systemctl", "daemon-reload")
 
     def mark(self, volumes: Iterable[Volume]) -> None:
         """Before anything in them changes."""
