@@ -25,11 +25,12 @@ from picluster.provision.nodes.edit_steps import ask
 from picluster.provision.nodes.node_client import ask_facts
 from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.versions import Version, stamp_name
-from picluster.services.commands.data_swap import swap_data
+from picluster.services.commands.data_swap import must, swap_data
 from picluster.services.commands.services import known
 from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, admit
 
 ANSWER_S = 600.0
+LIST_BACKUPS = "/opt/picluster/bin/picluster backup --list --here --json 2>&1"
 KINDS = {
     "before-update": "from before an update",
     "failed-update": "what a failed update wrote",
@@ -38,6 +39,8 @@ KINDS = {
     "before-edit": "from before an edit",
     "in-the-way": "what was in the way of an edit",
     "replaced": "what other data has replaced",
+    "removed": "of a volume that was removed",
+    "before-restore": "from before a restore",
 }
 OF_LATER_VERSIONS = ("failed-update", "rolled-back")
 
@@ -62,24 +65,32 @@ class Piece:
 def kept_data(arguments: argparse.Namespace) -> int:
     path, inventory = opened(arguments)
     services = known(inventory, arguments.service, path) if arguments.service else ()
-    names = {name for service in services for volume in service.volumes for name in (volume.name, volume.was)}
+    names = {name for service in services for volume in service.volumes for name in (service.name, volume.name, volume.was)}
     with session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
         pieces, unseen = _listed(there)
         pieces = [piece for piece in pieces if not services or piece.volume in names]
         if not (named := arguments.restore or arguments.delete):
             shown = [{key: value for key, value in plain(one).items() if key != "writer"} for one in pieces]  # type: ignore[union-attr]
             print(json.dumps({"kept": shown, "unseen": unseen}, indent=2)) if arguments.json else None
-            show_lines(*lines_of(pieces, unseen, inventory, time.time())) if not arguments.json else None
+            show_lines(*lines_of(pieces, unseen, time.time())) if not arguments.json else None
             return 1 if unseen else 0
         if (piece := next((piece for piece in pieces if piece.id == named), None)) is None:
             raise PiclusterError(
                 "\n".join([f"nothing that was set aside has the ID {named}. See picluster services kept", *unseen])
             )
+        if piece.kind == "before-restore":
+            raise PiclusterError(
+                f"that is a backup, which expires. To bring it back: picluster restore {piece.volume} --id {piece.id}"
+            )
+        if piece.kind == "removed" and arguments.delete:
+            raise PiclusterError(
+                f"all copies of a volume have to go at once: picluster services remove {piece.volume} --delete-data"
+            )
         with alone(path, "services kept"):
             return (_restore if arguments.restore else _delete)(there, piece, arguments)
 
 
-def lines_of(pieces: Sequence[Piece], unseen: Sequence[str], inventory: Inventory, now_s: float) -> Iterator[str]:
+def lines_of(pieces: Sequence[Piece], unseen: Sequence[str], now_s: float) -> Iterator[str]:
     width = max((len(piece.volume) for piece in pieces), default=0)
     for piece in pieces:
         yield f"{piece.id}  {piece.volume:<{width}}  {_told(piece, now_s)}"
@@ -89,8 +100,6 @@ def lines_of(pieces: Sequence[Piece], unseen: Sequence[str], inventory: Inventor
         yield "To bring one back: picluster services kept --restore ID. To delete one: --delete ID"
     elif not unseen:
         yield "no data is set aside on the Pis"
-    yield "The data of removed services: picluster services remove --delete-data"
-    yield from ["What a restore has replaced: picluster backup --list"] if inventory.backup else []
 
 
 def _told(piece: Piece, now_s: float) -> str:
@@ -104,15 +113,32 @@ def _listed(there: Session) -> tuple[list[Piece], list[str]]:
     def task(node: Node, shell: Shell) -> Answer:
         return ask(shell, {**_request(there.inventory, node.name), "step": "list"})[-1]
 
-    pieces, unseen = [], []
-    for node, outcome in there.pool.each(there.inventory.nodes, task, ANSWER_S, quietly=True).items():
+    pieces, unseen, outcomes = [], [], there.pool.each(there.inventory.nodes, task, ANSWER_S, quietly=True)
+    listing = [node for node, outcome in outcomes.items() if outcome.ok]
+    for node, outcome in outcomes.items():
         answer = outcome.value or {"pieces": [], "unseen": []}
         unseen += [f"{node} may have more: {outcome.failure}"] if not outcome.ok else []
         unseen += [f"the disk {serial} of {node} is not connected" for serial in answer["unseen"]]
         for words in answer["pieces"]:
             key = hashlib.sha256(f"{node} {words['place']}".encode(errors="replace")).hexdigest()[:8]
             pieces.append(rebuilt(Piece, {**words, "id": key, "node": node}))
+    nodes = [
+        node for node in there.inventory.nodes if node.name in listing and _request(there.inventory, node.name)["volumes"]
+    ]
+    backups = there.pool.each(nodes if there.inventory.backup else [], _before_restores, ANSWER_S, quietly=True)
+    pieces += {piece.id: piece for outcome in backups.values() for piece in outcome.value or ()}.values()
+    unseen += [f"{node} cannot list the backups: {outcome.failure}" for node, outcome in backups.items() if not outcome.ok]
     return sorted(pieces, key=lambda piece: -piece.time_s), unseen
+
+
+def _before_restores(node: Node, shell: Shell) -> list[Piece]:
+    """A restore keeps what it replaces as a backup."""
+    versions = (one for one in json.loads(must(shell, LIST_BACKUPS)[-1])["versions"] if one["before_restore"])
+    sizes = ((one, sum(content["bytes"] for content in one.get("contents", ())) or None) for one in versions)
+    return [
+        Piece(one["id"][:8], node.name, one["service"], "before-restore", "the backups", one["time_s"], size, (), "")
+        for one, size in sizes
+    ]
 
 
 def _request(inventory: Inventory, node: str) -> dict[str, object]:
@@ -124,7 +150,15 @@ def _request(inventory: Inventory, node: str) -> dict[str, object]:
         return sorted(one.removeprefix(volume.path) for one in inside if not any(is_within(one, x) for x in inside - {one}))
 
     told = [{"name": one.name, "path": one.path, "is_copied": one.is_copied, "folders": folders(one)} for one in volumes]
-    return {"do": "kept", "who": who(), "volumes": told, "disks": sorted({one.disk_on(node) for one in volumes} - {""})}
+    names = [volume.name for service in inventory.services for volume in service.volumes]
+    return {
+        "do": "kept",
+        "who": who(),
+        "node": node,
+        "names": names,
+        "volumes": told,
+        "disks": sorted({one.disk_on(node) for one in volumes} - {""}),
+    }
 
 
 def _delete(there: Session, piece: Piece, arguments: argparse.Namespace) -> int:

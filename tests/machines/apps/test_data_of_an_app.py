@@ -63,6 +63,7 @@ def test_a_folder_takes_its_files_to_another_volume_and_what_was_set_aside_comes
         owner.asks("up --yes", 0)
         owner.until_served(album="summer")
 
+        assert {piece["volume"] for piece in kept(owner, "removed")} == {"large"}
         [old] = (piece for piece in kept(owner, "before-edit") if piece["node"] == "pi2")
         assert re.search(rf"{old['id']}  album  from before an edit, .* ago, \d+ MB", owner.asks("services kept", 0))
         stage.settled("album", nodes=PIS, most_s=120.0)
@@ -115,4 +116,12 @@ def test_a_service_waits_for_its_folder_until_the_owner_gives_that_up(stage):
         assert "no copy and no backup of its data is left" in owner.types("recover", 1)
         owner.types("recover --use diary=empty")
         stage.pi("pi1").run("sh", "-c", "echo anew >/srv/diary/note")
+        owner.until_served(diary="anew")
+
+        inventory.write_text(f'{base}{DIARY}[backup]\nto = "pi3"\n')
+        for line in ("up --yes", "backup", "restore diary --yes"):
+            owner.asks(line, 0)
+        [replaced] = kept(owner, "before-restore")
+        owner.asks(f"services kept --restore {replaced['id']}", 2)
+        owner.types(f"restore diary --id {replaced['id']}")
         owner.until_served(diary="anew")

@@ -7,6 +7,8 @@ Each piece stays on the file system of the data that it was, since a move there 
     PLACE/_set-aside/DATE/VOLUME…    the files of a volume before an edit moved its data; on a disk, at its top
     FOLDER.before-edit               what was in the way of such a move
     PATH/.replaced-DATE              the folders that `services copy` has replaced; `.replaced-all-DATE`: all of the volume
+
+A volume that has left the inventory is listed too, where it has stayed.
 """
 
 from __future__ import annotations
@@ -21,7 +23,16 @@ from typing import Any
 from picluster.provision.remote.edits import swap
 from picluster.provision.remote.edits.carry import SET_ASIDE, opened
 from picluster.provision.remote.edits.folders import WRITER, writer_of
-from picluster.provision.remote.edits.places import PLACE, disk_device, mounted_for_now, mounts, within
+from picluster.provision.remote.edits.places import (
+    LEFT,
+    PLACE,
+    disk_device,
+    has_files,
+    mounted_for_now,
+    mounts,
+    read,
+    within,
+)
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import alone
 from picluster.provision.remote.node import Node
@@ -42,12 +53,15 @@ def serve(talk: Talk, node: Node, request: dict[str, Any]) -> None:
             if request["step"] != "list":
                 stack.enter_context(alone(node, request))
             tops, unseen = {"": node.at(PLACE)}, []
-            for serial in request.get("disks", ()):
+            left = [volume for volume in read(node, LEFT).values() if volume["name"] not in request.get("names", ())]
+            serials = [serial for one in left for name, serial in one["disks"] if name == request.get("node")]
+            for serial in {*request.get("disks", ()), *serials}:
                 try:
                     tops[serial] = stack.enter_context(mounted_for_now(node, disk_device(node, serial), "noatime"))
                 except Failure:
                     unseen.append(serial)
             found = dict(_pieces(node, request.get("volumes", ()), tops))
+            found.update(_removed(node, left, tops))
             if request["step"] == "list":
                 talk.say("kept", pieces=[_measured(node, *pair) for pair in found.items()], unseen=unseen)
             elif request["step"] == "swap":
@@ -95,6 +109,17 @@ def _pieces(node: Node, volumes: list[Piece], tops: dict[str, Path]) -> Iterator
         yield from _beside(node, volume)
 
 
+def _removed(node: Node, left: list[Piece], tops: dict[str, Path]) -> Iterator[tuple[Path, Piece]]:
+    for volume in left:
+        name, piece = volume["name"], {"volume": volume["name"], "kind": "removed", "folders": [""]}
+        if not (volume["copy_s"] or volume["mirrored"]) and has_files(node.at(volume["path"])):
+            yield node.at(volume["path"]), {**piece, "place": volume["path"]}
+        for serial, top in tops.items():
+            for path in filter(Path.exists, (top / f"{name}.btrfs", top / f"{name}.drbd", *[top / name] * bool(serial))):
+                place = f"{path.name} on the disk {serial}" if serial else f"{PLACE}/{path.name}"
+                yield path, {**piece, "place": place, "is_packed": True}
+
+
 def _beside(node: Node, volume: Piece) -> Iterator[tuple[Path, Piece]]:
     """What is within a copied volume is listed by the node that has it open."""
     top, is_open = node.at(volume["path"]), not volume["is_copied"] or mounts(node).get(volume["path"])
@@ -121,7 +146,7 @@ def _is_below(top: Path, path: Path) -> bool:
 def _measured(node: Node, path: Path, piece: Piece) -> Piece:
     """Subvolumes may share most of their blocks with the present data."""
     said = node.commands.ask("du", "-sk", str(path), most_s=MEASURE_S)
-    about = (path.parent if piece.get("is_packed") else path).stat()
+    about = (path.parent if piece["kind"] == "before-edit" else path).stat()
     size = int(said.split()[0]) * 1024 if said else None
     return {**piece, "bytes": size, "time_s": max(about.st_ctime, about.st_mtime), "writer": writer_of(path)}
 
