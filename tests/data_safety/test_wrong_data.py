@@ -112,6 +112,24 @@ def test_the_oracle_finds_each_fault_of_0_4_0_in_its_story(tmp_path):
             ("plain",),
             [("back_up",), ("update", 0), ("update", 0), ("up_on", 1), ("replace_node", 0), ("recover",)],
         ),
+        "a service that awaits its data is renamed": (
+            COPIED,
+            [
+                ("update", 0),
+                ("older_inventory", 1),
+                ("back_up",),
+                ("surge", 2),
+                ("new_card", 2),
+                ("recover",),
+                ("rename_service", 0),
+                ("up",),
+            ],
+        ),
+        "the backup has a volume that the inventory lacks": (
+            COPIED * 2,
+            [("move_files", 0), ("next_tag", 1), ("next_tag", 1), ("up",), ("back_up",), ("surge", 2), ("surge", 0)],
+        ),
+        "only one node has got a removal": (COPIED, [("swap", 0), ("up_on", 0), ("older_inventory", 1), ("up",)]),
         "a backup after a rollback": (COPIED, [("update", 0), ("rollback", 0), ("back_up",), ("surge", 1), ("die", 1)]),
     },
 )

@@ -147,7 +147,10 @@ class EditGuard:
         known = (
             [{service.name for service in inventory.services} for _, inventory in self._now.installed()] if self._now else []
         )
-        if new := {service.name for service in self.inventory.services if known and service.name not in set.union(*known)}:
+        new = {service.name for service in self.inventory.services if known and service.name not in set.union(*known)}
+        # Only some nodes may have got its removal.
+        new |= {one.name for one in self.inventory.services if {v.name for v in one.volumes} & {*self.verdict.returned}}
+        if new:
             with suppress(ControlError):  # the report says that it does not run
                 agents = self._agents(ready)
                 for view in (view for view in agents.snapshot().services if view.stopped and view.name in new):

@@ -52,8 +52,8 @@ class NodeNotes:
         guessed = {(node, path) for node, has in seen.items() for path, need in (has.needs or {}).items() if need.is_guess}
         renamed = {old.name: new.name for old, new in successors_of(self.now).items() if old.name != new.name}
         self._tell(seen, {*self.planned, *(node for node, _ in guessed)}, renamed=renamed)
-        if held := self._held():
-            self.step("await", [node for node in self.planned if node in seen], lambda _node: hold_request(held, ()))
+        held = {node: some for node in self.planned if node in seen and (some := [*self._held(), *self._held_heirs(node)])}
+        self.step("await", held, lambda node: hold_request(held[node], ()))
         freed = {path for node, path in guessed if path not in needs.binding(node)}
         return [service.name for service in self.now.asked.services if freed & {one.path for one in service.volumes}]
 
@@ -117,6 +117,11 @@ class NodeNotes:
 
         once = (service for service in now.asked.services if service.run is Run.ONCE)
         return [one for one in once if one.name in awaited or any(map(is_gone, one.volumes))] if self._fresh() else []
+
+    def _held_heirs(self, node: str) -> list[Service]:
+        """A new name is no way round a hold."""
+        awaited = self.now.seen[node].awaited
+        return [new for old, new in successors_of(self.now).items() if old.name in awaited and new.name not in awaited]
 
     def _fresh(self) -> list[str]:
         return [node for node in self.planned if node in self.now.seen and self.now.seen[node].inventory is None]

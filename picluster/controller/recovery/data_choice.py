@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from picluster.backup.versions import Version
-from picluster.controller.recovery.found import NOT_YET, Found, stamp_in
+from picluster.controller.recovery.found import NOT_YET, Found, left_out, stamp_in
 from picluster.core.model.containers import Volume
 from picluster.core.model.services import Run, Service
 from picluster.errors import PiclusterError
@@ -118,10 +118,10 @@ def _plain_choice(found: Found, service: Service, node: str, answers: Mapping[Vo
     if any(answer.verdict is not Verdict.START for answer in answers.values()):
         return None
     names = {answer.source.name for answer in answers.values() if answer.source} - {node}
-    if not names:
-        return node
+    if not names:  # a restore that has failed leaves an empty volume, and the backups may have its earlier name
+        return None if found.is_awaited(service) and found.former and not found.versions(service, node) else node
     version = next((version for version in found.versions(service, node) if {version.short_id} == names), None)
-    if version is None or version.damaged or version.incomplete or version.before_restore:
+    if version is None or version.damaged or version.incomplete or version.before_restore or left_out(version, service):
         return None
     return None if _newer_here(found, service, node, version) else version.short_id
 
@@ -145,7 +145,7 @@ def _choices(found: Found, service: Service, node: str, rivals: Sequence[str]) -
     lacking = [volume for volume in volumes if not stamp_on(found, volume, node)]
     for version in found.versions(service, node):
         stored = [volume for volume in volumes if stamp_in(version, service, volume)]
-        rest = f"+{EMPTY}" if {*lacking} - {*stored} else ""
+        rest = f"+{EMPTY}" if {*lacking} - {*stored} or left_out(version, service) else ""
         newer = {*_newer_here(found, service, node, version)} & {*stored}
         yield from [f"{version.short_id}+{node}{rest}"] if newer and newer != {*stored} else []
         yield from [f"{version.short_id}{rest}"] if stored else []

@@ -225,6 +225,13 @@ def with_backups(found: Found, listed: Mapping[str, Mapping[str, Sequence[Versio
     return replace(found, backups=newest, other_backups=others, unlisted={**unlisted, **found.unlisted}, second_place=second)
 
 
+def left_out(version: Version, service: Service) -> list[str]:
+    """The paths of the version that no volume of the service gets."""
+    with suppress(DoesNotFitError):
+        return [path for path in version.data_paths if path not in targets_of(service, version)]
+    return []
+
+
 def stamp_in(version: Version, service: Service, volume: Volume) -> Stamp | None:
     """None if the version has no data for the volume."""
     with suppress(DoesNotFitError):

@@ -8,7 +8,7 @@ from datetime import datetime
 from picluster.backup.versions import Version
 from picluster.controller.recovery.data_choice import EMPTY, Rescue, Source, stamp_on
 from picluster.controller.recovery.decision import Decision
-from picluster.controller.recovery.found import Found
+from picluster.controller.recovery.found import Found, left_out
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Run
 from picluster.core.texts.amounts import duration, listed
@@ -31,11 +31,20 @@ def findings(found: Found, decision: Decision) -> Iterator[str]:
         yield f"If {listed(found.nodes)} missed edits, run picluster up afterwards, and then picluster recover again."
     for rescue in decision.rescues:
         yield f"  {rescue.name}: {_told(found, rescue)}"
-        yield from (f"      {line}" for line in _passed_over(found, rescue))
+        yield from (f"      {line}" for line in (*_passed_over(found, rescue), *_leftovers(found, rescue)))
     if found.former and any(rescue.source is not Source.CURRENT for rescue in decision.rescues):
         way = f"picluster restore SERVICE --from {found.former[0]}"
         yield f"There are also backups of {listed(found.former)}. If that is another name of one of these: {way}"
     yield from choices(found, decision)
+
+
+def _leftovers(found: Found, rescue: Rescue) -> Iterator[str]:
+    for version in (
+        [rescue.version] if rescue.version else found.versions(rescue.service, rescue.node) * bool(rescue.choices)
+    ):
+        if paths := left_out(version, rescue.service):
+            cure = "Is this inventory older than the backup? To restore that too, put the volume into it first"
+            yield f"{version.short_id} also has {listed(paths)}, for which {rescue.name} has no volume. {cure}"
 
 
 def choices(found: Found, decision: Decision) -> Iterator[str]:
