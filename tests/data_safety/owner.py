@@ -236,6 +236,8 @@ class Owner:
             self.read(line)
             if (found := re.match(r"\s*(\w+): .*at most", line)) and (app := app_of(found[1])) in self.oracle.last:
                 self.oracle.agree_to_loss(app, self.oracle.last[app], "more lost than promised")
+            if self._chosen and (found := re.match(r"\s*(\w+): it goes on .*, which may be empty", line)):
+                self.oracle.give_up(app_of(found[1]))
             if line.startswith("There are also backups of"):
                 for name in re.split(r", | and ", line.split(" of ")[1].partition(".")[0]):
                     self.oracle.agree_to_loss(app_of(name))

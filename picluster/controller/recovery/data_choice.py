@@ -118,8 +118,8 @@ def _plain_choice(found: Found, service: Service, node: str, answers: Mapping[Vo
     if any(answer.verdict is not Verdict.START for answer in answers.values()):
         return None
     names = {answer.source.name for answer in answers.values() if answer.source} - {node}
-    if not names:  # a restore that has failed leaves an empty volume, and the backups may have its earlier name
-        return None if found.is_awaited(service) and found.former and not found.versions(service, node) else node
+    if not names:
+        return None if found.may_be_begun(service, node) else node
     version = next((version for version in found.versions(service, node) if {version.short_id} == names), None)
     if version is None or version.damaged or version.incomplete or version.before_restore or left_out(version, service):
         return None

@@ -102,6 +102,10 @@ class Found:
     def is_awaited(self, service: Service) -> bool:
         return any(name == service.name for name, _ in self.awaited)
 
+    def may_be_begun(self, service: Service, node: str) -> bool:
+        """Whether its data there may be the empty start for a restore that has failed, under a name that it had before."""
+        return self.is_awaited(service) and bool(self.former) and not self.versions(service, node)
+
     def record(self, volume: Volume) -> Record:
         return max((has.records.get(volume.name, Record()) for has in self.nodes.values()), default=Record())
 

@@ -39,9 +39,8 @@ def findings(found: Found, decision: Decision) -> Iterator[str]:
 
 
 def _leftovers(found: Found, rescue: Rescue) -> Iterator[str]:
-    for version in (
-        [rescue.version] if rescue.version else found.versions(rescue.service, rescue.node) * bool(rescue.choices)
-    ):
+    offered = found.versions(rescue.service, rescue.node) if rescue.choices else []
+    for version in [rescue.version] if rescue.version else offered:
         if paths := left_out(version, rescue.service):
             cure = "Is this inventory older than the backup? To restore that too, put the volume into it first"
             yield f"{version.short_id} also has {listed(paths)}, for which {rescue.name} has no volume. {cure}"
@@ -123,7 +122,8 @@ def _copy(found: Found, rescue: Rescue, node: str, called: str = "copy") -> str:
     stamps = [stamp for volume in rescue.service.volumes if (stamp := stamp_on(found, volume, node))]
     changed_s = max((stamp.time_s for stamp in stamps), default=0.0)
     called = called if any(volume.is_copied for volume in rescue.service.volumes) else "folder"
-    return f"the {called} on {node}{f' of {_moment(found, changed_s)})' if changed_s else ''}"
+    doubt = ", which may be empty, since an earlier recovery did not end" * found.may_be_begun(rescue.service, node)
+    return f"the {called} on {node}{f' of {_moment(found, changed_s)})' if changed_s else ''}{doubt}"
 
 
 def _backup(found: Found, version: Version) -> str:
