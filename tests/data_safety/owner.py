@@ -238,6 +238,8 @@ class Owner:
                 self.oracle.agree_to_loss(app, self.oracle.last[app], "more lost than promised")
             if self._chosen and (found := re.match(r"\s*(\w+): it goes on .*, which may be empty", line)):
                 self.oracle.give_up(app_of(found[1]))
+            if found := re.match(r"A disk of \w+ also has the volume (\w+?)v*\b", line):
+                self.oracle.agree_to_loss(app_of(found[1]))
             if line.startswith("There are also backups of"):
                 for name in re.split(r", | and ", line.split(" of ")[1].partition(".")[0]):
                     self.oracle.agree_to_loss(app_of(name))

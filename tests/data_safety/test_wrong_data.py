@@ -130,6 +130,15 @@ def test_the_oracle_finds_each_fault_of_0_4_0_in_its_story(tmp_path):
             [("move_files", 0), ("next_tag", 1), ("next_tag", 1), ("up",), ("back_up",), ("surge", 2), ("surge", 0)],
         ),
         "only one node has got a removal": (COPIED, [("swap", 0), ("up_on", 0), ("older_inventory", 1), ("up",)]),
+        "a restore has failed on a volume that was begun for it": (
+            COPIED,
+            [("surge", 1), ("recover",), ("update", 1), ("back_up",), ("older_inventory", 1), ("new_card", 1), ("recover",)],
+        ),
+        "the disk has a volume that the inventory lacks": (
+            ("disk",),
+            [("move_files", 0), ("up",), ("surge", 0), ("move_files", 0), ("new_card", 0), ("up",)],
+        ),
+        "a new card is full": (COPIED, [("new_card", 0), ("fill_card", 0), ("new_card", 1), ("recover",)]),
         "a backup after a rollback": (COPIED, [("update", 0), ("rollback", 0), ("back_up",), ("surge", 1), ("die", 1)]),
     },
 )

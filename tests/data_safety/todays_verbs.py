@@ -160,7 +160,8 @@ class Actions:
     def _up(self, names, only, lost):
         inventory, content = self._merged()
         more = {"lost": frozenset(lost), "expects_data": True}
-        if not self.verbs.up(inventory, content.decode(), names, only=only, updates=False, shows=False, **more):
+        is_done = self.verbs.up(inventory, content.decode(), names, only=only, updates=False, shows=False, **more)
+        if not is_done or any(self.home.pis[name].is_full and not self.home.pis[name].inventory for name in names):
             raise ProvisionError("Then run picluster recover again")
 
     def finish_edit(self, found):

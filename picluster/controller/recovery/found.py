@@ -103,8 +103,19 @@ class Found:
         return any(name == service.name for name, _ in self.awaited)
 
     def may_be_begun(self, service: Service, node: str) -> bool:
-        """Whether its data there may be the empty start for a restore that has failed, under a name that it had before."""
-        return self.is_awaited(service) and bool(self.former) and not self.versions(service, node)
+        """Whether its data there may be the empty start for a restore that has failed. The backups are of other data then,
+        or have a name that the service had before."""
+        if not self.is_awaited(service):
+            return False
+        versions, copies = self.versions(service, node), (self.copy(volume, node).seen for volume in service.volumes)
+        stored = {content.identity for version in versions for content in version.contents}
+        is_other = any(isinstance(seen, Stamp) and seen.identity not in stored for seen in copies)
+        return is_other and bool(versions or self.former)
+
+    def strangers(self) -> Iterator[tuple[str, str]]:
+        """The volumes on disks that the inventory lacks, each with its node."""
+        known = {volume.name for service in self.inventory.services for volume in service.volumes}
+        return ((name, node) for node, has in self.nodes.items() for disk in has.disks.values() for name in {*disk} - known)
 
     def record(self, volume: Volume) -> Record:
         return max((has.records.get(volume.name, Record()) for has in self.nodes.values()), default=Record())

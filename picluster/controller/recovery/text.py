@@ -35,6 +35,9 @@ def findings(found: Found, decision: Decision) -> Iterator[str]:
     if found.former and any(rescue.source is not Source.CURRENT for rescue in decision.rescues):
         way = f"picluster restore SERVICE --from {found.former[0]}"
         yield f"There are also backups of {listed(found.former)}. If that is another name of one of these: {way}"
+    for volume, node in found.strangers() if decision.work else ():
+        doubt = "If newer data was moved there, say no, and put the volume into the inventory first"
+        yield f"A disk of {node} also has the volume {volume}, which this inventory lacks. {doubt}."
     yield from choices(found, decision)
 
 
