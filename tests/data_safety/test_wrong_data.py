@@ -139,6 +139,14 @@ def test_the_oracle_finds_each_fault_of_0_4_0_in_its_story(tmp_path):
             [("move_files", 0), ("up",), ("surge", 0), ("move_files", 0), ("new_card", 0), ("up",)],
         ),
         "a new card is full": (COPIED, [("new_card", 0), ("fill_card", 0), ("new_card", 1), ("recover",)]),
+        "a disk is mounted over the restored folder": (
+            ("mounted",),
+            [("back_up",), ("rename_volume", 1), ("replace_node", 0), ("recover",), ("update", 1)],
+        ),
+        "only a lost card had the version that wrote the data": (
+            COPIED,
+            [("update", 1), ("update", 1), ("rename_service", 0), ("up_on", 0), ("replace_node", 0)],
+        ),
         "a backup after a rollback": (COPIED, [("update", 0), ("rollback", 0), ("back_up",), ("surge", 1), ("die", 1)]),
     },
 )

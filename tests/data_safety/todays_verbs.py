@@ -49,6 +49,10 @@ class TodaysVerbs(Verbs):
 
     def accept_version(self, service):
         for pi in self.home.agents:
+            if service.name in pi.tags:
+                pi.install(
+                    service.name, pi.tags[service.name], replace(pi.version(service.name), number=int(self.home.now_s))
+                )
             for volume in service.volumes:
                 (pi.stamps / CONSENT.format(volume.name)).write_text(pi.version(service.name).digest)
 

@@ -54,6 +54,8 @@ def folder_source(node: str, path: str, folder: Folder, need: FolderNeed | None)
         return Source(node, Unknown(f"no disk is mounted at {need.mount} on {node}"))
     if folder.is_filled:
         return Source(node, Stamp(UNMARKED))
+    if need.mount == "/" and folder.mount != "/":
+        return Source(node, Unknown(f"a disk is mounted at {folder.mount} on {node}, over the folder that it had"))
     if not need.mount and folder.mount == "/" and any(is_within(path, place) for place in FOR_DISKS):
         return Source(node, Unknown(f"no disk is mounted for {path} on {node}"))
     return Source(node, None)
