@@ -26,18 +26,22 @@ STARTS = f"date >>/data/starts; echo a new start >/dev/stdout; {ENDS.format('/bi
 class Images:
     """What a registry has, by digest, and its tags."""
 
-    def __init__(self):
+    def __init__(self) -> None:
         self.blobs, self.tags = {}, {}
         self.asked = []
 
     def add(self, tag, version, line=STARTS):
         """Another content for each version. It runs this shell line."""
-        layer = gzip.compress(self._layer(version), mtime=0)
+        self.put(tag, self._layer(version), {"User": str(USER), "Cmd": ["/bin/busybox", "sh", "-c", line]})
+
+    def put(self, tag: str, files: bytes, settings: dict[str, object]) -> None:
+        """`tag` may begin with the image's name and a colon. `files` are a tar file."""
+        layer = gzip.compress(files, 1, mtime=0)
         kind = ARCHITECTURES[platform.machine()]
         configuration = {
             "architecture": kind,
             "os": "linux",
-            "config": {"User": str(USER), "Cmd": ["/bin/busybox", "sh", "-c", line]},
+            "config": settings,
             "rootfs": {"type": "layers", "diff_ids": [digest(gzip.decompress(layer))]},
         }
         parts = [self._kept("application/vnd.oci.image.config.v1+json", json.dumps(configuration).encode())]
@@ -90,8 +94,8 @@ def serving(images, network):
 
         def do_GET(self):
             images.asked.append(self.path)
-            which = self.path.rpartition("/")[2]
-            content = images.blobs.get(images.tags.get(which, which))
+            *_, name, _kind, which = ["", "", *self.path.split("/")]
+            content = images.blobs.get(images.tags.get(f"{name}:{which}") or images.tags.get(which, which))
             self.send_response(200 if content else 404)
             self.send_header("Content-Length", str(len(content or b"")))
             self.end_headers()

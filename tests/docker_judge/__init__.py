@@ -1,0 +1,10 @@
+"""The same Compose files under a real Docker and under picluster.
+
+    apps/           containers that report what they see and how they live, each answer in a line `= NAME VALUE`
+    story.py        what their owner does, with either
+    docker.py       Docker as a machine of the lab; `python -m tests.docker_judge.docker` records its answers
+    answers.json    Docker's answers
+    expected.py     where picluster answers otherwise, each time for a reason in `picluster.services.compose.differences`
+
+`tests/machines/apps/test_as_under_docker.py` has Pis play the story, and asks Docker again in the release check.
+"""

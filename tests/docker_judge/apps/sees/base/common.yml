@@ -1,0 +1,3 @@
+services:
+  common:
+    environment: {OF_BASE: base, BOTH: base}

@@ -1,0 +1,3 @@
+services:
+  keys:
+    environment: {OF_OVERRIDE: override}
