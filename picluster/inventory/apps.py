@@ -31,7 +31,7 @@ class DataFolder:
 
 
 @dataclass(frozen=True, slots=True)
-class App:
+class AppSource:
     """`[apps.NAME]`, after its Compose file was read. Nodes get only the sections that it stands for."""
 
     name: str
@@ -62,8 +62,8 @@ class App:
         return data.origin if data.origin.startswith("~") else posixpath.normpath(posixpath.join(self.folder, data.origin))
 
 
-def apps_of(inventory: Inventory) -> dict[str, App]:
-    return {app.name: app for app in inventory.settings if isinstance(app, App)}
+def apps_of(inventory: Inventory) -> dict[str, AppSource]:
+    return {app.name: app for app in inventory.settings if isinstance(app, AppSource)}
 
 
 def compose_line(app: str, path: str) -> str:

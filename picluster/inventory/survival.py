@@ -53,7 +53,7 @@ def survival_lines(inventory: Inventory) -> list[str]:
     """A line for each app and each other service; those that do not survive come last."""
     groups: dict[str, list[Service]] = {}
     for service in inventory.services:
-        groups.setdefault(service.app or service.name, []).append(service)
+        groups.setdefault(service.title, []).append(service)
     names = sorted(groups, key=lambda name: not survives(inventory, name, groups[name]))
     return [told_survival(inventory, name, groups[name]) for name in names]
 

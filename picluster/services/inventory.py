@@ -12,11 +12,13 @@ from picluster.core.model.containers import Port, Volume, health_file, unit_of
 from picluster.core.model.inventory import FloatingAddress, Inventory, Role
 from picluster.core.model.services import Check, CheckKind, Run, Service
 from picluster.core.model.timing import LONGEST_LEASE_MS, Timing, own_timing
+from picluster.inventory.app_parts import apps_in
+from picluster.inventory.apps import part_name
 from picluster.inventory.failover import SHORTEST_LEASE_MS
 from picluster.inventory.section import Expansion, Section
 from picluster.inventory.system import PACKAGE
 from picluster.inventory.value_reader import Table, quoted, suggestion
-from picluster.services.containers.inventory import is_argument, read_container, read_data, read_ports
+from picluster.services.containers.inventory import RESTART, is_argument, read_container, read_data, read_ports, read_seeds
 from picluster.services.containers.option_checks import doubts_of
 from picluster.services.dhcp import with_dhcp
 from picluster.services.name_records import with_node_names
@@ -84,6 +86,7 @@ def read_services(
     """All valid services, in the order of the file. `members` are the nodes that can run services without an address."""
     named = {floating.name: floating for floating in addresses}
     found = [service for name, section in sections.items() if (service := _read_service(name, section, named, volumes))]
+    found = [replace(service, after=_with_parts(service, found)) for service in found]
     _check_networks(sections, found)
     _check_units(sections, found)
     _check_order(sections, found)
@@ -95,6 +98,19 @@ def read_services(
             mend = 'Add a witness as the third voter ([nodes.NAME] with role = "witness") and delete two_node'
             sections[service.name].add("run", wrong, mend)
     return tuple(found)
+
+
+def _with_parts(service: Service, services: Sequence[Service]) -> tuple[str, ...]:
+    """Its `after`, in which another app stands for its main parts, and `app/part` for one."""
+    apps, names = apps_in(other for other in services if other.app != service.app), {other.name for other in services}
+
+    def meant(name: str) -> list[str]:
+        app, slash, part = name.partition("/")
+        if slash and part_name(app, part) in names:
+            return [part_name(app, part)]
+        return [part.name for part in apps[name].main] if name in apps and name not in names else [name]
+
+    return tuple(dict.fromkeys(other for name in service.after for other in meant(name)))
 
 
 def with_leases(
@@ -185,8 +201,21 @@ def _read_service(
         watch_s=section.whole("watch_s", 0, 3_600, 15),
         dump=_read_dump(section, used),
         app=section.text("app", '"immich"') or "",
+        essential=section.flag("essential", default=True) if "essential" in section else None,
+        seeds=tuple(read_seeds(section, name, used)),
     )
-    return service if unit else None
+    return replace(service, restart=_read_restart(section, service)) if unit else None
+
+
+def _read_restart(section: Table, service: Service) -> str:
+    policy = section.text("restart", '"on-failure"')
+    if not (service.app and service.container and not service.container.oneshot and service.run is Run.ONCE):
+        if policy:
+            section.add("restart", "only the containers of an app have this, without oneshot", "Delete it")
+        return ""
+    if policy and not RESTART.fullmatch(policy):
+        section.add("restart", f"{quoted(policy)} is no policy", 'Write "always", "no", "on-failure" or "on-failure:3"')
+    return policy or "always"
 
 
 def _at_its_port(check: Check, ports: Sequence[Port]) -> Check:
@@ -404,7 +433,7 @@ PART = Section(
             *("unit", "run", "address", "packages", "files", "secrets", "after", "devices", "check"),
             *("node_files", "local_domain", "dhcp_range", "memory_mb", "start_s", "stop_s", "watch_s"),
             *("image", "command", "network", "ports", "environment", "volumes", "options", "ready", "oneshot", "dump"),
-            *("ports_at", "shares", "app"),
+            *("ports_at", "shares", "app", "restart", "essential", "seeds"),
         ),
         "services.*.check": ("tcp", "http", "dns", "command", "inside", "every_s", "timeout_s", "failures"),
     },

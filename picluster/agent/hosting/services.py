@@ -3,10 +3,12 @@ sends the state of the services to all nodes."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+import time
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from picluster.agent.hosting.app_moves import AppMoves
 from picluster.agent.hosting.data_handovers import DataHandovers
 from picluster.agent.hosting.executor_requests import Requests
 from picluster.agent.hosting.maintenance import Maintenance
@@ -22,6 +24,7 @@ from picluster.core.model.services import Run, Service, ServiceReport, ServiceSt
 from picluster.core.ports import BootRecord, Executor
 from picluster.core.texts.maintenance import told_change
 from picluster.failover.leaving import LONGEST_COPY_NS, LONGEST_END_NS
+from picluster.inventory.app_parts import apps_in
 
 REMIND_NS = 2_000_000_000
 SLOW_STOP_S = 5
@@ -34,7 +37,9 @@ ABSENT_NS = 6_000_000_000
 class LocalServices:
     """The services of one node. No method blocks."""
 
-    def __init__(self, executor: Executor, boot: BootRecord, node: str, inventory: Inventory) -> None:
+    def __init__(
+        self, executor: Executor, boot: BootRecord, node: str, inventory: Inventory, wall_s: Callable[[], float] = time.time
+    ) -> None:
         self.news = False
         """Whether something has changed that peers should know; the caller that sends it resets this."""
         self._executor = executor
@@ -76,6 +81,19 @@ class LocalServices:
         """Services whose restart was ordered, until they have stopped."""
         self._heard_ns = 0
         self._remind_ns = 0
+        self._wall_s = wall_s
+        self._moves: dict[str, AppMoves] = {}
+        """By app."""
+        self._follow_apps()
+
+    def _follow_apps(self) -> None:
+        """An app that was edited has a new chance."""
+        apps = apps_in(service for service in self._here() if service.run is Run.ONCE and service.container)
+        kept = {name: moves for name, moves in self._moves.items() if moves.app == apps.get(name)}
+        self._moves = {name: kept.get(name) or AppMoves(app) for name, app in apps.items()}
+
+    def _moves_of(self, service: str) -> AppMoves | None:
+        return next((moves for moves in self._moves.values() if any(part.name == service for part in moves.app.parts)), None)
 
     def stop_removed(self, now_ns: int, newer: Inventory) -> bool:
         """Stop the services that may not run twice and that the newer inventory has no more. Returns whether any of them
@@ -93,6 +111,7 @@ class LocalServices:
         """Use a new inventory."""
         self._inventory, self._remind_ns, self._parting = inventory, 0, frozenset()
         self._accompanied |= _accompanied(inventory)
+        self._follow_apps()
 
     # ── the executor ────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -242,7 +261,10 @@ class LocalServices:
             ) from error
 
     def learn(self, now_ns: int, told: messages.Services) -> None:
-        """Take over newer orders from a peer."""
+        """Take over newer orders from a peer, and what it knows of apps."""
+        reports = {report.service: report for report in told.reports}
+        for moves in self._moves.values():
+            moves.hear(now_ns, reports, is_unable=moves.app.parts[0].address in told.unable)
         if self._maintenance.learn(now_ns, told.maintenance):
             self._follow_maintenance()
             with suppress(OSError):  # the peer has it recorded as well
@@ -262,6 +284,8 @@ class LocalServices:
         if not self._ask_to_restart(service):
             raise ValueError(f"{service} cannot be restarted: no executor answers on this node")
         self._restarted.add(service)
+        if moves := self._moves_of(service):
+            moves.forget()
 
     def _ask_to_restart(self, service: str) -> bool:
         """An executor that has just started, or has an older inventory, would ignore a service that it does not know."""
@@ -290,6 +314,8 @@ class LocalServices:
         """Apply changed orders. The executor receives them with the next renewal or reminder. It does not start services
         that run everywhere by itself, so these need a request."""
         self.news, self._remind_ns = True, 0
+        for moves in filter(None, map(self._moves_of, services)):
+            moves.forget()
         if self.maintained:
             return  # this runs again when maintenance ends
         ended = {report.service for report in self._reports if report.state in (ServiceState.STOPPED, ServiceState.FAILED)}
@@ -316,7 +342,18 @@ class LocalServices:
         """The state of each service that may run here."""
         said = {report.service: report for report in self._reports}
         absent = self._absent(now_ns)
-        return tuple(self._judged(now_ns, service, said.get(service.name), absent=absent) for service in self._here())
+        found = {one.name: self._judged(now_ns, one, said.get(one.name), absent=absent) for one in self._here()}
+        passed = [name for name, run in self._runs.items() if run.passed_ns is not None]
+        for moves in self._moves.values():
+            found |= moves.judge(now_ns, self._wall_s(), found, passed, is_held=self._should_run(now_ns, moves.app.parts))
+        return tuple(found.values())
+
+    def _should_run(self, now_ns: int, parts: Sequence[Service]) -> bool:
+        """The others may well fail while one part is stopped by hand."""
+        is_touched = any(
+            self._orders.stopped(one.name) or now_ns < self._updating_until_ns.get(one.name, 0) for one in parts
+        )
+        return parts[0].address in self._holding and parts[0].address not in self._unanswered and not is_touched
 
     def about_to_answer(self, now_ns: int) -> list[Service]:
         """The services that run once with an address that is held here, and that start, restart or move."""
@@ -355,7 +392,10 @@ class LocalServices:
         for report, service in zip(self.reports(now_ns), self._here(), strict=True):
             if self._orders.stopped(service.name) or now_ns < self._updating_until_ns.get(service.name, 0):
                 continue
-            if service.address and (self._is_unready(service, report) or not report.able):
+            is_able = report.able
+            if (moves := self._moves_of(service.name)) and report.state is not ServiceState.MISSING:
+                is_able = not moves.failure or moves.failure.service != service.name
+            if service.address and (self._is_unready(service, report) or not is_able):
                 found.setdefault(
                     service.address, f"{service.name} is {report.state.value}: {report.note}".removesuffix(": ")
                 )
@@ -375,7 +415,9 @@ class LocalServices:
         while self._killed:
             name = self._killed.pop()
             text = f"{name} did not stop in time on {self._node}, and was killed. Give it a longer stop_s"
-            if any(service.name == name and service.container for service in self._here()):
+            if self._moves_of(name):
+                text = f"{text.rpartition(' ')[0]} stop_grace_period, or init: true if it ignores SIGTERM"
+            elif any(service.name == name and service.container for service in self._here()):
                 text += ', or options = ["--init"] if it ignores SIGTERM'
             yield Event(EventKind.SERVICE_KILLED, Severity.WARNING, text, addresses.get(name, ""), service=name)
         self._taken_ns = {address: self._taken_ns.get(address, now_ns) for address in self._holding}
@@ -453,6 +495,8 @@ class LocalServices:
             return said.having(said.state, Reason(Code.STOPPED_BY_HAND), *said.reasons)
         if said.state is not ServiceState.RUNNING:
             return said
+        if said.because(Code.WORK_DONE):
+            return said
         done = Reason(Code.WORK_DONE) if service.container and service.container.oneshot else None
         progress = self.handovers.progress(service.address or "")
         moving = reason(Code.HANDOVER, progress) if progress else None
@@ -489,6 +533,8 @@ class LocalServices:
             *(service.name, service.unit, service.after, service.devices, once, service.memory_mb, stopped, service.stop_s),
             volumes=tuple(volume.name for volume in service.volumes if volume.is_copied),
             image=f"{IMAGES}/{service.name}/manifest" if service.container else "",
+            restart=service.restart,
+            serves=service.is_used_by_clients,
         )
 
 

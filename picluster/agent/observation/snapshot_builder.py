@@ -33,6 +33,7 @@ from picluster.core.model.snapshot import (
 from picluster.core.texts.maintenance import told_maintenance
 from picluster.core.units import NS_PER_S
 from picluster.failover.ranking import order
+from picluster.inventory.app_parts import side_parts
 
 ARRIVAL_US = 3_000_000
 """An agent that runs for less than this may not have received any heartbeats yet."""
@@ -163,6 +164,7 @@ class _Looker:
         self.silent_us = silent_ns // 1_000
         self.voters = inventory.configuration.voters
         self.names = inventory.node_names
+        self.side_parts = side_parts(inventory.services)
         self.hearings = {
             name: self._fresh(testimony.heartbeat)
             for name, testimony in testimonies.items()
@@ -272,7 +274,9 @@ class _Looker:
         orders = Orders(order for testimony in self.testimonies.values() for order in testimony.services.orders)
         stopped = orders.stopped(service.name)
         place = service.name, service.unit, service.run, service.address
-        view = ServiceView(*place, tuple(in_order), stopped, service.sites, app=service.app)
+        view = ServiceView(
+            *place, tuple(in_order), stopped, service.sites, app=service.app, is_side_part=service.name in self.side_parts
+        )
         by_node = self._data_reports(service.name)
         used_mb = (report.memory_mb for node, report in by_node.items() if node in view.runs_on)
         data, link = (

@@ -47,6 +47,8 @@ class Code(enum.Enum):
     PORT_PENDING = "port-pending"
     # what to know while it runs
     WORK_DONE = "work-done"
+    ENDS_EARLY = "ends-early"
+    MOVED_IN_VAIN = "moved-in-vain"
     HANDOVER = "handover"
     NOT_CHECKED = "not-checked"
     PORT_SILENT = "port-silent"
@@ -106,6 +108,8 @@ SENTENCES = {
     Code.CHECKS_STOPPED: "its checks have stopped on this node: does the board hang?",
     Code.PORT_PENDING: "its port {} does not answer yet",
     Code.WORK_DONE: "its work is done",
+    Code.ENDS_EARLY: "it is restarted while {} starts",
+    Code.MOVED_IN_VAIN: "it has failed on another Pi too, so it stays",
     Code.NOT_CHECKED: "it is not checked, since the companion does not run",
     Code.PORT_SILENT: "its port {} does not answer",
     Code.ONE_COPY: "one copy of its data",

@@ -62,11 +62,18 @@ def failure(service: ServiceView, snapshot: ClusterSnapshot) -> Condition | None
     if service.stopped:
         text, command = f"{service.name} was stopped by hand", f"picluster services start {service.name}"
         return Condition(Kind.SERVICE_STOPPED, WARNING, subject, text, "To start it", command)
+    if not service.runs_on and service.is_side_part and _runs_without(service, snapshot):
+        idle = [report for report in service.nodes if report.state.is_trouble or report.state in CHANGING]
+        return _with_cure(Kind.SERVICE_DEGRADED, WARNING, service, f"{text}. {subject} runs without it", idle)
     if not service.runs_on:
         return _not_running(service, snapshot, text)
     unwell = [report for report in service.nodes if report.state.is_trouble] or _absent(service)
     level = BAD if _fails_on_holder(service, snapshot.floating(service.address)) else WARNING
     return _with_cure(Kind.SERVICE_DEGRADED, level, service, text, unwell) if unwell else None
+
+
+def _runs_without(part: ServiceView, snapshot: ClusterSnapshot) -> bool:
+    return all(other.runs_on for other in snapshot.services if other.app == part.app and not other.is_side_part)
 
 
 def severity_of(service: ServiceView, snapshot: ClusterSnapshot) -> Severity:

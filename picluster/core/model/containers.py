@@ -13,6 +13,11 @@ MOUNTS = "/var/lib/picluster/mounts"
 """The files that the inventory adds to containers, by service and by their path in the container. Only root may enter."""
 LOCAL_DATA = "/var/lib/picluster-containers"
 """What containers write where their image declares a volume and the inventory names none, by service and path."""
+IMAGE_FOLDERS = "_images"
+"""In the volume of an app, the same by container and path."""
+SEEDS = "/var/lib/picluster/seeds"
+READ_ONLY_SEED = "picluster.read-only"
+"""A header of the archive of a `Seed`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +83,21 @@ class Mount:
 
 
 @dataclass(frozen=True, slots=True)
+class Seed:
+    """A folder or a file in a volume that has the owner's files until containers write there."""
+
+    volume: str
+    path: str
+    """Within the volume."""
+    source: str
+    """From the folder of the inventory."""
+    read_only: bool = False
+    """Whether no container can write there."""
+    archive: str = ""
+    """Where the node has the files."""
+
+
+@dataclass(frozen=True, slots=True)
 class Container:
     """How Podman runs a service."""
 
@@ -138,6 +158,11 @@ def copies_note(volume: str) -> str:
 def health_file(service: str) -> str:
     """Where the unit of a container notes why its `health` command fails; it is empty while that passes."""
     return f"/run/picluster-health.{service}"
+
+
+def image_folder(app: str, service: str, path: str) -> str:
+    """Within the app's volume, the folder for a VOLUME of the image that the Compose file does not mount."""
+    return f"{IMAGE_FOLDERS}/{service.removeprefix(f'{app}-')}{path}"
 
 
 def place_of(service: str, path: str) -> str:

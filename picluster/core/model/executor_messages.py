@@ -33,6 +33,10 @@ class Task:
     """A path that exists as long as Podman has the service's image; empty: it needs none."""
     volumes: tuple[str, ...] = ()
     """Its copied volumes."""
+    restart: str = ""
+    """As in the inventory. With a value, the executor restarts it, and the agent remembers its failures."""
+    serves: bool = False
+    """Whether clients use it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,6 +20,22 @@ def start_note(service: str) -> str:
     return f"{service}.start"
 
 
+def end_note(service: str) -> str:
+    """The name under which the unit of an app's container notes that this has ended by itself: `INVOCATION_ID EXIT_CODE`."""
+    return f"{service}.end"
+
+
+def seed_note(service: str) -> str:
+    """The name under which its start notes the owner's edits that are not used."""
+    return f"{service}.seeds"
+
+
+def exit_code(note: str) -> int | None:
+    """From an `end_note`."""
+    code = note.strip().partition(" ")[2]
+    return int(code) if code.removeprefix("-").isdecimal() else None
+
+
 def start_check(service: str, markers: Iterable[str], code: Code, message: str, *, is_last: bool = True) -> str:
     """A command for a unit, where $ and % are doubled. While one of these files exists it fails, and tells the executor why,
     so that this counts as no crash. The last check of a unit removes that note."""

@@ -7,7 +7,9 @@ from dataclasses import dataclass, replace
 
 from picluster.core.conditions.notes import Noted
 from picluster.core.conditions.reasons import Code, Reason, reason
-from picluster.core.model.containers import Container, Port, Volume
+from picluster.core.model.containers import Container, Port, Seed, Volume
+
+STOP_S = 20
 
 
 class Run(enum.Enum):
@@ -81,7 +83,7 @@ class Service:
     """The memory that it needs; a board with less is no candidate. 0: not known."""
     start_s: int = 60
     """How long its start may take, until its check has to pass."""
-    stop_s: int = 20
+    stop_s: int = STOP_S
     """How long its stop may take before it is killed."""
     ports: tuple[Port, ...] = ()
     """The ports of the node on which it can be reached, as far as the inventory names them."""
@@ -96,6 +98,21 @@ class Service:
     """How long a new version has to keep answering before its update counts as done."""
     app: str = ""
     """The name of the app that it is a part of."""
+    restart: str = ""
+    """For a container of an app, whether it starts again when it has ended: `always`, `no`, `on-failure` or `on-failure:3`.
+    Empty where systemd decides."""
+    essential: bool | None = None
+    """Whether its app is down without it; None: `picluster.inventory.app_parts` decides."""
+    seeds: tuple[Seed, ...] = ()
+
+    @property
+    def title(self) -> str:
+        """In messages about its data, which belongs to its whole app."""
+        return self.app or self.name
+
+    @property
+    def is_used_by_clients(self) -> bool:
+        return bool(self.ports or self.sites or (self.container and self.container.host_network))
 
     @property
     def port_check(self) -> Check | None:

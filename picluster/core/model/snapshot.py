@@ -200,6 +200,8 @@ class ServiceView:
     """The app that it is a part of."""
     memory_mb: int | None = None
     """The most that it uses on one node."""
+    is_side_part: bool = False
+    """Whether its app works without it."""
 
     @property
     def running_reasons(self) -> tuple[Reason, ...]:

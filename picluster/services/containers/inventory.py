@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Mapping
+import zlib
+from collections.abc import Iterator, Mapping, Sequence
 
-from picluster.core.model.containers import Container, Mount, Port, Volume, place_of
+from picluster.core.model.containers import SEEDS, Container, Mount, Port, Seed, Volume, place_of
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.volumes.inventory import is_path
 
-CONTAINER_KEYS = ("command", "network", "environment", "options", "ready", "oneshot", "ports_at", "shares")
+CONTAINER_KEYS = ("command", "network", "environment", "options", "ready", "oneshot", "ports_at", "shares", "seeds")
 """Keys that need an `image`."""
 IMAGE = re.compile(
     r"(?:[A-Za-z0-9-]+(?:\.[A-Za-z0-9-]+)*(?::\d{1,5})?/)?"
@@ -22,6 +23,7 @@ HUB = "docker.io"
 """The registry of images whose name begins with none."""
 PORT = re.compile(r"(?:(\d{1,5}):)?(\d{1,5})(?:/(tcp|udp))?")
 VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_.]*")
+RESTART = re.compile(r"always|no|on-failure(?::[0-9]{1,6})?")
 IMAGE_CHECK = ("HEALTHCHECK",)
 """As `ready`, it stands for the health check of the image."""
 JOINED = "container:"
@@ -75,6 +77,10 @@ def _checked_image(section: Table, image: str) -> str:
     """With its registry."""
     if not IMAGE.fullmatch(image):
         section.add("image", f"{quoted(image)} is not an image", f"Write its name and tag, image = {EXAMPLE}")
+    return full_reference(image)
+
+
+def full_reference(image: str) -> str:
     first, slash, rest = image.partition("/")
     if first == HUB and rest and "/" not in rest:
         return f"{HUB}/library/{rest}"
@@ -112,6 +118,16 @@ def read_ports(section: Table, *, mapped: bool, address: str = "") -> tuple[Port
         else:
             ports.append(Port(*numbers, found[3] or "tcp", address if wants_address else ""))
     return tuple(ports)
+
+
+def read_seeds(section: Table, service: str, volumes: Sequence[Volume]) -> Iterator[Seed]:
+    for place, source in section.settings("seeds", '{ "home/config" = "config:ro" }').items():
+        volume, _, path = place.partition("/")
+        if volume not in (own.name for own in volumes) or not path or not is_path(f"/{path}") or not source:
+            section.add("seeds", f"{quoted(place)} is not a folder in one of its volumes", 'Write one such as "home/config"')
+        else:
+            archive = f"{SEEDS}/{service}/{zlib.crc32(place.encode()):08x}"
+            yield Seed(volume, posixpath.normpath(path), source.removesuffix(":ro"), source.endswith(":ro"), archive)
 
 
 def read_data(section: Table, volumes: Mapping[str, Volume]) -> Data:

@@ -30,13 +30,14 @@ from picluster.core.model.executor_messages import (
     Status,
     Task,
 )
-from picluster.core.model.service_notes import start_note
+from picluster.core.model.service_notes import end_note, exit_code, start_note
 from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.core.model.volume_notes import closing_note, fault_note, opening_note, wear_note
 from picluster.services.daemon.start_permits import Permits
 from picluster.services.rules.endings import Endings, ending_reason
 from picluster.services.rules.lifecycle import GONE, Effect, Kill, Permit, Reset, Start, Stop, Tenancies, UnitView
 from picluster.services.rules.obstacles import Obstacles
+from picluster.services.rules.restarts import Restarts
 
 ASK_NS = 40_000_000
 """Shortest time between two queries to systemd: its answers wake the executor up, too."""
@@ -44,7 +45,7 @@ STATUS_NS = 2_000_000_000
 """Interval of status reports to the agent while nothing changes."""
 PODMAN_S = 2
 """Podman kills a container so long before its `stop_s` is over."""
-FULL_CARD = Reason(Code.CARD_FULL)
+FULL_CARD, CRASHES = Reason(Code.CARD_FULL), Reason(Code.KEEPS_CRASHING)
 UNKNOWN = "unknown"
 """The state of a unit until systemd has answered."""
 
@@ -113,6 +114,10 @@ class Executor:
         """By address, the requests that are under way."""
         self._endings: dict[str, Endings] = defaultdict(Endings)
         self._obstacles: dict[str, Obstacles] = defaultdict(Obstacles)
+        self._restarts: dict[str, Restarts] = defaultdict(Restarts)
+        self._end_notes: dict[str, str] = {}
+        """By container of an app that should run, the last note of an ending that needs no answer."""
+        self._digests: dict[str, str] = {}
         self._reasons: dict[str, Reason | None] = {}
         """By service, why it last failed."""
         self._full: dict[str, list[Reason]] = {}
@@ -168,7 +173,8 @@ class Executor:
             case Hold():
                 self._maintain(on=request.maintenance)
                 self._guard(request.tasks)
-                for task in () if self._lifecycle.holds(request.address) else request.tasks:
+                known = self._lifecycle.wanted_with(request.address)
+                for task in (task for task in request.tasks if task.name not in known and not task.stopped):
                     self._forget_failures(task.name)
                 return self._lifecycle.hold(request.address, request.until_ns, request.tasks)
             case Extend():
@@ -225,6 +231,7 @@ class Executor:
 
     def _forget_failures(self, service: str) -> None:
         self._endings[service].forget_crashes()
+        self._restarts.pop(service, None)
         self._obstacles[service].dismiss_refusal(self._world.now_ns())
 
     def _look(self) -> dict[str, UnitView]:
@@ -257,15 +264,44 @@ class Executor:
             state = "activating"  # it has restarted between two looks
         if self._has_restarted(task, state):
             state = "activating"
-        endings.follow_stop(now_ns, state, max(1, task.stop_s - PODMAN_S) if task.image else task.stop_s)
+        if not (task.restart and task.name in self._started and state != "active"):  # then it has ended by itself
+            endings.follow_stop(now_ns, state, max(1, task.stop_s - PODMAN_S) if task.image else task.stop_s)
         if state == "failed" and endings.was_just_killed(now_ns):
             state = "inactive"
         if task.stopped or self._maintenance or obstacles.cause:
             endings.forget_crashes()
         if crashing := endings.keeps_crashing(now_ns):
-            self._reasons[task.name] = Reason(Code.KEEPS_CRASHING)
+            self._reasons[task.name] = CRASHES
         pids, is_sending = world.processes.pids(task.name), self._is_sending(task, now_ns)
-        return UnitView(state, pids, is_sending, crashing=crashing, blocked=bool(obstacles.cause))
+        view = UnitView(state, pids, is_sending, crashing=crashing, blocked=bool(obstacles.cause))
+        return self._with_restarts(task, now_ns, view) if task.restart else view
+
+    def _with_restarts(self, task: Task, now_ns: int, view: UnitView) -> UnitView:
+        name, has_ended = task.name, view.state in ("inactive", "failed")
+        if task.stopped or view.blocked:
+            self._restarts.pop(name, None)
+        restarts = self._restarts[name]
+        if view.state == "active":
+            restarts.runs(now_ns)
+            if name not in self._end_notes:  # an earlier executor has started it
+                self._end_notes[name] = self._world.own_note(end_note(name))
+        elif (
+            has_ended and name in self._end_notes and (note := self._world.own_note(end_note(name))) != self._end_notes[name]
+        ):
+            self._end_notes[name] = note
+            if (code := exit_code(note)) is not None:
+                restarts.ended(now_ns, code, task.restart, serves=task.serves)
+                self._lifecycle.unblock(name)
+                self._world.emit(f"{name} has ended with code {code}")
+        if has_failed := restarts.has_failed(now_ns):
+            is_last = restarts.has_given_up or not restarts.code
+            self._reasons[name] = reason(Code.ENDED, f"exited with code {restarts.code}") if is_last else CRASHES
+        is_paused = has_ended and restarts.is_paused(now_ns)
+        # A start that fails before its container runs leaves no note.
+        is_resting = restarts.is_resting and (is_paused or view.state != "failed")
+        is_resting |= view.state == "deactivating" and name in self._started and restarts.has_run and not task.serves
+        state = "inactive" if is_paused else view.state
+        return replace(view, state=state, crashing=view.crashing or has_failed, paused=is_paused, resting=is_resting)
 
     def _has_restarted(self, task: Task, state: str) -> bool:
         """Between two looks, by order. The agent has to hear of the new run, or it gives that no time to answer."""
@@ -328,9 +364,12 @@ class Executor:
                     self._permit(effect)
                 case Start(task=task):
                     world.emit(f"starts {task.name} ({task.unit})")
+                    self._end_notes[task.name] = world.own_note(end_note(task.name))
                     world.systemd.start(task.unit)
                     self._started.add(task.name)
                 case Stop(task=task):
+                    self._restarts.pop(task.name, None)
+                    self._end_notes.pop(task.name, None)
                     self._started.discard(task.name)
                     world.emit(f"stops {task.name} ({task.unit})")
                     world.systemd.stop(task.unit)
@@ -371,7 +410,12 @@ class Executor:
             self._world.agent.say(Status(tuple(map(self._with_version, reports))))
 
     def _with_version(self, report: ServiceReport) -> ServiceReport:
-        number, digest = self._world.version(report.service)
+        """A failure ends with the version that has caused it."""
+        number, digest = self._world.version(name := report.service)
+        if self._digests.setdefault(name, digest) != digest and report.state is ServiceState.FAILED:
+            self._forget_failures(name)
+            self._lifecycle.unblock(name)
+        self._digests[name] = digest
         return replace(report, version=number, digest=digest)
 
     def _judged(self, report: ServiceReport) -> ServiceReport:
@@ -392,7 +436,8 @@ class Executor:
         elif report.state is ServiceState.RUNNING and report.for_s > 2 * STATUS_NS / 1e9:
             self._full.pop(name, None)
         if report.state is ServiceState.RUNNING:
-            return [*warnings, *reasons_in(self._world.own_note(name))]
+            done = Reason(Code.WORK_DONE) if self._restarts[name].is_resting else None
+            return [done, *warnings, *reasons_in(self._world.own_note(name))]
         killed = Reason(Code.NEEDED_SIGKILL) if self._endings[name].was_killed else None
         if report.state is ServiceState.STARTING and (delay := self._obstacles[name].delay):
             return [delay]

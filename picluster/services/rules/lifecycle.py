@@ -74,6 +74,10 @@ class UnitView:
     """Whether systemd has to restart it again and again."""
     blocked: bool = False
     """Whether something else than its program keeps it from running (`picluster.services.rules.obstacles`)."""
+    paused: bool = False
+    """Whether it has ended, and is not to be started now (`picluster.services.rules.restarts`)."""
+    resting: bool = False
+    """Whether it has done its work, and so counts as running."""
 
     @property
     def alive(self) -> bool:
@@ -85,7 +89,7 @@ class UnitView:
 
     @property
     def is_settled(self) -> bool:
-        return self.state in ("active", "failed") or (self.blocked and self.state == "inactive")
+        return self.state in ("active", "failed") or ((self.blocked or self.paused) and self.state == "inactive")
 
 
 GONE = UnitView()
@@ -147,7 +151,7 @@ class _HeldAddress:
 
     def is_start_due(self, service: str, view: UnitView, now_ns: int) -> bool:
         """The first attempt is made at once: a failure may be an earlier kill, and an obstacle may have just ended."""
-        if view.state not in ("inactive", "failed"):
+        if view.state not in ("inactive", "failed") or view.paused:
             return False
         if self.asked.get(service, (None,))[0] is not Start or (view.state == "inactive" and not view.blocked):
             return True
@@ -215,6 +219,10 @@ class Tenancies:
     def holds(self, address: str) -> bool:
         return address in self._addresses
 
+    def wanted_with(self, address: str) -> set[str]:
+        """The services that should run with it; none if it is not held."""
+        return {task.name for task in self._addresses[address].tasks if not task.stopped} if self.holds(address) else set()
+
     def hold(self, address: str, until_ns: int, tasks: Iterable[Task]) -> list[Effect]:
         """The address is held here until `until_ns`, and these services are to run with it."""
         ordered = in_order(tasks)
@@ -272,7 +280,7 @@ class Tenancies:
         return []
 
     def unblock(self, service: str) -> None:
-        """Its obstacle has ended: forget the attempts to start it, and make the next one at once."""
+        """Forget the attempts to start it, so that the next one is made at once."""
         self._failed_ns.pop(service, None)
         for held_address in self._addresses.values():
             held_address.retries.pop(service, None)
@@ -330,12 +338,12 @@ class Tenancies:
 
     def _state(self, task: Task, view: UnitView, held_address: _HeldAddress | None, now_ns: int) -> ServiceState:
         """A failure is reported for a while (`FORGET_NS`), so that the address does not return here at once."""
-        if self._maintenance and held_address is not None and not held_address.leaving:
+        if self._maintenance and held_address is not None and not held_address.leaving and not view.resting:
             return STATES.get(view.state, ServiceState.STARTING)
-        if task.stopped:
+        if task.stopped or (task.restart and (held_address is None or held_address.leaving)):
             self._failed_ns.pop(task.name, None)
             return ServiceState.STOPPING if view.lives else ServiceState.STOPPED
-        is_active = view.state in ("active", "reloading") and not view.crashing
+        is_active = (view.state in ("active", "reloading") or view.resting) and not view.crashing
         if is_active and held_address is not None and not held_address.leaving:
             self._failed_ns.pop(task.name, None)
             return ServiceState.RUNNING
@@ -414,7 +422,7 @@ def _start(held_address: _HeldAddress, now_ns: int, views: Mapping[str, UnitView
     """Start each service as soon as those run that it comes after. One that fails is reported, and retried as long as no
     other node takes it. systemd restarts services in any order: one that is too early would crash, so it is stopped."""
     wanted = [task for task in held_address.tasks if not task.stopped]
-    states = {task.name: views.get(task.name, GONE).state for task in wanted}
+    states = {task.name: "active" if (view := views.get(task.name, GONE)).resting else view.state for task in wanted}
 
     def runs_for(task: Task, name: str) -> bool:
         return states[name] == "active" and not held_address.is_stop_queued(name, task, now_ns)
@@ -422,7 +430,7 @@ def _start(held_address: _HeldAddress, now_ns: int, views: Mapping[str, UnitView
     ready = [task for task in wanted if all(runs_for(task, name) for name in task.after if name in states)]
     due = [task for task in ready if held_address.is_start_due(task.name, views.get(task.name, GONE), now_ns)]
     starting = {name for name, state in states.items() if state == "activating"}
-    early = [task for task in wanted if task.name in starting and not starting.isdisjoint(task.after)]
+    early = [task for task in wanted if task.name in starting and not starting.isdisjoint(task.after) and not task.restart]
     return [*_ask(held_address, Stop, early, now_ns), *_ask(held_address, Start, due, now_ns)]
 
 

@@ -1,0 +1,121 @@
+"""Whether an app that fails here should move. A move cures only a fault of the Pi, and it interrupts all parts.
+
+    a side part fails                       it is restarted in place
+    it has never answered                   it stays: a first start must not be cut short
+    a part fails while one that it needs
+    is starting                             it stays, as long as that one may take
+    a part is late                          it stays for an hour
+    a main part fails, having worked        it moves
+    it fails on the next Pi too             it stays there, and the first Pi is a successor again
+
+Times are CLOCK_BOOTTIME in nanoseconds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+
+from picluster.core.conditions.reasons import Code, Reason, reason
+from picluster.core.model.services import Service, ServiceReport, ServiceState
+from picluster.core.units import NS_PER_S
+from picluster.inventory.app_parts import App
+
+ANSWERED_S = 10
+"""So long all main parts have to run together, on any node."""
+OLD_VERSION_S = 86_400
+"""A version of this age has had its first start, also if all agents have forgotten that in a power cut."""
+CHECKED_S, UNCHECKED_S = 30, 120
+"""So long after the start of a database, its clients may crash without a word. Its first server may be a temporary one."""
+LEAST_START_S, LONGEST_START_S = 300, 3_600
+REMEMBER_NS = 600 * NS_PER_S
+"""So long a node on which it has failed is no successor, while it works elsewhere."""
+CALM_NS = 3_600 * NS_PER_S
+"""After a move, only a failure that follows so long a time without any is a new one."""
+
+Reports = Mapping[str, ServiceReport]
+
+
+class AppMoves:
+    """Of one app on one node. Reports are by service."""
+
+    def __init__(self, app: App) -> None:
+        self.app, self._main = app, app.main
+        self._digest = ""
+        self._has_answered = False
+        self._failure: ServiceReport | None = None
+        self._failed_ns = 0
+        self._stays_until_ns = 0
+
+    @property
+    def failure(self) -> ServiceReport | None:
+        """Why another node should have it."""
+        return self._failure
+
+    def forget(self) -> None:
+        """The owner has done something about it."""
+        self._failure, self._stays_until_ns = None, 0
+
+    def hear(self, now_ns: int, reports: Reports, *, is_unable: bool) -> None:
+        """From another node. `is_unable`: whether that wants others to have the app's address."""
+        self._has_answered = self._has_answered or self._answers(reports)
+        fails_there = any(reports[part.name].state.is_trouble for part in self._main if part.name in reports)
+        if fails_there and (is_unable or self._failure or now_ns < self._stays_until_ns):
+            self._failure, self._stays_until_ns = None, now_ns + CALM_NS
+
+    def judge(self, now_ns: int, wall_s: float, reports: Reports, passed: Collection[str], *, is_held: bool) -> Reports:
+        """Returns the reports that are to be told otherwise. `passed` are the parts whose check has passed in their present
+        run. `is_held`: whether the app should run here, and is in no trial."""
+        newest = max((reports[part.name] for part in self.app.parts), key=lambda report: report.version)
+        if newest.digest not in ("", self._digest):
+            self._has_answered = self._has_answered and not self._digest
+            self._digest = newest.digest
+            self.forget()
+        self._has_answered = self._has_answered or self._answers(reports) or 0 < newest.version < wall_s - OLD_VERSION_S
+        told = {part.name: found for part in self.app.parts if (found := self._excused(part, reports))}
+        if not is_held:
+            self._failure = self._failure if now_ns < self._failed_ns + REMEMBER_NS else None
+            if self._failure and reports[self._failure.service].state in (ServiceState.STOPPED, ServiceState.STOPPING):
+                own, for_s = reports[self._failure.service], (now_ns - self._failed_ns) // NS_PER_S
+                told[own.service] = replace(own.having(ServiceState.FAILED, *self._failure.reasons), for_s=for_s)
+            return told
+        failing = (reports[part.name] for part in self._main if self._fails(part, reports, passed))
+        if (failure := next(failing, None) if self._has_answered else None) and now_ns < self._stays_until_ns:
+            self._stays_until_ns = now_ns + CALM_NS
+            if failure.state.is_trouble:
+                told[failure.service] = failure.having(failure.state, *failure.reasons, Reason(Code.MOVED_IN_VAIN))
+        elif failure:
+            self._failure, self._failed_ns = failure, now_ns
+        elif self._failure and reports[self._failure.service].state is ServiceState.RUNNING:
+            self._failure = None
+        return told
+
+    def _answers(self, reports: Reports) -> bool:
+        found = [reports.get(part.name) for part in self._main]
+        return bool(found) and all(
+            one and one.state is ServiceState.RUNNING and one.for_s >= ANSWERED_S and not one.because(Code.PORT_SILENT)
+            for one in found
+        )
+
+    def _fails(self, part: Service, reports: Reports, passed: Collection[str]) -> bool:
+        report = reports[part.name]
+        is_late = report.state is ServiceState.STARTING or (report.state is ServiceState.UNWELL and part.name not in passed)
+        if is_late or not report.state.is_trouble:
+            return is_late and report.for_s > max(LONGEST_START_S, part.start_s)
+        needs = self.app.needs_of(part)
+        return not any(_is_starting(other, reports[other.name], max(LEAST_START_S, other.start_s)) for other in needs)
+
+    def _excused(self, part: Service, reports: Reports) -> ServiceReport | None:
+        """Many programs wait for their database by ending."""
+        report = reports[part.name]
+        for other in self.app.needs_of(part) if report.state is ServiceState.FAILED else ():
+            if _is_starting(other, reports[other.name], UNCHECKED_S):
+                return report.having(ServiceState.STARTING, reason(Code.ENDS_EARLY, other.name))
+        return None
+
+
+def _is_starting(part: Service, report: ServiceReport, unchecked_s: int) -> bool:
+    """`unchecked_s` is the time of one that does not tell when it is ready."""
+    within_s = CHECKED_S if part.check or part.tcp_port else unchecked_s
+    is_young = report.state in (ServiceState.RUNNING, ServiceState.UNWELL) and report.for_s < within_s
+    return report.state is ServiceState.STARTING or (is_young and not report.because(Code.WORK_DONE))

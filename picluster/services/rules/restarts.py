@@ -1,0 +1,76 @@
+"""When a container of an app is started again after it has ended by itself: by its `restart`, and with Docker's pauses
+(moby, restartmanager/restartmanager.go). The systemd of Debian 12 has only one fixed pause.
+
+Times are CLOCK_BOOTTIME in nanoseconds.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from picluster.core.units import NS_PER_MS, NS_PER_S
+from picluster.services.rules.endings import LONG_RUN_NS, MOST_CRASHES, SHORTEST_PROOF_NS
+
+FIRST_PAUSE_NS, LONGEST_PAUSE_NS = 100 * NS_PER_MS, 60 * NS_PER_S
+GOOD_RUN_NS = 10 * NS_PER_S
+"""After a run of this length the pauses begin anew."""
+NEVER_NS = 1 << 63
+
+
+@dataclass(slots=True)
+class Restarts:
+    """Of one container, since it was last stopped."""
+
+    code: int = 0
+    """With which it has ended last."""
+    is_resting: bool = False
+    """Whether that was no fault, and it does not run again yet."""
+    _due_ns: int = 0
+    _began_ns: int | None = None
+    _pause_ns: int = 0
+    _failures: int = 0
+    _crashes: int = 0
+    """Short runs in a row that ended in a fault."""
+    _longest_ns: int = 0
+
+    def runs(self, now_ns: int) -> None:
+        """Its unit is active."""
+        self._began_ns = now_ns if self._began_ns is None else self._began_ns
+        self._due_ns, self.is_resting = 0, False
+
+    def ended(self, now_ns: int, code: int, policy: str, *, serves: bool) -> None:
+        """`policy` is its `restart`. For one that `serves` clients, an end with 0 is a fault too, unless it has run for a
+        while and comes back."""
+        run_ns, self._began_ns = 0 if self._began_ns is None else now_ns - self._began_ns, None
+        kind, _, most = policy.partition(":")
+        self.code, self._failures = code, self._failures + bool(code)
+        returns = kind == "always" or (kind == "on-failure" and code != 0 and (not most or self._failures <= int(most)))
+        is_first = run_ns >= GOOD_RUN_NS or not self._pause_ns
+        self._pause_ns = FIRST_PAUSE_NS if is_first else min(2 * self._pause_ns, LONGEST_PAUSE_NS)
+        self._due_ns = now_ns + self._pause_ns if returns else NEVER_NS
+        self.is_resting = code == 0 and not serves
+        is_fault = code != 0 or (serves and (run_ns < GOOD_RUN_NS or not returns))
+        if not is_fault or run_ns >= (self._proof_ns if self._crashes >= MOST_CRASHES else LONG_RUN_NS):
+            self._crashes, self._longest_ns = int(is_fault), 0
+        else:
+            self._crashes, self._longest_ns = self._crashes + 1, max(self._longest_ns, run_ns)
+
+    @property
+    def has_run(self) -> bool:
+        """Whether its unit was active since its last ending."""
+        return self._began_ns is not None
+
+    def is_paused(self, now_ns: int) -> bool:
+        return now_ns < self._due_ns
+
+    @property
+    def has_given_up(self) -> bool:
+        return self._due_ns == NEVER_NS and not self.is_resting
+
+    def has_failed(self, now_ns: int) -> bool:
+        has_recovered = self._began_ns is not None and now_ns >= self._began_ns + self._proof_ns
+        return self.has_given_up or (self._crashes >= MOST_CRASHES and not has_recovered)
+
+    @property
+    def _proof_ns(self) -> int:
+        return max(SHORTEST_PROOF_NS, 2 * self._longest_ns)
