@@ -67,6 +67,7 @@ OTHERS = {
     "services/compose/project": {"os", "pathlib"},
     "services/containers/image_choice": {"pathlib", "threading", "time"},
     "monitoring/history": {"time"},
+    "services/install/seed_archives": {"pathlib", "sys"},
     "services/install/service_files": {"pathlib"},
     "volumes/daemon/entry": {"pathlib", "select", "sys", "threading", "time"},
     "sites/acme/daemon/entry": {"os", "pathlib", "sys", "time"},

@@ -25,7 +25,6 @@ def free_space(path: str) -> str:
 
 
 def unpacking(path: str, number: int) -> str:
-    """Reads a tar file from its input."""
-    return _in_volume(
-        path, f"mkdir -p {INCOMING}/{number}", f"tar -x --numeric-owner --same-owner -p -f - -C {INCOMING}/{number}"
-    )
+    """Reads a tar file from its input, with a folder or a single file (`picluster.services.system.old_data.PACK`)."""
+    names = f"--transform='s,^[.]/,{number}/,S;s,^[^/]*$,{number},SH'"
+    return _in_volume(path, f"mkdir -p {INCOMING}", f"tar -x --numeric-owner --same-owner -p -f - {names} -C {INCOMING}")

@@ -6,7 +6,7 @@ import enum
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from picluster.controller.edits.holdings import Carry
+from picluster.controller.edits.holdings import Carry, FirstStart
 from picluster.core.model.containers import Volume
 from picluster.provision.plan import Refusal
 
@@ -57,7 +57,7 @@ class Removed:
     volume: Volume
 
 
-Finding = Refusal | Notice | Needs | Stop | Carry | Removed
+Finding = Refusal | Notice | Needs | Stop | Carry | Removed | FirstStart
 
 
 def stay_stopped(services: Iterable[str]) -> str:

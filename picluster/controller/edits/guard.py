@@ -14,6 +14,7 @@ from dataclasses import dataclass, field, replace
 from picluster.agent.clients.agents import Agents
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import StartService
+from picluster.backup.commands.restore import bring_address
 from picluster.controller.edits.findings import listed, stay_stopped
 from picluster.controller.edits.holdings import Holdings, Journal, Situation, read_holdings, runners
 from picluster.controller.edits.needs import FolderNeeds
@@ -164,7 +165,7 @@ class EditGuard:
             by_hand = self._by_hand() & {service.name for service in now.services()}
             self._stopped = tuple(name for name in verdict.stops if name in self._stopped or name not in by_hand)
             # The journal comes first, so that the next run knows what to start if this one is interrupted.
-            edit = plain(Journal(verdict.nodes, self._stopped, verdict.carries))
+            edit = plain(Journal(verdict.nodes, self._stopped, verdict.carries, verdict.first_starts))
             self._step("hold", verdict.nodes, lambda _node: {"units": [], "edit": edit})
             self._order("stop", verdict.stops[::-1])
             self._step("hold", verdict.nodes, lambda _node: {"units": [service.unit for service in services], "edit": edit})
@@ -202,6 +203,8 @@ class EditGuard:
             )
             return {"enable": [service.unit for service in here if is_applied]}
 
+        for first in self.verdict.first_starts if is_applied else ():
+            bring_address(self._agents(self.verdict.nodes), first.address, first.node)
         try:
             self._step("release", self.verdict.nodes, units)
         finally:  # a node that has kept its journal starts nothing, and may never return to tell what was stopped

@@ -47,6 +47,15 @@ class Carry:
 
 
 @dataclass(frozen=True, slots=True)
+class FirstStart:
+    """After the edit, the service has to start on this node. It takes data from a folder of that node into its volume."""
+
+    service: str
+    address: str
+    node: str
+
+
+@dataclass(frozen=True, slots=True)
 class Journal:
     """An edit that has begun. The nodes keep it until it is complete."""
 
@@ -54,6 +63,7 @@ class Journal:
     stopped: tuple[str, ...] = ()
     """The services that are started again at its end."""
     carries: tuple[Carry, ...] = ()
+    first_starts: tuple[FirstStart, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +105,8 @@ class Holdings:
     """As in `picluster.provision.remote.edits.earlier_images`."""
     undone: Mapping[str, list[str]] = field(default_factory=dict)
     """By service whose update has failed, that section of the inventory, and the one that it still runs by."""
+    containers: tuple[str, ...] = ()
+    """The services whose containers run."""
 
     def kinds(self, name: str) -> tuple[str, ...]:
         return tuple(kind for kind in KINDS if f"{name}.{kind}" in self.files)
@@ -127,6 +139,7 @@ def read_holdings(answer: Mapping[str, Any]) -> Holdings:
         answer["installed_s"],
         frozenset(answer["earlier_images"]),
         answer["undone"],
+        tuple(answer.get("containers", ())),
     )
 
 

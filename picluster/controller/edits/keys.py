@@ -18,9 +18,9 @@ HARMLESS = {
     "services.*": (
         # A new version of the program, which is tried and undone with its data (`picluster.services.updates`).
         *("packages", "files", "node_files", "secrets", "command", "network", "environment", "options"),
-        *("ready", "oneshot", "local_domain", "dhcp_range", "shares", "app"),
+        *("ready", "oneshot", "local_domain", "dhcp_range", "shares", "app", "seeds"),
         # How it is started, watched and backed up.
-        *("after", "check", "start_s", "stop_s", "watch_s", "dump"),
+        *("after", "check", "start_s", "stop_s", "watch_s", "dump", "restart", "essential"),
     ),
     "services.*.check": ("tcp", "http", "dns", "command", "inside", "every_s", "timeout_s", "failures"),
     "backup": ("at",),

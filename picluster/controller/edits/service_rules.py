@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Stop, listed
-from picluster.controller.edits.holdings import Situation, runners
+from picluster.controller.edits.holdings import FirstStart, Situation, runners
 from picluster.controller.edits.renames import data_mounts, places_of
-from picluster.core.model.containers import LOCAL_DATA
+from picluster.core.model.containers import LOCAL_DATA, image_folder
 from picluster.core.model.services import Run, Service
 from picluster.provision.plan import Refusal
 from picluster.sites.settings import HTTP_PORTS, Sites
@@ -21,6 +21,7 @@ def judge_services(now: Situation, successors: Mapping[Service, Service]) -> Ite
         elif old.name != new.name:
             images = {service.container.image for service in (old, new) if service.container}
             is_other = old.volumes and (len(images) > 1 or any(old.name in has.undone for has in now.seen.values()))
+            is_other = is_other and not (old.app and old.app == new.app)  # the app's next version is tried
             image = ". Its other image has no trial, and must not be an earlier version" if is_other else ""
             yield Notice(f"{old.name} stops, and starts as {new.name}{image}")
             if old.volumes and now.asked.backup:
@@ -33,6 +34,7 @@ def judge_services(now: Situation, successors: Mapping[Service, Service]) -> Ite
         if new is not None:
             yield from _ports(now, old, new, nodes)
             yield from _folders(now, old, new)
+            yield from _from_node_folders(now, old, new, nodes)
             yield from _runnable(now, old, new, nodes)
 
 
@@ -74,6 +76,9 @@ def _folders(now: Situation, old: Service, new: Service) -> Iterator[Finding]:
     for mount in data_mounts(old):
         volume, folder = before[mount.target].key
         new_volume, new_folder = after[mount.target].key if mount.target in after else ("", "")
+        if volume == new_volume and folder == f"/{image_folder(old.app, old.name, mount.target)}" and old.name == new.name:
+            yield from [Notice(f"{new.name} takes its files in {mount.target} along")] if folder != new_folder else []
+            continue  # its next start moves them
         if (volume, folder) in still_seen or (volume and (volume not in names or new_volume not in ("", volume))):
             continue
         place = next((f"{volume.path}{new_folder}" for volume in old.volumes if volume.name == new_volume), "")
@@ -85,6 +90,34 @@ def _folders(now: Situation, old: Service, new: Service) -> Iterator[Finding]:
             yield Refusal(Code.FOLDER_CHANGED, new.name, reason, way)
         elif not mount.read_only:
             yield Notice(f"{new.name} no longer has {mount.source} at {mount.target}. The files stay where they are")
+
+
+def _from_node_folders(now: Situation, old: Service, new: Service, nodes: tuple[str, ...]) -> Iterator[Finding]:
+    """picluster 0.4.0 has kept a VOLUME of an app's image on each node. The folder that is in use goes into the volume."""
+    added = {target: place.volume for target, place in places_of(new).items() if target not in places_of(old)}
+    is_decided = any(one.service == new.name for has in now.seen.values() if has.journal for one in has.journal.first_starts)
+    for target, volume in added.items() if new.app and new.address and old.name == new.name and not is_decided else ():
+        folder = f"{LOCAL_DATA}/{old.name}{target}"
+        having = [node for node in nodes if node in now.seen and now.seen[node].has_data(folder)]
+        if volume is None or not (having or any(node not in now.seen for node in nodes)):
+            continue
+        running = [node for node in having if old.name in now.seen[node].containers]
+        able = volume.nodes if now.home(volume.name) else volume.nodes[:1]
+        if not having and any(old.name in has.containers for has in now.seen.values()):
+            continue
+        yield Needs(new.name, f"bringing {target} of {new.name} into its volume", nodes)
+        if len(sources := running or having) > 1:
+            reason = f"{listed(having)} each have their own files of {old.name} in {folder}"
+            yield Refusal(
+                Code.DATA_ELSEWHERE, new.name, reason, f"Start it, to show which count: picluster services start {new.app}"
+            )
+        elif sources and sources[0] not in able:
+            reason = f"{old.name} has its files of {target} on {sources[0]}, and they would stay behind"
+            yield Refusal(Code.DATA_ELSEWHERE, new.name, reason, f"Name {sources[0]} first in the nodes of [apps.{new.app}]")
+        elif sources:
+            yield from (Stop(part.name) for part in now.services() if part.app == new.app)
+            yield FirstStart(new.name, str(new.address), sources[0])
+            yield Notice(f"the files of {new.name} in {target} go from {sources[0]} into the volume {volume.name}")
 
 
 def _runnable(now: Situation, old: Service, new: Service, before: tuple[str, ...]) -> Iterator[Refusal]:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Removed, Stop, listed, stay_stopped
-from picluster.controller.edits.holdings import Carry, Holdings, Journal, Situation, kind_of, runners, volumes_of
+from picluster.controller.edits.holdings import Carry, FirstStart, Holdings, Journal, Situation, kind_of, runners, volumes_of
 from picluster.controller.edits.renames import places_of, successors_of
 from picluster.controller.edits.service_rules import judge_backups, judge_services
 from picluster.controller.edits.volume_rules import judge_volumes
@@ -28,6 +28,7 @@ class Verdict:
     removed: tuple[Volume, ...] = ()
     returned: tuple[str, ...] = ()
     """Installed volumes that some node still remembers as removed."""
+    first_starts: tuple[FirstStart, ...] = ()
     resumes: bool = False
     """Whether an earlier run has copied the data, and some nodes have given up the old files already."""
 
@@ -37,7 +38,11 @@ def judge(now: Situation) -> Verdict:
     half_done = next((journal for journal in journals if _is_half_switched(now, journal)), None)
     found = list(_finish(now, half_done) if half_done else _rules(now))
     for journal in journals:
-        found += [Needs("", "finishing the interrupted edit", journal.nodes), *map(Stop, journal.stopped)]
+        found += [
+            Needs("", "finishing the interrupted edit", journal.nodes),
+            *map(Stop, journal.stopped),
+            *journal.first_starts,
+        ]
     needs = [finding for finding in found if isinstance(finding, Needs)]
     begins = half_done is None and any(isinstance(finding, Carry) for finding in found)
     missing = _missing(now, needs, now.changeable if begins else now.changeable | now.lost, is_begun=bool(journals))
@@ -58,6 +63,7 @@ def judge(now: Situation) -> Verdict:
         carries=carries,
         removed=tuple(finding.volume for finding in found if isinstance(finding, Removed)),
         returned=tuple({name: None for has in now.seen.values() for name in has.left if now.versions(name)}),
+        first_starts=tuple(dict.fromkeys(finding for finding in found if isinstance(finding, FirstStart))),
         resumes=half_done is not None,
     )
 
@@ -162,6 +168,8 @@ def paths_to_look_at(asked: Inventory, seen: Mapping[str, Holdings]) -> tuple[st
             paths.add(kept[volume.name].path + source.removeprefix(volume.path))
     places = [[pair for service in some.services for pair in places_of(service).items()] for some in inventories]
     unchanged = set.intersection(*({(target, place.key[0]) for target, place in some} for some in places))
+    mounted = [{(one.name, target) for one in some.services if one.app for target in places_of(one)} for some in inventories]
+    paths |= {f"{LOCAL_DATA}/{name}{target}" for name, target in mounted[0] - set.intersection(*mounted)}
     for target, place in (pair for some in places for pair in some):
         if place.volume and (target, place.key[0]) not in unchanged:  # it may go into another volume, or come from one
             paths |= {

@@ -4,6 +4,7 @@ these whenever the controller reads the inventory. The result depends on nothing
 from __future__ import annotations
 
 import ipaddress
+import re
 import zlib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -12,14 +13,14 @@ from typing import Any
 
 from picluster.core.model.containers import is_within
 from picluster.errors import InventoryError, PiclusterError
-from picluster.inventory.apps import App, DataFolder, compose_line
+from picluster.inventory.apps import AppSource, DataFolder, compose_line
 from picluster.inventory.section import Expansion
 from picluster.inventory.survival import program_of
 from picluster.inventory.toml.positions import KeyPath, statements
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.services.compose.draft import FIXED_ADDRESS, Keys, Target, Volume
 from picluster.services.compose.inventory_text import section_text, service_keys
-from picluster.services.compose.project import ComposeProject, project_beside
+from picluster.services.compose.project import ComposeProject, images_beside, project_beside
 from picluster.services.compose.stack import Imported
 from picluster.volumes.inventory import is_path
 
@@ -73,11 +74,11 @@ def expand_apps(root: Table, content: Mapping[str, Any], text: str) -> Expansion
     root.findings.raise_if_any()
     written = {(kind, name) for kind, some in content.items() if isinstance(some, dict) for name in some}
     origins: dict[KeyPath, KeyPath] = {}
-    apps: list[App] = []
+    apps: list[AppSource] = []
     for draft in drafts:
         _meet_neighbours(draft, drafts, root.findings.source)
         data = _place_data(draft)
-        sections = _sections(draft, data)
+        sections = _sections(draft, data, _usual_nodes(draft, content))
         for path in sections:
             if path in written or path in origins:
                 mend = "Delete that section, or rename one of the two"
@@ -104,6 +105,7 @@ def _read_app(
     own_ports = ":" not in ip_address
     target = Target(name, "", is_app=True, own_ports=own_ports, shares=shares, container_address=addresses)
     target = replace(target, main=table.text("main", '"server"') or "", site_ports=tuple(_site_ports(name, content)))
+    target = replace(target, images=images_beside(table.findings.source))
     try:
         project = project_beside(table.findings.source, path)
         imported = project.converted(target, table.findings.source)
@@ -136,7 +138,7 @@ def _written_address(address: str, content: Mapping[str, Any]) -> str:
 def _meet_neighbours(draft: _Draft, drafts: Sequence[_Draft], source: str) -> None:
     """Gives it the names of the apps in its networks. Those at its address are always on its node; the others are reached
     at their published ports."""
-    names: dict[str, str] = {}
+    names: dict[tuple[str, str], str] = {}
     for other in (other for other in drafts if other is not draft and other.imported.networks & draft.imported.networks):
         if other.address == draft.address:
             names |= other.imported.hosts
@@ -149,7 +151,7 @@ def _meet_neighbours(draft: _Draft, drafts: Sequence[_Draft], source: str) -> No
         draft.imported = draft.project.converted(replace(draft.target, neighbours=names), source)
 
 
-def _warn_of_split_folders(draft: _Draft, app: App, earlier: Sequence[App]) -> None:
+def _warn_of_split_folders(draft: _Draft, app: AppSource, earlier: Sequence[AppSource]) -> None:
     """With Docker, two apps that mount the same folder see the same files."""
     others = [(other, theirs) for other in earlier for theirs in other.data]
     for data, (other, theirs) in product(app.data, others):
@@ -209,16 +211,39 @@ def address_keys(app: Mapping[str, Any]) -> dict[str, Any]:
     return {"address": app["address"], **candidates, "lease_ms": LEASE_MS} if set(app["address"]) & set(".:") else {}
 
 
-def _sections(draft: _Draft, data: Mapping[str, DataFolder]) -> Sections:
+def _usual_nodes(draft: _Draft, content: Mapping[str, Any]) -> list[str]:
+    """For the volume of an app without `nodes`, as when only its image has data: two that can hold its address."""
+    tables = {kind: some if isinstance(some := content.get(kind), dict) else {} for kind in ("nodes", "addresses", "apps")}
+    beside = [app for name, app in tables["apps"].items() if draft.address in (name, app.get("address")) and "nodes" in app]
+    members = [name for name, keys in tables["nodes"].items() if isinstance(keys, dict) and keys.get("role") != "witness"]
+    floating = tables["addresses"].get(draft.address)
+    found = beside[0]["nodes"] if beside else floating.get("candidates", members) if isinstance(floating, dict) else members
+    return list(found)[:2] if isinstance(found, list | dict) else []
+
+
+def _seeds(draft: _Draft, service: Keys, data: Mapping[str, DataFolder]) -> dict[str, str]:
+    """For the folders and files beside the Compose file of which it mounts anything. One with the inventory is left out."""
+    mounts, seeds = [mount for other in draft.imported.services for mount in other.volumes], {}
+    for name in dict.fromkeys(re.split("[/:]", mount)[0] for mount in service.volumes):
+        is_beside = name in data and data[name].origin.startswith(".") and data[name].path
+        if source := is_beside and draft.project.seen_from(draft.table.findings.source, data[name].origin):
+            is_written = any(re.split("[/:]", mount)[0] == name and not mount.endswith(":ro") for mount in mounts)
+            seeds[f"{data[name].volume}/{data[name].path}"] = source if is_written else f"{source}:ro"
+    return seeds
+
+
+def _sections(draft: _Draft, data: Mapping[str, DataFolder], usual_nodes: list[str]) -> Sections:
     keys, sections = draft.keys, Sections()
     own = keys.get("volume", draft.name)
     if address := address_keys(keys):
         sections["addresses", draft.name] = address
     if any(folder.volume == own for folder in data.values()):
         sections["volumes", own] = {"keep": KEEP} | {key: keys[key] for key in VOLUME_KEYS if key in keys}
+        sections["volumes", own].setdefault("nodes", usual_nodes)
     changes = _read_changes(draft)
     for name, service in zip(draft.imported.names, draft.imported.services, strict=True):
         found = {**service_keys(_in_folders(service, data), draft.address), "app": draft.name}
+        found |= {"seeds": seeds} if (seeds := _seeds(draft, service, data)) else {}
         for key, value in changes.get(name, {}).items():
             before = found.get(key)
             if isinstance(before, list) and isinstance(value, list) and key in ("options", "volumes", "after"):
@@ -227,6 +252,8 @@ def _sections(draft: _Draft, data: Mapping[str, DataFolder]) -> Sections:
                 found[key] = (
                     before | value if isinstance(before, dict) and isinstance(value, dict) and key != "check" else value
                 )
+        if found.get("oneshot") and "restart" not in changes.get(name, {}):
+            found.pop("restart", None)
         sections["services", service.name] = found
     return sections
 
@@ -261,9 +288,9 @@ def _origins(path: KeyPath, draft: _Draft) -> dict[KeyPath, KeyPath]:
     return {path: app, (*path, "candidates"): (*app, "nodes")}
 
 
-def _app(draft: _Draft, sections: Sections, data: tuple[DataFolder, ...]) -> App:
+def _app(draft: _Draft, sections: Sections, data: tuple[DataFolder, ...]) -> AppSource:
     imported, project = draft.imported, draft.project
-    return App(
+    return AppSource(
         draft.name,
         imported.project,
         str(project.folder),

@@ -12,6 +12,7 @@ from typing import Protocol
 
 from picluster.core.model import containers
 from picluster.inventory.apps import LONGEST_NAME, part_name
+from picluster.inventory.toml.positions import KeyPath
 from picluster.services.compose.section import Notes
 
 Value = str | bool | int | list[str] | Mapping[str, str | int | list[str]]
@@ -67,10 +68,13 @@ class Target:
     """Folders that each node mounts."""
     container_address: Callable[[str], str] | None = None
     """By the service's name, instead of `first_container`."""
-    neighbours: Mapping[str, str] = field(default_factory=dict)
-    """The addresses of the containers of other files, by their host names."""
+    neighbours: Mapping[tuple[str, str], str] = field(default_factory=dict)
+    """The addresses of the containers of other files, by Docker's name of a network, and their host name in it. A
+    network without a name stands for any that the file declares."""
     site_ports: Collection[int] = ()
     """Ports to which the front door forwards. It runs on other nodes too, so the loopback is not enough for them."""
+    images: Mapping[str, str] = field(default_factory=dict)
+    """The list of images, with what they declare."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,8 +97,8 @@ class Declared:
     path: str = ""
     """Where the file says that the data is in a certain directory."""
     external: bool = False
-    is_share: bool = False
-    """Whether the data is on a file server, which each node mounts at `path`."""
+    share: str = ""
+    """If the data is on a file server, which each node mounts at `path`: the type of its file system."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +129,9 @@ class Keys:
     secrets: dict[str, str] = field(default_factory=dict)
     options: list[str] = field(default_factory=list)
     shares: list[str] = field(default_factory=list)
+    packages: list[str] = field(default_factory=list)
+    writable_files: list[tuple[KeyPath, str, str]] = field(default_factory=list)
+    """Mounts that may be settings or data: where each is written, its source and its target."""
     others: dict[str, Value] = field(default_factory=dict)
     """`command`, `after`, `check`, and numbers."""
 
@@ -144,6 +151,10 @@ class Stack:
         """The addresses of their containers, where they have networks of their own."""
         self.aliases: dict[str, tuple[str, ...]] = {}
         """By which others reach them."""
+        self.joins: dict[str, frozenset[str]] = {}
+        """By service with a network of its own, Docker's names of the networks that it is in."""
+        self.internal: set[str] = set()
+        """Those that lead nowhere."""
         self.networks: set[str] = set()
         """Docker's names of the networks that other compose files may use too."""
         self.joined: dict[str, str] = {}

@@ -5,10 +5,12 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Mapping, Sequence
 
-from picluster.core.model.containers import is_within
+from picluster.core.model.containers import image_folder, is_within
 from picluster.inventory.value_reader import quoted
 from picluster.services.compose.draft import Keys, Stack, Volume
 from picluster.services.compose.section import Section
+from picluster.services.containers.container_mounts import mount_targets
+from picluster.services.containers.image_facts import facts_in
 from picluster.volumes.inventory import is_path
 
 
@@ -42,9 +44,21 @@ def add_volumes_from(section: Section, keys: Keys, services: Mapping[str, Keys],
         mounts = [mount for mount in other.volumes if mount.split(":")[1] not in own]
         keys.volumes += [f"{mount.removesuffix(':ro')}:ro" if how == "ro" else mount for mount in mounts]
         keys.shares += [path for path in other.shares if path not in keys.shares]
+        keys.packages += [package for package in other.packages if package not in keys.packages]
         keys.files |= {path: source for path, source in other.files.items() if path not in own}
         wrong = f"it gets the mounts that the file gives {name}, but no VOLUME of that image"
         stack.notes.change(section.at("volumes_from"), wrong, f"If it needs one, give {name} a volume there")
+
+
+def add_image_volumes(name: str, keys: Keys, stack: Stack) -> None:
+    """Each VOLUME of its image that nothing mounts. Docker would make a volume without a name, and keep it."""
+    writable = [target for _, target, *how in (mount.split(":") for mount in keys.volumes) if not how]
+    taken = {*mount_targets(keys.options), *keys.files, *keys.secrets, *(mount.split(":")[1] for mount in keys.volumes)}
+    for path in facts_in(stack.target.images, keys.image).volumes:
+        if path not in taken and is_path(path) and not any(is_within(path, outer) for outer in writable):
+            folder = image_folder(stack.target.name, keys.name, path)
+            keys.volumes.append(f"{stack.volume(folder, f'{name}-image', known=False)}:{path}")
+            writable.append(path)
 
 
 def _place(volume: Volume, stack: Stack) -> str:

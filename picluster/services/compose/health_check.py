@@ -11,9 +11,11 @@ from collections.abc import Mapping
 from urllib.parse import urlsplit
 
 from picluster.services.compose.amounts import seconds
+from picluster.services.compose.differences import Difference
 from picluster.services.compose.draft import Keys, Stack
 from picluster.services.compose.environment import has_password, has_secret
 from picluster.services.compose.section import Section
+from picluster.services.containers.image_facts import facts_in
 from picluster.services.containers.inventory import IMAGE_CHECK, is_argument
 
 HERE = ("localhost", "127.0.0.1", "::1", "0.0.0.0")  # noqa: S104  an address to ask, not to listen on
@@ -23,6 +25,8 @@ SHELL = re.compile(r"[|&;`$<>]")
 FAILS = re.compile(r"-[a-zA-Z]*f[a-zA-Z]*|--fail(?:-with-body)?")
 """Options of curl by which it fails at 404 and the like. Without them any answer counts."""
 PORTS = {"http": 80, "https": 443}
+TIMES = ("interval", "timeout", "start_period", "retries")
+"""Each that the file lacks comes from the image."""
 DEFAULT_S, DEFAULT_RETRIES = 30.0, 3
 """Docker's own (docs.docker.com/reference/dockerfile, HEALTHCHECK)."""
 START_S, LONGEST_START_S = 300, 3_600
@@ -38,6 +42,7 @@ PLAIN_OPTIONS = {
     ),
 }
 """Options that do not change the request, unlike a login or a header."""
+BY_SOCKET = re.compile(r"^(?!.*\s(?:-h|--host)).*\b(?:pg_isready|(?:mysql|mariadb-)admin)\b")
 READY = "/run/secrets/picluster-ready"
 
 
@@ -45,8 +50,9 @@ def read_health_check(name: str, section: Section, keys: Keys, stack: Stack) -> 
     inner = section.section("healthcheck")
     inner.skip("start_interval")
     test, disabled = inner.texts("test"), inner.flag("disable")
-    every_s, timeout_s, start_s = (seconds(inner.text(key) or "") for key in ("interval", "timeout", "start_period"))
-    retries = inner.text("retries") or ""
+    of_image = facts_in(stack.target.images, keys.image).health
+    *times, retries = (inner.text(key) or (of_image or {}).get(key, "") for key in TIMES)
+    every_s, timeout_s, start_s = map(seconds, times)
     failures = int(retries) if retries.isdecimal() and len(retries) < 4 else DEFAULT_RETRIES
     every = min(3_600, max(5, round(every_s or DEFAULT_S)))
     timing = {"every_s": every, "timeout_s": min(60, max(1, round(timeout_s or DEFAULT_S)))}
@@ -72,11 +78,18 @@ def read_health_check(name: str, section: Section, keys: Keys, stack: Stack) -> 
     else:
         if name in stack.awaited:
             keys.others["ready"] = [*IMAGE_CHECK]
-        if stack.target.is_app and (name in stack.awaited or inner.keys):  # such as `disable: false`
+        if stack.target.is_app and (name in stack.awaited or inner.keys or of_image is not None):  # such as `disable: false`
             keys.others["check"] = {"inside": [*IMAGE_CHECK], **timing}
     if keys.ports or "ready" in keys.others or "check" in keys.others:
         keys.others["start_s"] = min(LONGEST_START_S, max(START_S, math.ceil(start_s or 0) + every * failures))
     if "ready" in keys.others:
+        _note_waiting(section, " ".join(test), keys, stack)
+
+
+def _note_waiting(section: Section, test: str, keys: Keys, stack: Stack) -> None:
+    if stack.target.is_app and BY_SOCKET.search(test):
+        section.notes.differ(section.at("healthcheck"), Difference.EARLY_CHECKS)
+    elif not stack.target.is_app:
         wrong = f"it is restarted if its health check has not passed {keys.others['start_s']} s after its start"
         section.notes.change(section.path, wrong, "If it needs longer, raise its start_s in the inventory")
 

@@ -37,6 +37,7 @@ def service_keys(keys: Keys, address: str) -> dict[str, object]:
         "ports": keys.ports,
         "volumes": keys.volumes,
         "shares": keys.shares,
+        "packages": keys.packages,
         "devices": keys.devices,
         "files": keys.files,
         "secrets": keys.secrets,

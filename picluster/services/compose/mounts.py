@@ -9,6 +9,7 @@ from picluster.core.model.containers import is_within
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import quoted
 from picluster.services.compose.amounts import file_mode
+from picluster.services.compose.differences import Difference
 from picluster.services.compose.draft import Keys, Stack, joined
 from picluster.services.compose.section import Section
 from picluster.services.containers.limits import megabytes
@@ -47,6 +48,10 @@ FILE = re.compile(
     r"|(?:.*/)?(?:[A-Z][a-z]+file|crontab|authorized_keys|known_hosts|htpasswd|id_(?:rsa|ecdsa|ed25519))"
 )
 """Names of files, where nothing of that name is there to look at."""
+WRITTEN = re.compile(r".*\.(?:db|sqlite3?|log|dat|bolt|rdb|json|xml|csv)")
+"""Names of files in which programs keep data."""
+NEVER_WRITTEN = re.compile(r".*\.(?:sh|sql|py|js|lua|pem|crt|key|cert?|pub|html?|css|template)")
+MOUNT_HELPERS = {"nfs": "nfs-common", "nfs4": "nfs-common", "cifs": "cifs-utils", "smb3": "cifs-utils"}
 WITHOUT_MEANING = ("rw", "z", "Z", "cached", "delegated", "consistent", "nocopy", "copy", "volume-nocopy")
 """SELinux and macOS, neither of which a Pi has; and the first content of a volume."""
 SHARE = "If services of another compose file use it too, give them the same volume in the inventory"
@@ -54,6 +59,17 @@ PROPAGATION = ("shared", "slave", "private", "rshared", "rslave", "rprivate")
 
 
 def read_mounts(section: Section, keys: Keys, stack: Stack) -> None:
+    _read_each(section, keys, stack)
+    has_data = any(not mount.startswith("/") and not mount.endswith(":ro") for mount in keys.volumes)
+    for path, source, target in keys.writable_files:
+        if has_data and stack.target.is_app and source[0] not in "/~" and not NEVER_WRITTEN.fullmatch(source):
+            _data(keys, stack, path, (source, target, False))
+        else:
+            _file(keys, stack, source, target)
+            stack.notes.differ(path, Difference.READ_ONLY_FILES)
+
+
+def _read_each(section: Section, keys: Keys, stack: Stack) -> None:
     for number, item in enumerate(section.items("volumes")):
         path = (*section.at("volumes"), str(number))
         if len(stack.volumes) > MOST_VOLUMES:
@@ -118,7 +134,9 @@ def _mount(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, tuple
         stack.notes.mistake(
             path, f"{quoted(subpath)} is not a folder in a volume", "Write it without .. and special characters"
         )
-    elif source in stack.declared and (stack.declared[source].is_share or _is_share(stack.declared[source].path, stack)):
+    elif source in stack.declared and (stack.declared[source].share or _is_share(stack.declared[source].path, stack)):
+        if (helper := MOUNT_HELPERS.get(stack.declared[source].share)) and helper not in keys.packages:
+            keys.packages.append(helper)
         _share(keys, posixpath.normpath(f"{stack.declared[source].path}/{subpath}"), f"{target}{read_only}")
     else:
         keys.volumes.append(f"{posixpath.normpath(f'{_named(stack, source, target, path)}/{subpath}')}:{target}{read_only}")
@@ -157,35 +175,43 @@ def _looks_like_file(source: str, target: str) -> bool:
 
 
 def _relative(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, bool]) -> None:
-    """A directory beside the compose file becomes a volume, and a file one that `up` brings."""
+    """A directory beside the compose file becomes a volume, and a file of settings one that `up` brings."""
     source, target, read_only = words
     is_file = stack.files.is_file(source)
-    if is_file is False or (is_file is None and not _looks_like_file(source, target)):
-        if source.startswith(("../", "~")):
-            stack.notes.change(path, f"{source} becomes a volume of these services alone", SHARE)
-        words_of = re.sub(r"^[./~]+", "", source)
-        origin = source if source.startswith((".", "~")) else f"./{source}"
-        if not is_path(f"/{words_of}") and stack.target.is_app:
-            stack.notes.mistake(path, f"{quoted(source)} is not a path for Podman", "Use one without special characters")
-        keys.volumes.append(f"{stack.volume(origin, words_of)}:{target}{':ro' if read_only else ''}")
-        return
-    text = stack.files.text(source)
-    if is_file is None:
+    is_folder = is_file is False or (is_file is None and not _looks_like_file(source, target))
+    is_binary = bool(is_file) and stack.files.text(source) is None
+    is_near = stack.target.is_app and source[0] not in "/~"
+    if is_folder or (is_near and (is_binary or (WRITTEN.fullmatch(source) and not read_only))):
+        _data(keys, stack, path, words)
+    elif is_file is None:
         keys.files[target] = stack.beside_inventory(source)
         mend = f"Put the file at {keys.files[target]} beside the inventory. If it is a folder, create it first"
         stack.notes.leave(path, f"there is no {source}", mend)
-        return
-    if text is None:
+    elif is_binary:
         stack.notes.leave(path, f"{source} is not text, or too long", "Put it into a directory, and mount that")
-        return
+    elif read_only:
+        _file(keys, stack, source, target)
+    else:
+        keys.writable_files.append((path, source, target))
+
+
+def _data(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, bool]) -> None:
+    source, target, read_only = words
+    if source.startswith(("../", "~")):
+        stack.notes.change(path, f"{source} becomes a volume of these services alone", SHARE)
+    words_of = re.sub(r"^[./~]+", "", source)
+    origin = source if source.startswith((".", "~")) else f"./{source}"
+    if not is_path(f"/{words_of}") and stack.target.is_app:
+        stack.notes.mistake(path, f"{quoted(source)} is not a path for Podman", "Use one without special characters")
+    keys.volumes.append(f"{stack.volume(origin, words_of)}:{target}{':ro' if read_only else ''}")
+
+
+def _file(keys: Keys, stack: Stack, source: str, target: str) -> None:
     if stack.files.is_private(source) and not stack.files.is_executable(source):
         keys.secrets[target] = joined(stack.target.name, source)
-        stack.private[keys.secrets[target]] = text
+        stack.private[keys.secrets[target]] = stack.files.text(source) or ""
     else:
         keys.files[target] = stack.beside_inventory(source)
-    if not read_only:
-        wrong = "the container can only read this file"
-        stack.notes.change(path, wrong, "If it has to write, put the file into a directory, and mount that")
 
 
 def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, str, tuple[str, ...]]) -> None:
@@ -194,7 +220,7 @@ def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, st
     notes = stack.notes
     if source in SOCKETS:
         mend = f'If it needs one, add "/run/podman/podman.sock:{target}" to its volumes, and run `{ENABLE}`'
-        notes.leave(path, "nodes run Podman, and have no socket of Docker", mend)
+        notes.leave(path, Difference.NO_SOCKET.what, mend)
         stack.without_socket.append(keys.name)
     elif _is_share(source, stack) and is_path(source) and not set(how) & set(PROPAGATION):
         _share(keys, source, f"{target}{read_only}")

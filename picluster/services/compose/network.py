@@ -3,16 +3,20 @@
 Podman's default network has no name server, and that of its other networks needs port 53 of the node. So each container gets
 a fixed address, and the names of all others in its /etc/hosts; that of an app also in a name server of its own. Services of
 one file follow the same floating address, so they are always on the same node.
+
+A container of an app gets only the names of those that share a network with it, and exchanges packets with no others
+(`picluster.services.system.container_names`).
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from itertools import combinations
+from itertools import combinations, product
 
 from picluster.services.compose.draft import Keys, Stack
 from picluster.services.compose.section import Section
+from picluster.services.containers.name_server import INTERNAL
 
 DOCKER_ADDRESS = re.compile(r"(?<![\d.])172\.(?:1[6-9]|2\d|3[01])\.\d{1,3}\.\d{1,3}(?:/\d\d?)?")
 OF_A_NETWORK = ("--publish=", "--add-host=", "--dns", "--mac-address=")
@@ -21,21 +25,27 @@ OWN_ADDRESSES = ("macvlan", "ipvlan")
 
 def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -> None:
     """Choose the addresses of all containers that have a network of their own."""
+    named = {"default": f"{stack.project}_default"}
     for key, network in top.sections("networks").items():
         is_external = network.is_section("external") or network.flag("external")
         old_form = network.section("external").text("name") if network.is_section("external") else ""
-        stack.networks.add(network.text("name") or old_form or (key if is_external else f"{stack.project}_{key}"))
+        named[key] = network.text("name") or old_form or (key if is_external else f"{stack.project}_{key}")
+        stack.networks.add(named[key])
         if is_external and not stack.target.neighbours:
             mend = "Give both the same floating address, or write the other's address and a port instead"
             stack.notes.leave(network.path, "containers of other compose files have no names here", mend)
         if network.text("driver") in OWN_ADDRESSES:
             wrong = "containers get no addresses of their own in your home"
             stack.notes.leave(network.at("driver"), wrong, "Use the floating address")
-        if network.flag("internal"):
+        if network.flag("internal") and stack.target.is_app:
+            stack.internal.add(named[key])
+        elif network.flag("internal"):
             stack.notes.leave(network.at("internal"), "the containers can reach the internet", "Delete it if that is well")
         network.skip(*network.keys)
     apart = [
-        name for name, section in services.items() if section.text("network_mode") != "host" and name not in stack.joined
+        name
+        for name, section in services.items()
+        if section.text("network_mode") not in ("host", "none") and name not in stack.joined
     ]
     joined: dict[str, set[str]] = {}
     for number, name in enumerate(apart):
@@ -43,7 +53,9 @@ def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -
         address = choose(stack.names[name]) if choose else str(stack.target.first_container + number)
         aliases = [name, *(services[name].text(key) or name for key in ("container_name", "hostname"))]
         networks = services[name].sections("networks")
-        joined[name] = set(networks) or {"default"}
+        joined[name] = {named.get(key, key) for key in networks or ["default"]}
+        # What is imported is not kept apart.
+        stack.joins[name] = frozenset(joined[name] if stack.target.is_app else named.values())
         for network in networks.values():
             aliases += network.texts("aliases")
             if "ipv6_address" in network:
@@ -54,23 +66,27 @@ def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -
         stack.aliases[name] = tuple(dict.fromkeys(aliases))
         if len(services) > 1 or stack.replaced or stack.networks:
             stack.containers[name] = address
-    if separate := next(
-        ((first, other) for first, other in combinations(joined, 2) if not joined[first] & joined[other]), None
-    ):
+    pairs = () if stack.target.is_app else combinations(joined, 2)
+    if separate := next(((first, other) for first, other in pairs if not joined[first] & joined[other]), None):
         wrong = f"{' and '.join(separate)} were in separate networks, but all containers of a node can reach each other"
         stack.notes.change(("networks",), wrong, "Protect them with passwords")
 
 
-def host_names(stack: Stack) -> dict[str, str]:
-    """The addresses of the file's containers, by all of their names."""
-    return {alias: address for name, address in stack.containers.items() for alias in stack.aliases[name]}
+def host_names(stack: Stack) -> dict[tuple[str, str], str]:
+    """The addresses of the file's containers, by each of their networks and names."""
+    return {
+        (network, alias): address
+        for name, address in stack.containers.items()
+        for network in sorted(stack.joins[name])
+        for alias in stack.aliases[name]
+    }
 
 
-def published_hosts(services: Mapping[str, Keys], stack: Stack) -> Iterator[str]:
-    """For these names, NAME:PORT can lead to the floating address instead of the container."""
+def published_hosts(services: Mapping[str, Keys], stack: Stack) -> Iterator[tuple[str, str]]:
+    """For these networks and names, NAME:PORT can lead to the floating address instead of the container."""
     for name, aliases in stack.aliases.items():
         if any(":" not in port for port in services[name].ports):
-            yield from aliases
+            yield from product(sorted(stack.joins[name]), aliases)
 
 
 def join_networks(services: Mapping[str, Keys], stack: Stack) -> None:
@@ -94,13 +110,28 @@ def note_docker_addresses(section: Section, keys: Keys) -> None:
 
 
 def add_hosts(name: str, section: Section, keys: Keys, stack: Stack) -> None:
-    """The container's own address, and the names of all."""
+    """The container's own address, and the names of all that it can reach."""
+    own = stack.joins.get(name, frozenset())
+    if section.text("network_mode") == "none":
+        keys.options.append("--network=none")
+    elif own and own <= stack.internal:
+        keys.options.append(f"--annotation={INTERNAL}=yes")
+    if keys.ports and (section.text("network_mode") == "none" or (own and own <= stack.internal)):
+        wrong = "its networks lead nowhere, so its ports are closed, as with Docker"
+        section.notes.change(section.at("ports"), wrong, "Add a network that is not internal")
+        keys.ports.clear()
     if name not in stack.containers:
         return
     keys.options.append(f"--ip={stack.containers[name]}")
-    hosts = {**(stack.target.neighbours if stack.networks else {}), **host_names(stack)}
-    values = " ".join((*keys.environment.values(), *keys.passwords.values()))
-    by_docker = {f"{stack.project}-{other}-1": address for other, address in stack.containers.items()}
+    known = {**stack.target.neighbours, **host_names(stack)}
+    hosts = {
+        alias: address for (network, alias), address in known.items() if network in own or (stack.networks and not network)
+    }
+    command = keys.others.get("command")
+    values = " ".join(
+        (*keys.environment.values(), *keys.passwords.values(), *(command if isinstance(command, list) else ()))
+    )
+    by_docker = {f"{stack.project}-{other}-1": at for other, at in stack.containers.items() if own & stack.joins[other]}
     hosts |= {container: address for container, address in by_docker.items() if container in values}
     for link in section.texts("links"):
         other, _, alias = link.partition(":")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from picluster.services.compose.differences import Difference
 from picluster.services.compose.draft import Keys, Stack
 from picluster.services.compose.section import Section
 from picluster.services.containers.limits import megabytes
@@ -30,7 +31,7 @@ LISTS = {
     "tmpfs": "tmpfs",
 }
 PAIRS = {"sysctls": "sysctl", "labels": "label", "annotations": "annotation"}
-FLAGS = {"privileged": "privileged", "init": "init", "read_only": "read-only"}
+FLAGS = {"privileged": "privileged", "init": "init", "read_only": "read-only", "tty": "tty", "stdin_open": "interactive"}
 PI = re.compile(r"linux/(?:arm.*|aarch64)")
 OTHER_CONTAINER = re.compile(r"(?:service|container):.*")
 
@@ -52,12 +53,20 @@ def read_options(section: Section, keys: Keys, stack: Stack) -> None:
     for key, option in FLAGS.items():
         if section.flag(key):
             keys.options.append(f"--{option}")
+    _note_differences(section, stack)
     _read_hosts(section, keys)
     _read_security(section, keys, stack)
     _read_limits(section, keys)
     platform = section.text("platform")
     if platform and not PI.fullmatch(platform):
         stack.notes.leave(section.at("platform"), f"a Pi cannot run {platform}", "Use an image for linux/arm64")
+
+
+def _note_differences(section: Section, stack: Stack) -> None:
+    if section.flag("read_only") and stack.target.is_app:
+        stack.notes.differ(section.at("read_only"), Difference.WRITABLE_TMP)
+    if any(re.search(r"[:,][ug]id=[1-9]", text) for text in section.texts("tmpfs")) and stack.target.is_app:
+        stack.notes.differ(section.at("tmpfs"), Difference.TMPFS_OWNER)
 
 
 def _add(section: Section, key: str, keys: Keys, option: str) -> None:

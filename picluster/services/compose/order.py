@@ -5,11 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from picluster.core.model.services import STOP_S
 from picluster.inventory.value_reader import quoted, suggestion
 from picluster.services.compose.amounts import seconds
+from picluster.services.compose.differences import Difference
 from picluster.services.compose.draft import Keys, Stack
 from picluster.services.compose.section import Section
 from picluster.services.containers.install import STOPPING_S
+from picluster.services.containers.inventory import RESTART
 
 HEALTHY, COMPLETED = "service_healthy", "service_completed_successfully"
 CONDITIONS = ("service_started", HEALTHY, COMPLETED)
@@ -47,8 +50,9 @@ def read_order(name: str, section: Section, keys: Keys, stack: Stack) -> None:
         if keys.ports:
             section.notes.leave(section.at("ports"), "a container that runs once publishes no ports", "Delete them")
             keys.ports.clear()
-        wrong = "it runs again at each start of the others, also after a failover"
-        section.notes.change(section.path, wrong, "Make sure that it is safe to run twice")
+        section.notes.differ(section.path, Difference.JOBS_RUN_AGAIN)
+    elif stack.target.is_app:
+        _read_policy(name, section, keys, stack)
     elif restart is not None and re.match(r"no$|on-failure|false", restart):
         section.notes.change(section.at("restart"), "picluster starts a service again whenever it ends", ONESHOT)
     elif restart is None and _may_exit(name, section, stack):
@@ -59,7 +63,23 @@ def read_order(name: str, section: Section, keys: Keys, stack: Stack) -> None:
         if (time := seconds(text)) is None:
             section.notes.mistake(section.at("stop_grace_period"), "this is not a time", 'Write "30s"')
         else:
-            keys.others["stop_s"] = min(600, round(time) + STOPPING_S)
+            stop_s = round(time) + STOPPING_S
+            keys.others["stop_s"] = min(600, stop_s + (stop_s == STOP_S))  # the usual one stands for Docker's time
+
+
+def _read_policy(name: str, section: Section, keys: Keys, stack: Stack) -> None:
+    written = (section.text("restart") or "").lower()
+    policy = {"unless-stopped": "always", "false": "no", "on-failure:0": "on-failure"}.get(written, written)
+    if written and not RESTART.fullmatch(policy):
+        mend = suggestion(written, ("no", "always", "unless-stopped", "on-failure"))
+        section.notes.mistake(section.at("restart"), f"{quoted(written)} is no policy", mend)
+    elif not written:
+        is_server = bool(keys.ports or keys.host_network) or name in stack.joined or name in stack.joined.values()
+        policy = "always" if is_server else "on-failure"
+        section.notes.differ(section.path, Difference.NO_RESTART_KEY) if _may_exit(name, section, stack) else None
+    if policy != "always":
+        keys.others["restart"] = policy
+        section.notes.differ(section.at("restart"), Difference.JOBS_RUN_AGAIN) if written and not keys.ports else None
 
 
 def _may_exit(name: str, section: Section, stack: Stack) -> bool:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import os
 import stat
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -114,12 +116,25 @@ class ComposeProject:
         overrides = [name for name in OVERRIDES if self.files.is_file(name)][:1]
         return [self.path.name, *(overrides if self.path.name in NAMES else ())]
 
+    def seen_from(self, inventory: str, path: str) -> str:
+        """A path beside the compose file, from the inventory's folder; empty if it has the inventory and its secrets."""
+        place, home = Path(os.path.normpath(self.folder / path)), Path(inventory).resolve().parent
+        return "" if home.is_relative_to(place) else Path(relative_place(place, home)).as_posix()
+
     def converted(self, target: Target, inventory: Path | str) -> Imported:
         """Raises InventoryError."""
         folder = Path(relative_place(self.folder, Path(inventory).resolve().parent)).as_posix()
         target = replace(target, project=self.folder.name, folder=folder, place=self.folder.as_posix())
         imported = convert(self.whole, self.variables, self.files, target)
         return replace(imported, changed=(*self._unset, *imported.changed))
+
+
+def images_beside(inventory: str) -> dict[str, str]:
+    """The list of images. It is empty if that is damaged: each verb that installs images refuses it then."""
+    with suppress(OSError, ValueError, AttributeError):
+        found = json.loads(Path(inventory).with_suffix(".images.json").read_bytes())
+        return {str(key): str(value) for key, value in found.items()}
+    return {}
 
 
 def project_beside(inventory: str, path: str) -> ComposeProject:

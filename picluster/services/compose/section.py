@@ -12,6 +12,7 @@ from dataclasses import replace
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import nearest, quoted, spelled_out
+from picluster.services.compose.differences import Difference
 from picluster.services.compose.document import Document
 from picluster.services.compose.variables import RequiredError, fill
 
@@ -51,6 +52,9 @@ class Notes:
 
     def change(self, path: KeyPath, wrong: str, mend: str) -> None:
         self.changed.append(self._at(path, wrong, mend))
+
+    def differ(self, path: KeyPath, difference: Difference, cure: str = "") -> None:
+        self.change(path, difference.what, cure or difference.cure)
 
     def _at(self, path: KeyPath, wrong: str, mend: str) -> Mistake:
         return Mistake(*self.document.place_of(path), spelled_out(path), wrong, mend)

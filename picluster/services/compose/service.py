@@ -9,6 +9,7 @@ import stat
 from picluster.inventory.survival import keeps_no_data
 from picluster.inventory.value_reader import quoted
 from picluster.services.compose.amounts import file_mode
+from picluster.services.compose.differences import Difference
 from picluster.services.compose.draft import Keys, Shared, Stack, joined
 from picluster.services.compose.environment import has_password, has_secret, is_secret, read_environment, with_new_addresses
 from picluster.services.compose.health_check import read_health_check
@@ -18,6 +19,7 @@ from picluster.services.compose.order import read_order
 from picluster.services.compose.ports import read_ports
 from picluster.services.compose.resources import read_resources
 from picluster.services.compose.section import Reasons, Section
+from picluster.services.containers.image_facts import facts_in
 from picluster.services.containers.install import WORDS_FILE
 from picluster.services.containers.inventory import IMAGE, is_argument
 
@@ -35,14 +37,14 @@ LEFT: Reasons = {
     "domainname": ("Podman has no such option", "Write the whole name as hostname"),
     "post_start": ("picluster runs nothing in containers", "Make it a part of the container's command"),
     "pre_stop": ("picluster runs nothing in containers", "Make it a part of the container's command"),
-    "pid": ("each container has processes of its own", "Look whether the service works without"),
+    "pid": Difference.OWN_PROCESSES.value,
     "cgroup_parent": ("picluster has a control group for each service", "Delete it"),
 }
 WITHOUT_NEED = (
     *("container_name", "expose", "logging", "log_driver", "log_opt", "pull_policy", "pull_refresh_after"),
-    *("attach", "tty", "stdin_open", "develop", "links", "profiles", "device_cgroup_rules"),
+    *("attach", "develop", "links", "profiles", "device_cgroup_rules"),
 )
-"""The journal has the logs, services reach each other at all ports, and nobody types into a container."""
+"""The journal has the logs, and services reach each other at all ports."""
 NAME = re.compile(r"\w[\w.-]*")
 PIECE = re.compile(
     r"""(?P<blank>[ \t\r\n]+) | (?P<operator>[;&|<>]) | '(?P<literal>[^']*+)' | "(?P<quoted>(?:[^"\\]|\\.)*+)"
@@ -97,7 +99,7 @@ def read_service(name: str, section: Section, keys: Keys, stack: Stack) -> None:
     _replace_addresses(keys, stack)
     if stack.target.is_app:
         _hide_passwords(keys, stack)
-    _note_lost_data(section, keys)
+    _note_lost_data(section, keys, stack)
     section.skip("volumes_from")  # when all services are read
     section.finish(LEFT)
 
@@ -222,8 +224,12 @@ def _read_devices(section: Section, keys: Keys) -> None:
     keys.devices = list(dict.fromkeys(keys.devices))
 
 
-def _note_lost_data(section: Section, keys: Keys) -> None:
-    if not keys.volumes and keeps_no_data(keys.image, keys.options):
+def _note_lost_data(section: Section, keys: Keys, stack: Stack) -> None:
+    if (
+        not keys.volumes
+        and keeps_no_data(keys.image, keys.options)
+        and not facts_in(stack.target.images, keys.image).volumes
+    ):
         wrong = "this database has no volume, so its data is not copied or backed up, and a failover finds it empty"
         section.notes.change(section.path, wrong, "Add a volume for its data to the compose file")
 

@@ -9,9 +9,10 @@ from dataclasses import dataclass
 
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.value_reader import quoted
+from picluster.services.compose.differences import Difference
 from picluster.services.compose.document import Document
 from picluster.services.compose.draft import Declared, Files, Keys, Shared, Stack, Target, Volume, joined
-from picluster.services.compose.folders import add_volumes_from, join_folders
+from picluster.services.compose.folders import add_image_volumes, add_volumes_from, join_folders
 from picluster.services.compose.network import (
     add_hosts,
     host_names,
@@ -49,12 +50,12 @@ class Imported:
     names: tuple[str, ...]
     """Those of the services in the compose file."""
     project: str
-    hosts: Mapping[str, str]
-    """The addresses of the containers, by their host names."""
+    hosts: Mapping[tuple[str, str], str]
+    """The addresses of the containers, by network and host name."""
     networks: frozenset[str]
     sites: tuple[ProxiedName, ...]
-    published_hosts: tuple[str, ...]
-    """The host names of containers that publish a port under its own number."""
+    published_hosts: tuple[tuple[str, str], ...]
+    """The networks and host names of containers that publish a port under its own number."""
     without_socket: tuple[str, ...]
     """The services that had Docker's socket."""
 
@@ -91,6 +92,8 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
     by_name = dict(zip(services, all_keys, strict=True))
     for name, section in services.items():
         add_volumes_from(section, by_name[name], by_name, stack)
+    for name, keys in by_name.items() if target.is_app else ():
+        add_image_volumes(name, keys, stack)
     join_folders(all_keys, stack)
     join_networks(by_name, stack)
     sites = read_proxy_labels(by_name, stack)
@@ -165,7 +168,7 @@ def _is_carried(name: str, section: Section, notes: Notes) -> bool:
         wrong = f"{name} is left out: Compose starts it only with --profile"
         notes.leave(section.at("profiles"), wrong, f"If it should run, add COMPOSE_PROFILES={profiles[0]} to .env")
     else:
-        if network not in ("", "host", "bridge", "default") and not network.startswith(OF_ANOTHER):
+        if network not in ("", "host", "bridge", "default", "none") and not network.startswith(OF_ANOTHER):
             notes.leave(section.at("network_mode"), f"picluster has no network {network}", "It uses the default one now")
         return True
     section.skip(*section.keys)
@@ -183,7 +186,7 @@ def _read_volumes(top: Section, stack: Stack) -> None:
         if is_share := kind not in ("none", "bind", "tmpfs", "ext4"):
             server = found[1] if device.startswith(":") and (found := re.search(r"\baddr=([^,]+)", how)) else ""
             mend = f"Mount {server}{device} at /mnt/{name} on each of its Pis, in /etc/fstab"
-            stack.notes.change(options.path, f"the data is on a file server ({kind}), which Podman does not mount", mend)
+            stack.notes.differ(options.path, Difference.SHARES, mend)
             device = f"/mnt/{name}"
         elif device.startswith("/dev/"):
             mend = f"Mount it on the node, and write the directory as path of the volume {name}"
@@ -201,7 +204,7 @@ def _read_volumes(top: Section, stack: Stack) -> None:
             )
         section.skip(*section.keys)
         path = posixpath.normpath(device) if device.startswith("/") else ""
-        stack.declared[name] = Declared(docker_name, path, external, is_share)
+        stack.declared[name] = Declared(docker_name, path, external, kind * is_share)
 
 
 def _read_shared(top: Section, stack: Stack) -> None:

@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from picluster.core.model.containers import LOCAL_DATA, Container, Mount, is_within
+from picluster.core.model.containers import LOCAL_DATA, Container, Mount, image_folder, is_within
 from picluster.core.model.services import Service
 
 STARTER = "/usr/local/libexec/picluster-start-container"
@@ -19,7 +19,8 @@ STARTER_TEXT = r"""#!/bin/sh
 # Written by picluster. Usage: picluster-start-container NAME IMAGE USER [FOLDER PATH]... -- COMMAND...
 #
 # A FOLDER that is empty and belongs to root gets what a new volume at PATH would get from the image: files, owner and
-# mode. Every other folder stays as it is, and so does one with an empty PATH. Then COMMAND runs.
+# mode. Every other folder stays as it is, and so does one with an empty PATH. With the PATH from:EARLIER, an empty
+# FOLDER gets that folder, in which the container had this data so far. Then COMMAND runs.
 #
 # Containers can change the part of a path after /./, even at this moment, so no symbolic link in it is followed. Podman
 # would follow one. Its --volume therefore gets a mount point that only root can reach, until COMMAND has ended.
@@ -52,6 +53,21 @@ fill() { # PATH; the helper never runs: `init` fills its volume, and only needs 
     podman rm --force --volumes "$helper"
 }
 
+adopt() { # FOLDER EARLIER; from another file system by way of a copy, which counts only when it is whole
+    [ -d "$2" ] && enter "$2" && [ -z "$(find . -maxdepth 0 -empty)" ] && earlier=$PWD || return 0
+    enter "$1" && [ -n "$(find . -maxdepth 0 -empty)" ] && name=${PWD##*/} && cd .. || return 0
+    if [ "$(stat -c %d "$earlier")" = "$(stat -c %d .)" ]; then
+        mv --no-target-directory "$earlier" "./$name"
+    else
+        rm -rf "./.$name.new"
+        cp --archive --no-target-directory "$earlier" "./.$name.new"
+        sync --file-system .
+        mv --no-target-directory "./.$name.new" "./$name"
+        mv --no-target-directory --backup=numbered "$earlier" "$earlier.copied"
+    fi
+    echo "$earlier is ${PWD%/}/$name from now on"
+}
+
 pin() { # SOURCE MOUNT-POINT; stat follows no link, so it shows whether mount has followed one.
     name=./${1##*/}
     enter "${1%/*}/" && [ ! -L "$name" ] && [ -e "$name" ] || return
@@ -68,7 +84,9 @@ unpin() { # Private, or the disks that are mounted inside the folder would be un
 }
 
 while [ "$1" != -- ]; do
-    if enter "$1" && [ -n "$2" ] && [ -n "$(find . -maxdepth 0 -empty -uid 0)" ]; then
+    if [ "$2" != "${2#from:}" ]; then
+        adopt "$1" "${2#from:}"
+    elif enter "$1" && [ -n "$2" ] && [ -n "$(find . -maxdepth 0 -empty -uid 0)" ]; then
         fill "$2" >/dev/null
     fi
     shift 2
@@ -131,7 +149,7 @@ def mounts_of(service: Service, container: Container, declared: Sequence[str]) -
     the owner's volume, and delete that at every stop."""
     filled = [mount for mount in container.mounts if not mount.read_only and _is_data(mount.source, service)]
     local: list[Mount] = []
-    taken = {*_targets(container.options), *(posixpath.normpath(mount.target) for mount in container.mounts)}
+    taken = {*mount_targets(container.options), *(posixpath.normpath(mount.target) for mount in container.mounts)}
     for path in () if option_values(container.options, "--image-volume") else sorted(set(declared) - taken):
         around = [mount for mount in (*container.mounts, *local) if is_within(path, mount.target)]
         outer = max(around, key=lambda mount: len(mount.target), default=None)
@@ -146,6 +164,16 @@ def mounts_of(service: Service, container: Container, declared: Sequence[str]) -
     tops = sorted((*whole, *(mount.source for mount in local)), key=len)
     groups = ((*container.mounts, *local), sorted(filled, key=lambda mount: mount.source), local, parts)
     return Mounts(*(tuple(_marked(mount, tops) for mount in group) for group in groups))
+
+
+def earlier_places(service: Service, mount: Mount) -> Iterator[str]:
+    """Where the container of an app may have the data of a VOLUME that this one of `Mounts.filled` has now: in the same
+    volume while the Compose file did not mount it, or on the node, as with picluster 0.4.0."""
+    top, inside, path = mount.source.partition(INSIDE)
+    if inside and not top.startswith(LOCAL_DATA):
+        folder = image_folder(service.app, service.name, mount.target)
+        yield from [f"{top}{INSIDE}{folder}"] if path != folder else []
+        yield f"{LOCAL_DATA}/{service.name}{INSIDE}{mount.target[1:]}"
 
 
 def paths_without_volume(service: str, unit: str) -> list[str]:
@@ -179,7 +207,7 @@ def _is_data(path: str, service: Service) -> bool:
     return any(is_within(path, volume.path) for volume in service.volumes)
 
 
-def _targets(options: Sequence[str]) -> Iterator[str]:
+def mount_targets(options: Sequence[str]) -> Iterator[str]:
     """The paths in the container at which options mount something."""
     found = [value.partition(":")[0] for value in option_values(options, "--tmpfs")]
     found += [value.split(":")[:2][-1] for value in option_values(options, "--volume", "-v")]

@@ -8,6 +8,7 @@ same members). All are named by the SHA-256 of their content.
 from __future__ import annotations
 
 import json
+import math
 import posixpath
 import re
 from collections.abc import Sequence
@@ -117,6 +118,17 @@ def read_health_check(configuration: bytes) -> tuple[str, ...]:
     if test[:1] == ["CMD-SHELL"]:
         return ("/bin/sh", "-c", " ".join(test[1:]))
     return tuple(test[1:]) if test[:1] == ["CMD"] else ()
+
+
+def read_health_times(configuration: bytes) -> dict[str, str]:
+    """Those that its HEALTHCHECK sets, as a Compose file would have them."""
+    check = _settings(configuration).get("Healthcheck")
+    numbers = (
+        {key: value for key, value in check.items() if type(value) is int and value > 0} if isinstance(check, dict) else {}
+    )
+    times = {"Interval": "interval", "Timeout": "timeout", "StartPeriod": "start_period"}
+    found = {name: f"{math.ceil(numbers[key] / 1e9)}s" for key, name in times.items() if key in numbers}
+    return found | ({"retries": str(numbers["Retries"])} if "Retries" in numbers else {})
 
 
 def _settings(configuration: bytes) -> dict[str, Any]:

@@ -6,7 +6,7 @@ inventory, and every node gets that one, also nodes that come later:
     home.images.json    {"docker.io/koenkk/zigbee2mqtt:2": "sha256:…"}
 
 `picluster services update` looks for newer ones. Those that they replace are noted under the key `REFERENCE earlier`, for an
-update that is undone.
+update that is undone. `picluster.services.containers.image_facts` has two more kinds of keys.
 """
 
 from __future__ import annotations
@@ -36,6 +36,7 @@ from picluster.services.containers.image import (
     read_layers,
     read_volumes,
 )
+from picluster.services.containers.image_facts import with_facts
 
 REPORT_S = 10.0
 EARLIER, MOST_EARLIER = " earlier", 5
@@ -162,7 +163,7 @@ class ContainerImages:
             made_for = read_architecture(configuration)
             if made_for not in {architecture for architecture, _ in platforms}:
                 raise ProvisionError(f"it is not made for this board: {platforms[0][0]} is needed, and it is for {made_for}")
-        parts = tuple(map(self.registry.blob, layers))
+        parts, self.notes = tuple(map(self.registry.blob, layers)), with_facts(self.notes, text, configuration)
         about = (read_volumes(configuration), read_health_check(configuration))
         return NodeImage(text, layers[0].digest, manifest, hashlib.sha256(manifest).hexdigest(), parts, *about, digest)
 

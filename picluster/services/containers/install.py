@@ -11,14 +11,16 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from picluster.core.model.containers import IMAGES, Container, health_file, unit_of
-from picluster.core.model.services import Run, Service
+from picluster.core.model.service_notes import end_note, note_path, seed_note
+from picluster.core.model.services import STOP_S, Run, Service
 from picluster.provision import steps
 from picluster.provision.facts import Facts, Question
 from picluster.provision.node_context import NodeImage
 from picluster.provision.plan import Change
 from picluster.provision.resources import HEADING
 from picluster.provision.restarts import Effect
-from picluster.services.containers.container_mounts import STARTER, device_option, mounts_of, option_values
+from picluster.services.containers import docker_defaults
+from picluster.services.containers.container_mounts import STARTER, device_option, earlier_places, mounts_of, option_values
 from picluster.services.containers.inventory import IMAGE_CHECK
 from picluster.services.containers.limits import limits_of
 from picluster.services.containers.name_server import has_name_server, with_name_server
@@ -43,17 +45,25 @@ STOPPED = "129 130 141 143"
 counts these signals as success (man 5 systemd.service, SuccessExitStatus=)."""
 STOPPING_S = 2
 """Podman stops the container so long before systemd kills the unit."""
+DOCKER_STOP_S = 10
+"""The time of an app's container with the usual `stop_s`. The rest is for Podman and the volumes, on a busy Pi."""
 SHELL = ("/bin/sh", "-c")
 ONESHOT = '"$@" && systemd-notify --ready && exec sleep infinity'
 """The unit stays active after the work is done, with a process: so it is stopped or killed with its address like any other,
 and runs again at the next start."""
 UNTIL_READY = (
-    "unset NOTIFY_SOCKET; "
+    "socket=$NOTIFY_SOCKET more=$1 wrote=; shift; unset NOTIFY_SOCKET; "
     f'until said=$(timeout 60 {PODMAN} exec "$0" "$@" 2>&1); do '
     'kill -0 "$MAINPID" 2>/dev/null || exit 1; '
-    '[ "$said" = "${before-.}" ] || echo "not ready yet: $said"; before=$said; sleep 1; '
+    '[ "$said" = "${before-.}" ] || echo "not ready yet: $said"; before=$said; '
+    'read first rest <"/proc/$MAINPID/task/$MAINPID/children"; earlier=$wrote; '
+    "wrote=$(grep -hs '^write_bytes: [1-9]' \"/proc/$first/root/proc/\"[0-9]*/io); "
+    '[ "$wrote" = "$earlier" ] || [ "${turn-0}" -gt 470 ] || '
+    'NOTIFY_SOCKET=$socket systemd-notify "EXTEND_TIMEOUT_USEC=${more}000000"; '
+    "sleep $(((turn += 1) < 120 ? 1 : 10)); "
     "done"
 )
+"""Whenever its processes have written to a disk (man 5 proc), it gets its `start_s` anew, for about an hour."""
 PROCESS = "import json, sys; print(json.dumps(json.load(sys.stdin)['process'] | dict(args=sys.argv[1:], terminal=False)))"
 """From the container's config.json: a process with its user, variables and folder (OCI runtime specification)."""
 WATCH_HEALTH = (
@@ -91,12 +101,21 @@ BESIDE_DOCKER = (
 )
 """Docker drops all forwarded packets but its own and those that this chain accepts. Without Docker nothing uses the chain,
 and a Docker that starts later keeps it."""
+PLANT = '[ ! -e "$3" ] || exec /opt/picluster/bin/python3 -I -m picluster.services.system.seeds "$0" "$@"'
 REMOVE = f'{PODMAN} rm --force --ignore --time=0 "$0"'
 MARK = '/run/picluster-container."$0"'
 AFTER_A_KILL = f"[ ! -e {MARK} ] || {REMOVE} 2>/dev/null || {REMOVE}; : >{MARK}"
 """A unit that is killed when its lease ends cannot remove its container, which Podman still takes for running. Its first
 attempt to remove it, also by `--replace`, fails and corrects that."""
 AFTER_A_STOP = f"{REMOVE} && rm -f {MARK}"
+STOP = f'[ -z "$MAINPID" ] || echo stopped >{MARK}; exec {PODMAN} stop --ignore --time="$1" "$0" >/dev/null'
+EXIT_CODE = '{{if eq .State.Status "exited" "stopped"}}{{.State.ExitCode}}{{end}}'
+NOTE_END = (
+    f"[ ! -e {MARK} ] || [ -s {MARK} ] || {{ code=$({PODMAN} container inspect --format='{EXIT_CODE}' \"$0\") && "
+    '[ -n "$code" ] && mkdir -p "${1%/*}" && echo "$INVOCATION_ID $code" >"$1"; }'
+)
+"""For the executor, unless it was asked to stop. systemd misses the code of a container that ends at once, and forgets
+units that have ended well."""
 
 
 def unit_path(service: Service) -> str:
@@ -172,13 +191,14 @@ def unit_text(
     run = _run_command(service, replace(container, options=limits.options), number, declared)
     ready = health if container.ready == IMAGE_CHECK else container.ready
     everywhere = service.run is Run.EVERYWHERE
-    stop_s = max(1, service.stop_s - STOPPING_S)
     lines = [
         "[Unit]",
         f"Description={service.name} ({container.image})",
         # Podman copies resolv.conf only at the start. Services that run once start on a node that holds an address.
         *(["Wants=network-online.target", "After=network-online.target"] if everywhere else []),
         *(f"{key}={unit_of(container.network_of)}" for key in ("BindsTo", "After") if container.network_of),
+        *(f"After={unit_of(name)}" for name in service.after if service.app and name != container.network_of),
+        *(["StartLimitIntervalSec=0"] if service.restart else []),
         *(f"{key}={' '.join(_mount_units(container.shares))}" for key in ("Wants", "After") if container.shares),
         "",
         "[Service]",
@@ -194,20 +214,42 @@ def unit_text(
             for port in service.ports
             if port.at and str(port) in DOOR_PORTS
         ),
+        *_seed_lines(service),
         f"ExecStartPre=-{_line(*SHELL, AFTER_A_KILL, service.name)}",
         f"ExecStart={_line(*((*SHELL, ONESHOT, service.name) if container.oneshot else ()), *run)}",
-        *([f"ExecStartPost={_line(*SHELL, UNTIL_READY, service.name, *ready)}"] if ready else []),
+        *([f"ExecStartPost={_line(*SHELL, UNTIL_READY, service.name, str(service.start_s), *ready)}"] if ready else []),
         *_health_lines(service, health if container.health == IMAGE_CHECK else container.health),
-        f"ExecStop={PODMAN} stop --ignore --time={stop_s} {service.name}",
-        f"ExecStopPost=-{_line(*SHELL, AFTER_A_STOP, service.name)}",
-        f"Restart={'no' if container.oneshot else 'always'}",
-        f"TimeoutStartSec={service.start_s}",
+        *_ending_lines(service, container),
+        f"TimeoutStartSec={start_limit(service)}",
         f"TimeoutStopSec={service.stop_s}",
         f"SuccessExitStatus={STOPPED}",
-        *limits.settings,
+        *dict.fromkeys((*limits.settings, *(docker_defaults.unit_settings(container) if service.app else ()))),
         *(["", "[Install]", "WantedBy=multi-user.target"] if everywhere else []),
     ]
     return HEADING + "".join(f"{line}\n" for line in lines)
+
+
+def start_limit(service: Service) -> str:
+    """As under Docker, nothing ends the start of an app: a database takes a folder that is half made for a finished one."""
+    return "infinity" if service.app and service.container else str(service.start_s)
+
+
+def _seed_lines(service: Service) -> Iterator[str]:
+    tops, note = {volume.name: volume.path for volume in service.volumes}, note_path(seed_note(service.name))
+    for seed in service.seeds:
+        yield f"ExecStartPre={_line(*SHELL, PLANT, note, tops[seed.volume], seed.path, seed.archive)}"
+
+
+def _ending_lines(service: Service, container: Container) -> Iterator[str]:
+    stop_s = str(DOCKER_STOP_S if service.app and service.stop_s == STOP_S else max(1, service.stop_s - STOPPING_S))
+    if service.restart:
+        yield f"ExecStop={_line(*SHELL, STOP, service.name, stop_s)}"
+        yield f"ExecStopPost=-{_line(*SHELL, NOTE_END, service.name, note_path(end_note(service.name)))}"
+    else:
+        yield f"ExecStop={PODMAN} stop --ignore --time={stop_s} {service.name}"
+    quietly = "exec >/dev/null; " if service.restart else ""  # Podman prints the name of a container that is still there
+    yield f"ExecStopPost=-{_line(*SHELL, quietly + AFTER_A_STOP, service.name)}"
+    yield f"Restart={'no' if container.oneshot or service.restart else 'always'}"
 
 
 def _mount_units(paths: Sequence[str]) -> list[str]:
@@ -245,15 +287,28 @@ def _network_options(service: Service, container: Container) -> Iterator[str]:
 def _run_command(service: Service, container: Container, number: str, declared: Sequence[str]) -> tuple[str, ...]:
     mounts = mounts_of(service, container, declared)
     user = ["", *option_values(container.options, "--user", "-u")][-1]
-    folders = [path for mount in mounts.filled for path in (mount.source, mount.target)]
+    moved = [mount for mount in mounts.filled if service.app and mount.target in declared]
+    folders = [
+        path for mount in moved for earlier in earlier_places(service, mount) for path in (mount.source, f"from:{earlier}")
+    ]
+    folders += [path for mount in mounts.filled for path in (mount.source, mount.target)]
     folders += [path for mount in mounts.parts for path in (mount.source, "")]
     asks_podman = service.check is not None and "healthcheck" in " ".join(service.check.target).split()
     uses_health = asks_podman or any(option.startswith("--health") for option in container.options)
     waiting = ("--sdnotify=ignore",) if container.oneshot else ("--detach", "--sdnotify=conmon")
     log = "none" if container.oneshot else "journald"  # in the foreground its output is the unit's
+    options = with_name_server(container.options) if has_name_server(service) else container.options
     return (
         *([STARTER, service.name, number, user, *folders, "--"] if folders else []),
-        *(PODMAN, "run", f"--name={service.name}", "--replace", "--rm", *waiting, "--cgroups=disabled"),
+        *(
+            PODMAN,
+            "run",
+            f"--name={service.name}",
+            "--replace",
+            *(() if service.restart else ("--rm",)),
+            *waiting,
+            "--cgroups=disabled",
+        ),
         *("--pull=never", f"--log-driver={log}", "--image-volume=ignore"),
         # Podman would run the image's check by a timer, and write each result to the card.
         *([] if uses_health else ["--no-healthcheck"]),
@@ -261,7 +316,7 @@ def _run_command(service: Service, container: Container, number: str, declared: 
         *(f"--volume={mount.source}:{mount.target}{':ro' if mount.read_only else ''}" for mount in mounts.bound),
         *map(device_option, service.devices),
         *(f"--env={name}={value}" for name, value in container.environment),
-        *(with_name_server(container.options) if has_name_server(service) else container.options),
+        *(docker_defaults.with_defaults(container, options) if service.app else options),
         number,
         *container.command,
     )

@@ -15,12 +15,15 @@ from picluster.core.model.containers import Container, Volume, place_of
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import Run, Service, drain_unit, drop_in_path, slice_of
 from picluster.core.units import MEGABYTE
+from picluster.inventory.apps import apps_of
 from picluster.inventory.groups import groups_of, in_order
 from picluster.provision.facts import Question
-from picluster.provision.node_context import NodeContext, NodeImage, services_of
+from picluster.provision.node_context import NodeContext, NodeImage, Source, services_of
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.settings import Packages
+from picluster.provision.steps import SMALL_BYTES
 from picluster.provision.versions import stamp_name
+from picluster.services.containers import docker_defaults
 from picluster.services.containers.container_mounts import STARTER, STARTER_TEXT, mounts_of
 from picluster.services.containers.install import (
     UNKNOWN,
@@ -36,6 +39,7 @@ from picluster.services.containers.inventory import IMAGE_CHECK
 from picluster.services.containers.limits import limits_of
 from picluster.services.containers.name_server import DNSMASQ, HOOK, has_name_server, hook_text
 from picluster.services.install.draining import drain_path, drain_text, is_drained
+from picluster.services.install.service_files import seed_name
 from picluster.services.install.service_resources import (
     DropIn,
     Everywhere,
@@ -116,6 +120,8 @@ def files(context: NodeContext) -> Iterator[Resource]:
     yield from (DataDirectory(PART, path) for path in dict.fromkeys(volume.path for some in able for volume in some.volumes))
     if any(service.container for service in able):
         yield TextFile(PART, STARTER, STARTER_TEXT.encode(), 0o755)
+    if any(service.app for service in able):
+        yield from (TextFile(PART, path, text.encode()) for path, text in docker_defaults.FILES.items())
     if any(map(has_name_server, able)):
         yield TextFile(PART, HOOK, hook_text().encode())
     yield from _images(context)
@@ -128,6 +134,7 @@ def handlers(context: NodeContext) -> Iterator[Resource]:
     which has read the inventory by then, and no longer starts a service that left it."""
     expected = {entry for service in _expected(context) for entry in _entries(service)}
     expected |= {file_entry(folders_drop_in_path(some.unit)) for some in _expected(context) if _folders(context, some)}
+    expected |= {file_entry(path) for some in _expected(context) for path, _ in _seed_pieces(context, some)}
     yield Leftovers(PART, frozenset(expected))
     yield from _versions(context)
     for service in in_order(_able(context)):
@@ -151,10 +158,11 @@ def handlers(context: NodeContext) -> Iterator[Resource]:
 
 def notes(context: NodeContext) -> Iterator[str]:
     """Services that cannot run on this node, and why; and data that no volume has."""
-    for service in services_of(context.inventory, context.node):
-        if why_not := _lack(service, context):
-            yield f"cannot run {service.name}: {why_not}"
-        elif service.container and isinstance(image := _image(service, context), NodeImage):
+    services = services_of(context.inventory, context.node)
+    lacks = {service: why_not for service in services if (why_not := _lack(service, context))}
+    yield from dict.fromkeys(f"cannot run {service.title}: {why_not}" for service, why_not in lacks.items())
+    for service in services:
+        if service not in lacks and service.container and isinstance(image := _image(service, context), NodeImage):
             yield from _container_notes(service, service.container, image, context)
 
 
@@ -181,7 +189,10 @@ def _versions(context: NodeContext) -> Iterator[GroupVersion]:
 
 
 def _container_notes(service: Service, container: Container, image: NodeImage, context: NodeContext) -> Iterator[str]:
-    if paths := [mount.target for mount in mounts_of(service, container, image.volumes).local]:
+    paths = [mount.target for mount in mounts_of(service, container, image.volumes).local]
+    if paths and service.app in apps_of(context.inventory):  # the list of images lacks it yet, as in a dry run
+        yield f"the image of {service.name} has data in {' and '.join(paths)}, which goes into the volume of {service.app}"
+    elif paths:
         wrong = f"{service.name} keeps data in {' and '.join(paths)} without a volume, so it is not copied or backed up"
         yield f'{wrong}. Add "VOLUME:{paths[0]}" to its volumes, or "--tmpfs={paths[0]}" to its options'
     if container.ready == IMAGE_CHECK and not image.health and image is not UNKNOWN:
@@ -280,6 +291,13 @@ def _is_of_another_unit(file: ServiceFile) -> bool:
     return file.path.startswith(UNIT_FILES) and f"/{file.unit}" not in file.path
 
 
+def _seed_pieces(context: NodeContext, service: Service) -> Iterator[tuple[str, bytes]]:
+    for seed in service.seeds:
+        packed = context.material.service_files.get(seed_name(seed), Source(b"", 0)).content
+        for number, at in enumerate(range(0, len(packed), SMALL_BYTES)):
+            yield f"{seed.archive}.{number}" if number else seed.archive, packed[at : at + SMALL_BYTES]
+
+
 def _files(context: NodeContext, service: Service) -> tuple[ServiceFile, ...]:
     """The files that the inventory adds for a service, secrets last. Any user of a container may read its secrets; on the
     node only root can enter their directory."""
@@ -290,6 +308,7 @@ def _files(context: NodeContext, service: Service) -> tuple[ServiceFile, ...]:
     found = [(_path(service, path), content, mode, secret) for path, content, mode, secret in files]
     found += [(path, text.encode(), 0o644, False) for path, text in service.generated_files]
     found += [(path, secrets[name], 0o600, True) for path, name in service.certificates if name in secrets]
+    found += [(path, piece, 0o600, True) for path, piece in _seed_pieces(context, service)]
     image = _image(service, context)
     if service.container and isinstance(image, NodeImage):
         unit = unit_text(service, service.container, image.number, image.volumes, image.health)

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
+from picluster.core.model.containers import Seed
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.portable.host import WINDOWS
@@ -21,6 +22,7 @@ from picluster.inventory.apps import apps_of
 from picluster.provision.node_context import Source
 from picluster.provision.secrets import Secrets
 from picluster.provision.steps import SMALL_BYTES
+from picluster.services.install.seed_archives import seed_archive
 
 Value = TypeVar("Value")
 
@@ -42,7 +44,9 @@ class ServiceFiles:
     secrets: Mapping[str, bytes]
 
 
-def read_service_files(inventory: Inventory, path: Path, secrets: Secrets) -> ServiceFiles:
+def read_service_files(
+    inventory: Inventory, path: Path, secrets: Secrets, warn: Callable[[str], None] = lambda _text: None
+) -> ServiceFiles:
     """`path` is the inventory's. Raises InventoryError with all mistakes."""
     mistakes = [
         Mistake(str(path), None, f"services.{name}", wrong, mend) for name, wrong, mend in _conflicts(inventory.services)
@@ -71,7 +75,21 @@ def read_service_files(inventory: Inventory, path: Path, secrets: Secrets) -> Se
                 private |= read(service, "certificates", name, lambda source: _secret(secrets, source))
     if mistakes:
         raise InventoryError(mistakes)
-    return ServiceFiles(files, private)
+    return ServiceFiles(files | dict(_seeds(inventory, path.parent, warn)), private)
+
+
+def _seeds(inventory: Inventory, folder: Path, warn: Callable[[str], None]) -> Iterator[tuple[str, Source]]:
+    for name, seed in {seed_name(seed): seed for service in inventory.services for seed in service.seeds}.items():
+        try:
+            yield name, Source(seed_archive(folder / seed.source, read_only=seed.read_only), 0o600)
+        except PiclusterError as error:
+            if seed.read_only or (folder / seed.source).is_file():  # otherwise it is a folder of data
+                warn(f"! {seed.source} is not brought to the Pis, since {error}. Use picluster services copy for it")
+
+
+def seed_name(seed: Seed) -> str:
+    """Among `ServiceFiles.files`."""
+    return f"seed:{seed.volume}/{seed.path}"
 
 
 def _file(path: Path) -> Source:

@@ -23,6 +23,7 @@ from picluster.provision.plan import Change
 from picluster.provision.resources import HEADING, Dependency, TextFile
 from picluster.provision.restarts import RUNNING, Service, digest_of, is_due
 from picluster.provision.steps import Step
+from picluster.services.containers.install import start_limit
 
 LIST = "services"
 FOLDER_GATE = "/opt/picluster/bin/python3 -m picluster.volumes.system.folder_gate"
@@ -40,7 +41,7 @@ def drop_in_text(service: model.Service, *, has_folders: bool = False) -> str:
         "[Service]",
         f"ExecCondition=+{model.start_condition(service.name)}",
         f"Slice={model.slice_of(service.name)}",
-        f"TimeoutStartSec={service.start_s}",
+        f"TimeoutStartSec={start_limit(service)}",
         f"TimeoutStopSec={service.stop_s}",
         *(f"ExecCondition=+{VOLUME_CLIENT} open {volume} {service.name}" for volume in copied),
         *restore_conditions(service.name, (volume.path for volume in service.volumes), is_last=not (markers or has_folders)),

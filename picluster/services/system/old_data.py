@@ -27,9 +27,9 @@ FIND = f"""
 cd "$1" || exit 1
 shift
 for path; do
-    if [ -d "$path" ]; then
-        size=$(du -sk "$path/" 2>/dev/null) || exit {NOT_ALLOWED}
-        [ -z "$(find "$path/" -type f ! -readable 2>/dev/null)" ] || exit {NOT_ALLOWED}
+    if [ -d "$path" ] || [ -f "$path" ]; then
+        size=$(du -skH "$path" 2>/dev/null) || exit {NOT_ALLOWED}
+        [ -z "$(find -H "$path" -type f ! -readable 2>/dev/null)" ] || exit {NOT_ALLOWED}
         echo "${{size%%[!0-9]*}}"
     else
         while [ ! -e "$path" ]; do path=$(dirname "$path"); done
@@ -39,7 +39,10 @@ for path; do
 done
 """
 """Prints a line for each path: its size in KiB, or `none`."""
-PACK = 'cd "$1" && cd "$2" && exec tar -c --numeric-owner -f - .'
+PACK = """cd "$1" || exit
+[ ! -f "$2" ] || { cd "$(dirname "$2")" && exec tar -c -h --numeric-owner -f - -- "$(basename "$2")"; exit; }
+cd "$2" && exec tar -c --numeric-owner -f - ."""
+"""The names of a folder's files begin with a dot and a slash, and that of a single file does not."""
 
 
 @dataclass(frozen=True, slots=True)

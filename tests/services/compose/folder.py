@@ -47,6 +47,8 @@ def converted(text, files=None, target=None):
 
 def inventory_of(imported):
     """As text, which an inventory accepts."""
+    for keys in imported.services:
+        keys.others |= {"app": "app"} if "restart" in keys.others else {}
     text = written(imported, "app", "pi1", "192.168.1.50")
     load(f"{HOME}{text}", "home.toml")
     return text

@@ -62,7 +62,7 @@ from tests.services.compose.folder import converted, said, service
         ("security_opt: ['apparmor:unconfined']", {"options": ["--security-opt=apparmor=unconfined"]}),
         ("ulimits: {nofile: {soft: 1, hard: 2}, nproc: 3}", {"options": ["--ulimit=nofile=1:2", "--ulimit=nproc=3:3"]}),
         ("group_add: [dialout]\nipc: host", {"options": ["--ipc=host", "--group-add=dialout"]}),
-        ("restart: always\ncontainer_name: a\nlogging: {driver: syslog}\nexpose: [80]\ntty: true", {}),
+        ("restart: always\ncontainer_name: a\nlogging: {driver: syslog}\nexpose: [80]\nattach: true", {}),
     ],
 )
 def test_a_key_is_carried_over(keys, expected):
@@ -107,8 +107,8 @@ def test_a_health_check_asks_the_same_from_the_node(test, check):
         ),
         ("platform: linux/amd64", "4: services.app.platform: a Pi cannot run linux/amd64"),
         ("cpu_quota: 5000", "4: services.app.cpu_quota: picluster has no such limit"),
-        ("pid: host", "4: services.app.pid: each container has processes of its own"),
-        ("network_mode: none", "4: services.app.network_mode: picluster has no network none"),
+        ("pid: host", "4: services.app.pid: each container sees only its own processes"),
+        ("network_mode: mine", "4: services.app.network_mode: picluster has no network mine"),
         ("restrat: always", '4: services.app.restrat: picluster does not know "restrat"'),
         ("environment: [FROM_SHELL]", "4: services.app.environment.FROM_SHELL: Compose takes its value from your shell"),
         ("security_opt: [seccomp=my.json]", "4: services.app.security_opt: the profile is a file of another machine"),

@@ -56,6 +56,18 @@ def test_folders_arrive_with_their_owners_and_what_they_replace_is_kept(old, vol
     assert sorted(path.name for path in volume.iterdir()) == [".replaced", "a"]
 
 
+def test_a_single_file_arrives_and_so_do_links_in_a_folder(old, volume, tmp_path):
+    (tmp_path / "old app/my data/same").hardlink_to(tmp_path / "old app/my data/rows")
+    (tmp_path / "old app/my data/link").symlink_to("./rows")
+    for source, target in (("./my data", "b"), ("./my data/rows", "a/my data/first")):
+        [found] = old.find([source], ["app"])
+        assert on_node(volume, incoming_data.unpacking(str(volume), 0), b"".join(old.archive(found.path))) == 0
+        swap(volume, target)
+    assert ((volume / "b/same").stat().st_nlink, os.readlink(volume / "b/link")) == (2, "./rows")  # noqa: PTH115
+    assert (volume / "a/my data/first").read_bytes() == (volume / "b/rows").read_bytes()
+    assert (volume / ".replaced/a/my data/first").read_text() == "start"
+
+
 def test_a_cut_archive_a_closed_volume_and_a_link_change_nothing(old, volume, tmp_path):
     whole = b"".join(old.archive("./my data"))
     assert on_node(volume, incoming_data.unpacking(str(volume), 0), whole[:20_000]) != 0

@@ -60,6 +60,7 @@ def look(node: Node, paths: list[str]) -> dict[str, Any]:
         "awaited": folders.awaited(node),
         "earlier_images": earlier_images.known(node),
         "undone": read(node, UNDONE),
+        "containers": [file.suffix[1:] for file in node.at("/run").glob("picluster-container.*")],
         "left": read(node, LEFT),
         "journal": read(node, JOURNAL),
         "mounts": [*(path for path, is_ours in mounts(node).items() if not is_ours), *planned_mounts(node)],

@@ -85,8 +85,13 @@ def swap_in(node: Node, request: dict[str, Any]) -> None:
     spare = [marker, aside, top / INCOMING, *top.glob(f"{REPLACED}*")]
     swap.hold(run, marker, OWN_MARKER)
     for number, target in enumerate(targets):
-        target.mkdir(parents=True, exist_ok=True)
-        swap.swap(run, target, top / INCOMING / str(number), spare, keep_in=aside / target.relative_to(top))
+        staged, old = top / INCOMING / str(number), aside / target.relative_to(top)
+        if target.is_file() or (staged.is_file() and target.exists()):
+            old.parent.mkdir(parents=True, exist_ok=True)
+            target.rename(old)
+        (target.parent if staged.is_file() else target).mkdir(parents=True, exist_ok=True)
+        staged.rename(target) if staged.is_file() else swap.swap(run, target, staged, spare, keep_in=old)
+    swap.sync(run, top)
     if request["writer"] and writer_of(top):
         os.setxattr(top, WRITER, request["writer"].encode())
     shutil.rmtree(top / INCOMING)
@@ -127,7 +132,7 @@ def _beside(node: Node, volume: Piece) -> Iterator[tuple[Path, Piece]]:
     for folder in filter(None, volume["folders"] if is_open else ()):
         found += [(path, "in-the-way", [folder], False) for path in top.glob(f"{folder.lstrip('/')}.before-edit*")]
     for path in top.glob(f"{REPLACED}*") if is_open else ():
-        parts = [folder for folder in volume["folders"] if folder and (path / folder.lstrip("/")).is_dir()]
+        parts = [folder for folder in volume["folders"] if folder and (path / folder.lstrip("/")).exists()]
         found.append((path, "replaced", [""] if path.name.startswith(f"{REPLACED}all") else parts, True))
     for path, kind, folders, has_layout in found:
         if path.is_dir() and path.resolve() == path.parent.resolve() / path.name and _is_below(top, path):
@@ -172,8 +177,8 @@ def _stage(node: Node, path: Path, piece: Piece, request: dict[str, Any]) -> Non
             path = stack.enter_context(opened(node, path.parent, path.stem, path.suffix.lstrip(".") or "btrfs"))
         for number, folder in enumerate(piece["folders"]):
             source, target = within(path, folder if piece.get("has_layout") else ""), incoming / str(number)
-            target.mkdir(parents=True)
-            node.commands.run("cp", "--archive", "--reflink=auto", f"{source}/.", str(target), most_s=swap.LONGEST_S)
+            incoming.mkdir(exist_ok=True)
+            node.commands.run("cp", "--archive", "--reflink=auto", "-T", str(source), str(target), most_s=swap.LONGEST_S)
 
 
 def _open_volume(node: Node, request: dict[str, Any]) -> Path:

@@ -1,0 +1,53 @@
+"""What is deliberately different from Docker. The manual lists these sentences, `services add` says them where they apply,
+and the comparison with a real Docker (`tests/docker_judge`) accepts no other difference."""
+
+from __future__ import annotations
+
+from enum import Enum
+
+
+class Difference(Enum):
+    """What happens here and why, and what the owner can do about it."""
+
+    OWN_FILES = (
+        "what a container writes outside of volumes is gone when it restarts, as it would be after a takeover",
+        "Mount a folder for what has to stay",
+    )
+    NO_RESTART_KEY = (
+        "without restart, a container starts again after a crash; one with ports also after any other end",
+        'Write restart: "no" if it should not',
+    )
+    JOBS_RUN_AGAIN = (
+        "a container that does its work and ends runs again at each start of its app, also after a takeover",
+        "Make sure that it is safe to run twice",
+    )
+    EARLY_CHECKS = (
+        "a health check runs each second until it first passes, so that a takeover does not wait for its interval",
+        "Let the check of a database use TCP, which its temporary first server lacks",
+    )
+    NEW_FOLDERS = (
+        "an empty folder gets the files and the owner that the image has there, as a named volume does",
+        "Put a file into it if it should not",
+    )
+    FREE_SPACE = ("a container sees the free space of its volume, not that of the disk", "Raise the size of the app")
+    READ_ONLY_FILES = (
+        "a single file of settings is read-only, unless its container has data",
+        "If it has to be written, mount its folder",
+    )
+    WRITABLE_TMP = ("with read_only, /tmp, /var/tmp and /run are writable, in memory", "Nothing has to be done")
+    TMPFS_OWNER = ("a tmpfs with uid or gid belongs to the container's user", "Write that user, or mode=1777")
+    NO_MKNOD = ("root in a container may not make device files, since nothing filters them", "Write devices instead")
+    OWN_PROCESSES = ("each container sees only its own processes", "Look whether the service works without")
+    NO_SOCKET = (
+        "nodes run Podman, and have no socket of Docker",
+        "Use sites instead of Traefik, and picluster watch instead of Portainer",
+    )
+    SHARES = ("a volume on a file server is a share, which each Pi mounts itself", "Write it into /etc/fstab there")
+
+    @property
+    def what(self) -> str:
+        return self.value[0]
+
+    @property
+    def cure(self) -> str:
+        return self.value[1]

@@ -1,0 +1,42 @@
+"""What images declare besides their Compose file: volumes, and a health check. `up` notes it in the list of images, as
+
+    "docker.io/library/wordpress:6 volumes": "/var/www/html"
+    "docker.io/nodered/node-red:4 health": "interval=30s timeout=5s start_period=0s retries=3"
+
+so that an inventory reads the same without a network.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from picluster.services.containers.image import read_health_check, read_health_times, read_volumes
+from picluster.services.containers.inventory import full_reference
+
+VOLUMES, HEALTH = " volumes", " health"
+
+
+@dataclass(frozen=True, slots=True)
+class ImageFacts:
+    volumes: tuple[str, ...] = ()
+    health: Mapping[str, str] | None = None
+    """The times of its HEALTHCHECK, by their keys in a Compose file; None if it has none."""
+
+
+def facts_in(notes: Mapping[str, str], image: str) -> ImageFacts:
+    """`image` is as the Compose file has it."""
+    reference = full_reference(image)
+    volumes, health = notes.get(reference + VOLUMES, ""), notes.get(reference + HEALTH)
+    times = None if health is None else dict(word.partition("=")[::2] for word in health.split())
+    return ImageFacts(tuple(filter(None, volumes.split(":"))), times)
+
+
+def with_facts(notes: Mapping[str, str], reference: str, configuration: bytes) -> dict[str, str]:
+    """The notes with what this configuration of the image declares."""
+    found = {key: value for key, value in notes.items() if key not in (reference + VOLUMES, reference + HEALTH)}
+    if volumes := read_volumes(configuration):
+        found[reference + VOLUMES] = ":".join(volumes)
+    if read_health_check(configuration):
+        found[reference + HEALTH] = " ".join(f"{key}={value}" for key, value in read_health_times(configuration).items())
+    return found
