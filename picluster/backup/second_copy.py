@@ -16,7 +16,7 @@ UNIT = f"{NAME}.service"
 DIRECTORIES = ("RuntimeDirectory", "StateDirectory", "CacheDirectory", "LogsDirectory", "ConfigurationDirectory")
 """systemd would make these on the node itself, and remove the first one when the copy ends (man 5 systemd.exec)."""
 REACHING = re.compile(
-    r"--(ip6?|mac-address|net|network|network-alias|publish|device\S*|privileged|pid|ipc|uts|volume|mount|read-only)\b"
+    r"--(ip6?|mac-address|net|network|network-alias|publish|device\S*|privileged|pid|ipc|uts|volume|mount|read-only|sysctl)\b"
 )
 """Options of Podman by which a container would reach the node, or the first copy. The copy also has to write where
 the first one has a folder of the node for a volume of its image."""
@@ -51,8 +51,9 @@ def container_copy(service: Service, container: Container, place: str, name: str
     )
     options = tuple(option for option in container.options if not REACHING.match(option))
     moved = tuple(replace(volume, path=f"{place}{volume.path}") for volume in service.volumes)  # no link in them is followed
-    copy = replace(service, name=name, unit=f"{name}.service", run=Run.ONCE, volumes=moved, devices=(), ports=(), app="")
-    return copy, replace(container, host_network=True, network_of="", mounts=mounts, options=options)
+    copy = replace(service, name=name, unit=f"{name}.service", run=Run.ONCE, volumes=moved, devices=(), ports=(), after=())
+    container = replace(container, host_network=True, network_of="", mounts=mounts, options=options)
+    return replace(copy, container=container), container
 
 
 def unit_copy(texts: Iterable[str], service: Service, shown: Mapping[str, str], root: str, place: str) -> str:

@@ -86,6 +86,8 @@ class VersionChange:
     """The installed services whose parts differ. Empty if their earlier version could not come back."""
     goes_back: tuple[str, ...] = ()
     """The services that get a part which they had before."""
+    is_whole: bool = False
+    """Whether an app gets other containers or folders, so that all of it takes part."""
 
 
 def stamp_name(service: str) -> str:

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import math
 import shlex
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 
 from picluster.agent.clients.agents import FAILED_S
 from picluster.agent.clients.waiting import Wait
 from picluster.core.conditions.cluster import failure_of
 from picluster.core.conditions.condition import Condition
 from picluster.core.conditions.reasons import FOR_THE_OWNER, LASTING, Code
-from picluster.core.conditions.services import LOG
+from picluster.core.conditions.services import CHANGING, LOG
 from picluster.core.console.log_lines import plain_line
 from picluster.core.model.services import Run, Service, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
@@ -26,6 +26,8 @@ ABSENT_S = 30.0
 JOINING_S = 10.0
 """How long a new executor may take to report a service. Until then its node could not take the service over."""
 MARGIN_S = 30.0
+CRASHING_S, LONGEST_S = 45.0, 3_600.0
+"""How long an app's container may go on crashing, and go on with its start."""
 JOURNAL_S = 30.0
 
 
@@ -45,8 +47,11 @@ def until_all_answer(
     report: Callable[[str], None],
     pause: Callable[[float], None],
     now_s: Callable[[], float],
+    is_at_work: Callable[[Service, str, float], bool] = lambda _service, _node, _within_s: False,
 ) -> list[Silent]:
-    """The services that do not answer in the end. Those that a user has stopped or maintains do not count."""
+    """The services that do not answer in the end. Those that a user has stopped or maintains do not count. `is_at_work`
+    tells whether a service has made progress on a node in the last seconds."""
+    late = _LateStarts(is_at_work)
     busy_s = {service.name: 0.0 for service in services}
     """When each was last seen to start or stop."""
     longest_s = sum(service.patience_s + service.stop_s for service in services) * 2 + MARGIN_S
@@ -68,18 +73,64 @@ def until_all_answer(
             states = {there.state for there in view.nodes}
             is_blocked = not given_up.isdisjoint(service.after)
             is_blocked |= bool(view.nodes) and all(there.because(*LASTING, *FOR_THE_OWNER) for there in view.nodes)
-            if states & {ServiceState.STARTING, ServiceState.STOPPING} and not is_blocked:
+            is_busy = bool(states & {ServiceState.STARTING, ServiceState.STOPPING})
+            if service.app:
+                is_busy = late.goes_on(service, view, views, wait.waited_s)
+            if is_busy and not is_blocked:
                 busy_s[service.name] = wait.waited_s
             is_hopeless = bool(view.nodes) and all(there.because(*LASTING) for there in view.nodes)
             patience_s = FAILED_S if is_blocked or is_hopeless or any(state.is_trouble for state in states) else ABSENT_S
-            if wait.waited_s < min(busy_s[service.name] + patience_s, longest_s):
+            if service.app and not is_blocked:
+                patience_s = max(patience_s, late.crashing_s(view, wait.waited_s))
+            if wait.waited_s < min(busy_s[service.name] + patience_s, math.inf if service.app else longest_s):
                 waiting.append(service.name)
             else:
                 silent.append(_silent(service, view, failure_of(cluster, service.name) if cluster else None))
         if not waiting:
             break
-        report(f"waiting until {' and '.join(waiting)} {'answers' if len(waiting) == 1 else 'answer'}")
+        names = list(dict.fromkeys(one.title for one in services if one.name in waiting))
+        report(f"waiting until {' and '.join(names)} {'answers' if len(names) == 1 else 'answer'}")
     return silent
+
+
+@dataclass
+class _LateStarts:
+    """Nothing ends the start of an app's container, so only this decides how long it is waited for."""
+
+    is_at_work: Callable[[Service, str, float], bool]
+    _ends_s: dict[str, float] = field(default_factory=dict)
+    _given_up: set[str] = field(default_factory=set)
+    _waited: set[str] = field(default_factory=set)
+    _ill: set[str] = field(default_factory=set)
+    """Those whose check has failed from the beginning. They are not starting, whatever they write."""
+
+    def crashing_s(self, view: ServiceView, waited_s: float) -> float:
+        """How long it may go on crashing. After a long wait for its database, the pause before its restart is a minute."""
+        self._waited |= {view.name for there in view.nodes if there.because(Code.ENDS_EARLY)}
+        crashes = [there.for_s for there in view.nodes if there.because(Code.KEEPS_CRASHING)]
+        if view.name in self._waited:
+            return 2 * CRASHING_S
+        return CRASHING_S if any(for_s < waited_s + CRASHING_S for for_s in crashes) else 0.0
+
+    def goes_on(self, service: Service, view: ServiceView, views: Mapping[str, ServiceView], waited_s: float) -> bool:
+        places = [there.node for there in view.nodes if there.state in (*CHANGING, ServiceState.UNWELL)]
+        if not places or service.name in self._given_up:
+            return False
+        if any(name in views and not views[name].runs_on and not views[name].stopped for name in service.after):
+            return waited_s < LONGEST_S  # its own time has not begun
+        is_unwell = any(there.state is ServiceState.UNWELL for there in view.nodes)
+        if waited_s >= self._ends_s.setdefault(service.name, waited_s + (ABSENT_S if is_unwell else service.start_s)):
+            if (
+                waited_s < LONGEST_S
+                and service.name not in self._ill
+                and self.is_at_work(service, places[0], service.start_s)
+            ):
+                self._ends_s[service.name] += service.start_s
+            else:
+                self._given_up.add(service.name)
+        if is_unwell and waited_s < JOINING_S:
+            self._ill.add(service.name)
+        return service.name not in self._given_up
 
 
 def _answers(view: ServiceView) -> bool:

@@ -12,8 +12,8 @@ SEARCHED_LINES = 10_000
 LINES = 8
 MANAGERS = ("systemd", "podman")
 """They write to the journal of a unit, too."""
-NOISE = re.compile(r"conmon \w+ <.*|[0-9a-f]{64}|\S+: (open already|turn \d+, .*)")
-"""Podman's monitor, the ID of a container, and the opening of a volume."""
+NOISE = re.compile(r"conmon \w+ <.*|[0-9a-f]{64}|\S+: (open already|turn \d+, .*|1: printf: printf: I/O error)")
+"""Podman's monitor, the ID of a container, the opening of a volume, and a health check that came too late."""
 
 
 def program_lines(journal: Sequence[str], *, only_own: bool = False) -> list[str]:
@@ -27,7 +27,8 @@ def program_lines(journal: Sequence[str], *, only_own: bool = False) -> list[str
         if line.startswith(" "):
             text = line.strip()  # the next line of the same message
         else:
-            is_manager = head.partition(" ")[2].partition("[")[0] in MANAGERS or NOISE.fullmatch(text)
+            is_manager = head.partition(" ")[2].partition("[")[0] in MANAGERS or bool(NOISE.fullmatch(text))
+            is_manager = is_manager or (text == "Terminated" and " picluster-start-" in head)  # its container was quicker
             kept = others if is_manager else own
         if text.strip():
             kept.append("".join(letter for letter in text.rstrip() if letter.isprintable())[:300])

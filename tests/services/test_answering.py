@@ -81,3 +81,12 @@ def test_the_programs_own_lines_are_shown_once():
     assert program_lines([*run, "1.8 conmon[9]: conmon 0f21 <nwarn>: Failed"]) == program_lines(run)
     assert program_lines(run[-1:]) == ["Failed."]
     assert program_lines(run[-1:], only_own=True) == []
+
+
+@pytest.mark.parametrize(("works_s", "waited_s"), [(0, 60), (150, 180), (10**6, 3_600)])
+def test_the_start_of_an_app_is_waited_for_while_it_makes_progress(works_s, waited_s):
+    clock, view = [0.0], ServiceView("home", HOME.unit, HOME.run, "web", (ServiceNodeView("pi1", STARTING, 0, ""),))
+    cluster, service = replace(SCENES["services"], services=(view,)), replace(HOME, app="home")
+    times = (lambda time_s: clock.append(clock.pop() + time_s), lambda: clock[0])
+    assert until_all_answer([service], lambda: cluster, str, *times, lambda *_: clock[0] < works_s)
+    assert waited_s <= clock[0] <= waited_s + 35

@@ -15,12 +15,14 @@ from typing import Any
 
 from picluster.backup.second_copy import NAME, container_copy, inner_check, limits, unit_copy
 from picluster.core.model.containers import IMAGES
+from picluster.core.model.service_notes import end_note, note_path
 from picluster.core.model.services import Check, Service
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.core.system.programs import run
 from picluster.core.units import MEGABYTE
 from picluster.errors import BackupError
 from picluster.services.containers.container_mounts import option_values
+from picluster.services.containers.docker_defaults import SYSCTLS
 from picluster.services.containers.image import read_health_check
 from picluster.services.containers.install import unit_text
 from picluster.services.system.health_checks import problem_of
@@ -116,6 +118,8 @@ class SecondCopy:
         written = self._write_below(SCRATCH / "files")
         second, container = container_copy(service, service.container, self._place, self._names[service.name])
         mounts = tuple(replace(mount, source=written.get(mount.source, mount.source)) for mount in container.mounts)
+        seeds = (replace(seed, archive=written.get(seed.archive, seed.archive)) for seed in second.seeds)
+        second = replace(second, seeds=tuple(seeds))
         new = [
             Path(step["target"]) for step in self._steps if step["do"] == "image_link" and step["service"] == service.name
         ]
@@ -124,6 +128,7 @@ class SecondCopy:
         health: tuple[str, ...] = ()
         with suppress(OSError):  # Podman's store keeps an image's configuration under its digest, in base64
             health = read_health_check((image / f"={base64.b64encode(f'sha256:{number}'.encode()).decode()}").read_bytes())
+        Path(note_path(end_note(second.name))).unlink(missing_ok=True)
         return unit_text(second, replace(container, mounts=mounts), number, health=health)
 
     def _unit_text(self, service: Service) -> str:
@@ -161,6 +166,9 @@ def networks(services: Sequence[Service], addresses: Sequence[str]) -> Iterator[
         def create() -> NetworkNamespace:
             space = stack.enter_context(NetworkNamespace.create())
             _ip(space, "link set lo up")
+            with space.entered():
+                for name, value in SYSCTLS.items():
+                    Path("/proc/sys", name.replace(".", "/")).write_text(value, encoding="ascii")
             return space
 
         node, spaces = create(), dict[str, NetworkNamespace]()

@@ -31,12 +31,17 @@ WATCH_S = 5
 def rehearse(update: Update, say: Callable[[str], None]) -> Result:
     """The verdict is `IDLE` if it cannot be rehearsed. Raises PiclusterError or OSError."""
     inventory = load(update.inventory, "the inventory")
-    group, skipped = group_of(inventory.services, update.changed[0]), f"{' and '.join(update.changed)} cannot be rehearsed"
+    first = next(service for service in inventory.services if service.name in update.changed)
+    group, skipped = (
+        group_of(inventory.services, first.name),
+        f"{first.app or ' and '.join(update.changed)} cannot be rehearsed",
+    )
     addresses = [str(floating.address) for floating in inventory.configuration.addresses]
 
     def outcome(services: Sequence[Service], steps: Sequence[str]) -> tuple[str, tuple[str, ...]]:
         with _snapshots(group.volumes) as place:
-            return SecondCopy(services, place, [*map(json.loads, steps)]).outcome(WATCH_S, say, addresses)
+            judged = [service for service in services if service.name not in update.excused]
+            return SecondCopy(judged, place, [*map(json.loads, steps)]).outcome(WATCH_S, say, addresses)
 
     if obstacle := _obstacle(group):
         return Result(Verdict.IDLE, notes=(f"{skipped}, since {obstacle}",))
@@ -47,7 +52,12 @@ def rehearse(update: Update, say: Callable[[str], None]) -> Result:
     before: dict[str, Service] = {}
     with suppress(PiclusterError):
         before = {service.name: service for service in load(update.inventory_before, "the inventory").services}
-    if outcome([replace(before.get(service.name, service), volumes=service.volumes) for service in group.services], ())[0]:
+    earlier = [replace(before.get(service.name, service), volumes=service.volumes) for service in group.services]
+    if update.app:
+        earlier = list(
+            group_of([*before.values()], next(one.name for one in before.values() if one.app == update.app)).services
+        )
+    if outcome(earlier, ())[0]:
         return Result(Verdict.IDLE, notes=(f"{skipped}, since a copy without network fails with the earlier version too",))
     return Result(Verdict.REFUSED, reason, lines, ("if it only failed for lack of a network, add --no-rehearsal",))
 

@@ -67,8 +67,9 @@ def move(arguments: argparse.Namespace, ask: Callable[..., dict[str, Any]]) -> N
         with progress_line() as show:
             agents.until_released(None, [address], show)
     print(f"{address} is on {to} already" if is_there else f"{address} released for {to}", flush=True)
-    services = [view.name for view in agents.snapshot().services if view.address == address and not view.stopped]
+    views = [view for view in agents.snapshot().services if view.address == address and not view.stopped]
+    services = [view.name for view in views if not view.is_side_part]
     for name, why in agents.until_answering(to, services, patience_s=START_S, address=address).items():
         raise ControlError(f"{name} does not answer on {to} ({why}). See picluster services logs {name}")
-    for name in services:
+    for name in dict.fromkeys(view.app or view.name for view in views if view.name in services):
         print(f"{name} runs on {to}")

@@ -51,6 +51,7 @@ from picluster.core.system.files import create_file, renew_file
 from picluster.core.system.network.tcp_check import answers
 from picluster.errors import Mistake, PiclusterError
 from picluster.inventory import load
+from picluster.inventory.apps import apps_of
 from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
 from picluster.inventory.commands.region_warnings import doubtful_places
 from picluster.inventory.files import read_document, read_for_nodes
@@ -254,6 +255,7 @@ class UpRun:
         self._images = container_images(opened.path, self._say)
         self._erasure = Erasure(arguments, opened.path)
         self._sizes = SizeOffers(arguments, opened.path, self._snapshot)
+        self._said: set[str] = set()
         self._doubts: set[Mistake] = set()
         """Warnings about the inventory that were printed."""
         self._problems: set[tuple[str, str]] = set()
@@ -273,9 +275,11 @@ class UpRun:
             up = self._up(inventory, content)
             noted = dict(self._images.notes)
             survey = up.survey(chosen(inventory, limit), self._arguments.only)
-            if inventory.backup and self._images.notes != noted and not self._arguments.dry_run:
-                # The archive for backups has to name the images that the survey has just chosen.
+            is_news = (inventory.backup or apps_of(inventory)) and self._images.notes != noted
+            if is_news and not self._arguments.dry_run:
+                # Apps get what the images declare that the survey has just chosen, and the archive for backups names them.
                 self._images.keep(self._images.notes)
+                inventory, content = self._read()
                 up = self._up(inventory, content)
                 survey = up.survey(chosen(inventory, limit), self._arguments.only)
             self._session.watcher.leave()
@@ -391,7 +395,7 @@ class UpRun:
     def _material(self, inventory: Inventory, content: bytes) -> Material:
         secrets = self._session.secrets
         prepare_certificates(self._session.path, inventory, self._say)
-        of_services = read_service_files(inventory, self._session.path, secrets)
+        of_services = read_service_files(inventory, self._session.path, secrets, self._say_once)
         units = unit_files()
         public = Path(f"{secrets.controller_key_path}.pub")
         return Material(
@@ -427,6 +431,11 @@ class UpRun:
         if not self._arguments.json:
             self._session.watcher.leave()
             show_message(text)
+
+    def _say_once(self, text: str) -> None:
+        if text not in self._said:
+            self._said.add(text)
+            self._say(text)
 
     def _agreed(self, survey: Survey) -> bool:
         """Whether the user agrees; without changes there is no question."""

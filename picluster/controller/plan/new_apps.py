@@ -21,7 +21,7 @@ def told_new_apps(inventory: Inventory, content: bytes, facts: Mapping[str, Fact
     new = _service_names(content).difference(*(_service_names(text or b"") for text in installed))
     apps: dict[str, list[Service]] = {}
     for service in inventory.services:
-        apps.setdefault(service.app or service.name, []).append(service)
+        apps.setdefault(service.title, []).append(service)
     for name, services in apps.items():
         if all(service.name in new for service in services):
             floating = inventory.configuration.floating(services[0].address or "")

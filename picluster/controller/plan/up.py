@@ -29,7 +29,7 @@ from picluster.controller.edits.guard import EditGuard
 from picluster.controller.plan.node_planner import Blueprint
 from picluster.controller.plan.report import LEFT, NodeReport, Report, State
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
-from picluster.core.model.services import ServiceState
+from picluster.core.model.services import Service, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.reasons import by_reason
 from picluster.errors import AccessError, ControlError, PiclusterError, ProvisionError
@@ -44,7 +44,7 @@ from picluster.provision.steps import ChangeUnit
 from picluster.services.answering import Silent, last_lines, until_all_answer
 from picluster.services.control import broken
 from picluster.services.updates.of_plan import PlanUpdates
-from picluster.services.updates.rollout import Ending
+from picluster.services.updates.rollout import Ending, Rollout
 from picluster.sites.acme.waiting import until_certified
 
 AGENT = "picluster.service"
@@ -151,6 +151,8 @@ class Up:
             results[name] = _after(results[name], outcome)
         ready = [name for name, result in results.items() if result.state is not State.FAILED]
         endings = updates.carry_out(ready) if updates else []
+        if waiting := [self._node(name) for name in (updates.unfinished if updates else ()) if name in ready]:
+            self._carry_out(self._survey(waiting, ("agent",)))  # the check afterwards finds what is left
         if notes := self._edits and self._edits.notes:
             updated = [name for one in endings if one.updated for name in one.names]
             failed = [name for one in endings if not one.updated for name in one.names]
@@ -184,7 +186,9 @@ class Up:
     def _after_stop(self, survey: Survey) -> Survey:
         """The plan anew. The stopped services get their changes directly, since their old version could not come back."""
         if self._updates is not None and self._edits is not None:
-            others = tuple(service for service in self._inventory.services if service.name not in self._edits.verdict.stops)
+            stops = self._edits.verdict.stops
+            apps = {service.app for service in self._inventory.services if service.name in stops} - {""}
+            others = tuple(one for one in self._inventory.services if one.name not in stops and one.app not in apps)
             self._updates = replace(self._updates, inventory=replace(self._inventory, services=others))
         again = self._survey([self._node(plan.node) for plan in survey.plan.nodes if not plan.problem], survey.only)
         plans = {plan.node: plan for plan in (*survey.plan.nodes, *again.plan.nodes)}
@@ -316,11 +320,12 @@ class Up:
         node, hear = self._node(report.nodes[0].node), self._pool.prompts.watcher.hear
         self._retry_failed(node, survey)
         silent = until_all_answer(
-            self._inventory.services,
+            self._updates.in_place(self._inventory.services) if self._updates else self._inventory.services,
             lambda: self._snapshot(node),
             lambda text: hear(Progress(node.name, Kind.STAGE, text)),
             self._pause,
             time.monotonic,
+            self._is_at_work,
         )
         uncertified = until_certified(
             self._inventory,
@@ -337,11 +342,18 @@ class Up:
             report.nodes, time.monotonic() - self._began_s, standing, (*map(self._explained, silent), *uncertified)
         )
 
+    def _is_at_work(self, service: Service, node: str, within_s: float) -> bool:
+        rollout = Rollout(self._pool, self._inventory, self._who, self._pause)
+        words = ("at-work", service.unit, str(within_s), *(volume.path for volume in service.volumes))
+        with suppress(ProvisionError):
+            return bool(rollout.on([node], lambda there, shell: rollout.call(there, shell, *words))[node])
+        return False
+
     def _retry_failed(self, node: Node, survey: Survey) -> None:
         """A service that had failed gets a new chance on the nodes on which it was changed."""
         seen = self._snapshot(node) if any(plan.steps for plan in survey.plan.nodes) else None
         changed = {(plan.node, change.what) for plan in survey.plan.nodes for change in plan.changes}
-        for view in seen.services if seen else ():
+        for view in (view for view in (seen.services if seen else ()) if not view.app):  # nodes see to that for apps
             what = view.unit.removesuffix(".service")
             for report in view.nodes:
                 if report.state is ServiceState.FAILED and (report.node, what) in changed:
@@ -461,8 +473,7 @@ def _with_endings(report: Report, endings: Sequence[Ending]) -> Report:
 
 
 def _told_ending(ending: Ending) -> str:
-    names = " and ".join(ending.names)
-    return f"✓ {names} updated" if ending.is_tried else f"! {names} has its new version without a trial"
+    return f"✓ {ending.subject} updated" if ending.is_tried else f"! {ending.subject} has its new version without a trial"
 
 
 def _added(before: Outcome[Applied] | None, after: Outcome[Applied]) -> Outcome[Applied]:

@@ -17,10 +17,14 @@ from dataclasses import dataclass, field, replace
 from picluster.agent.clients.cluster import Cluster, in_order
 from picluster.agent.clients.health import ClusterHealth
 from picluster.agent.install.agent import UNIT
+from picluster.backup.commands.restore import bring_address
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.up import Survey, Up
 from picluster.core.model.inventory import Inventory, Node
+from picluster.errors import PiclusterError
 from picluster.provision.plan import NodePlan, Plan
+from picluster.services.containers.container_mounts import paths_without_volume
+from picluster.services.containers.install import unit_path
 
 
 class Upgrade:
@@ -39,8 +43,23 @@ class Upgrade:
         turns = _Turns(self._up, survey, before)
         for node in self._order(survey, before):
             turns.take(node)
-        nodes = tuple(turns.reports[plan.node] for plan in survey.plan.nodes)
-        return Report(nodes, time.monotonic() - began_s, turns.standing, turns.troubles)
+        nodes, troubles = tuple(turns.reports[plan.node] for plan in survey.plan.nodes), self._bring_back(survey, before)
+        return Report(nodes, time.monotonic() - began_s, turns.standing, (*turns.troubles, *troubles))
+
+    def _bring_back(self, survey: Survey, before: ClusterHealth) -> list[str]:
+        """An app that 0.4.0 has installed has the VOLUME of its image on its node, until `up` takes that into its volume."""
+        troubles = []
+        for service in (service for service in self._inventory.services if service.app and service.address):
+            node = before.holders.get(str(service.address)) or ""
+            unit = survey.facts[node].files.get(unit_path(service)) if node in survey.facts else None
+            if unit and paths_without_volume(service.name, (unit.content or b"").decode(errors="replace")):
+                try:
+                    bring_address(self._cluster, str(service.address), node)
+                except PiclusterError as error:
+                    troubles.append(
+                        f"{service.app} has files that only {node} has. Move it there before picluster up: {error}"
+                    )
+        return troubles
 
     def _order(self, survey: Survey, before: ClusterHealth) -> list[Node]:
         nodes = [node for plan in survey.plan.nodes if (node := self._inventory.node(plan.node)) is not None]

@@ -6,9 +6,11 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from picluster.agent.install.agent import INVENTORY
+from picluster.core.model.containers import unit_of
 from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.services import Service
 from picluster.errors import ProvisionError
+from picluster.inventory.app_sections import sections_of
 from picluster.inventory.groups import Group, groups_of
 from picluster.provision.facts import Facts
 from picluster.provision.nodes.node_client import apply_steps, labelled
@@ -17,8 +19,9 @@ from picluster.provision.plan import Change, NodePlan, Plan
 from picluster.provision.steps import ChangeUnit, LoadImage, RefreshUnit, RemoveImages, Restore, Stamp, Step, Write, encoded
 from picluster.provision.versions import OFFERED, VersionChange
 from picluster.services.containers.install import image_marker, unit_path
-from picluster.services.install.service_resources import LIST, file_entry
-from picluster.services.updates.record import PROGRAM, Update, UpdateVolume, step_texts
+from picluster.services.install.service_resources import LIST, file_entry, unit_entry
+from picluster.services.updates.held_sections import HeldSections, held_sections, installed_text
+from picluster.services.updates.record import PROGRAM, Update, UpdateVolume, is_of_parts, step_texts
 from picluster.services.updates.rollout import Ending, Rollout
 from picluster.services.updates.versions import paths_of, stamps_of
 
@@ -38,6 +41,12 @@ class GroupUpdate:
     running: Group
     """Parts of an app that keep running, so that their data cannot go back."""
 
+    @property
+    def app(self) -> str:
+        """Empty unless all services that change are parts of one."""
+        apps = {service.app for service in self.group.services if service.name in self.changed}
+        return apps.pop() if len(apps) == 1 else ""
+
     def steps(self, *nodes: str) -> list[Step]:
         """On these nodes, or on all."""
         changes = (change for node in nodes or self.changes for change in self.changes[node] if not change.version)
@@ -50,6 +59,8 @@ class GroupUpdate:
     def notes(self) -> Iterator[str]:
         """What the user should know before agreeing."""
         names = " and ".join(self.changed)
+        if self.app and not self.group.outside:
+            return
         if others := " and ".join(service.name for service in self.group.services if service.name not in self.changed):
             yield f"the update of {names} also restarts {others}, so that all of their data can go back if it fails"
         if outside := " and ".join(service.name for service in self.group.outside):
@@ -68,11 +79,12 @@ def updates_of(inventory: Inventory, plan: Plan) -> Iterator[GroupUpdate]:
         changes = {node.node: tuple(_changes_of(node, own, replace(group, services=(*changed,)))) for node, own in planned}
         versions, running = {node.node: own for node, own in planned}, Group("", ())
         update = GroupUpdate(group, tuple(service.name for service in changed), versions, changes, running)
-        if all(service.app for service in group.services) and not any(isinstance(s, LoadImage) for s in update.steps()):
+        is_whole = any(isinstance(s, LoadImage) for s in update.steps()) or any(own.is_whole for _, own in planned)
+        if all(service.app for service in group.services) and not is_whole:
             running = Group("", tuple(service for service in group.services if service not in changed))
             outside = (*group.outside, *(service for service in running.services if service.volumes))
             update = replace(update, group=Group(group.name, tuple(changed), outside), running=running)
-        if any(isinstance(step, Write | Restore | LoadImage) for step in update.steps()):
+        if is_whole or any(isinstance(step, Write | Restore) for step in update.steps()):
             yield update
 
 
@@ -112,6 +124,25 @@ class PlanUpdates:
     _updates: Sequence[GroupUpdate] = ()
     _later: dict[str, list[Change]] = field(default_factory=dict)
     _facts: Mapping[str, Facts] = field(default_factory=dict)
+    _held: HeldSections = field(default_factory=lambda: HeldSections({}, {}))
+    _removals: dict[tuple[str, str], list[Change]] = field(default_factory=dict)
+    """By node and app, the changes that remove containers which its new version lacks."""
+    _failed_apps: set[str] = field(default_factory=set)
+    _of_agent: dict[str, list[Change]] = field(default_factory=dict)
+    """By node, the changes that bring the inventory to its daemons."""
+
+    @property
+    def unfinished(self) -> list[str]:
+        """After the updates, the nodes that have to get the whole inventory."""
+        return [] if self._failed_apps else list(self._held.texts)
+
+    def in_place(self, services: Sequence[Service]) -> Sequence[Service]:
+        """After the updates: an app whose update has failed has its earlier parts."""
+        earlier = {name: app for (_, name), app in self._held.apps.items() if name in self._failed_apps}
+        return [
+            *(one for one in services if one.app not in earlier),
+            *(one for app in earlier.values() for one in app.parts),
+        ]
 
     def with_notes(self, plan: Plan) -> Plan:
         """The plan, which also tells what else an update affects, and what an undo would not put back."""
@@ -130,23 +161,41 @@ class PlanUpdates:
         if not names or not (upgrades or self._can_update(names)):
             return plan
         self._updates, self._facts, nodes = updates, facts, []
+        self._held = held_sections(self.inventory, self.text, filter(None, (update.app for update in updates)), facts)
         for node in plan.nodes:
             held = [change for update in updates for change in update.changes.get(node.node, ())]
-            nodes.append(without(node, held) if held else node)
+            self._of_agent[node.node] = [change for change in node.changes if change.part == "agent"]
+            for update in (update for update in updates if node.node in update.changes):
+                self._removals[node.node, update.app] = self._removals_of(node, update.app)
+            removals = [change for (name, _), some in self._removals.items() if name == node.node for change in some]
+            rest = replace(node, changes=tuple(change for change in node.changes if change not in removals))
+            nodes.append(self._held.patched(without(rest, held) if held else rest))
             if held:
                 self.left_out[node.node] = []
                 self._later[node.node] = [change for change in node.changes if RemoveImages() in change.steps]
         return Plan(tuple(nodes))
 
+    def _removals_of(self, node: NodePlan, app: str) -> list[Change]:
+        gone = self._gone(node.node, app)
+        return [change for change in node.changes if change.part == "services" and is_of_parts(change.what, gone)]
+
+    def _gone(self, node: str, app: str) -> list[str]:
+        """The parts that its new version lacks."""
+        old, names = self._held.apps.get((node, app)), {service.name for service in self.inventory.services}
+        return [part.name for part in (old.parts if old else ()) if part.name not in names]
+
     def carry_out(self, ready: Collection[str]) -> list[Ending]:
         """`ready` are the nodes that have all other changes."""
         endings = [self._update(update, ready) for update in self._updates]
+        for name in self._held.texts if self._failed_apps else ():
+            self.left_out.setdefault(name, []).extend(self._of_agent[name])
         with suppress(ProvisionError):  # the check afterwards finds what is left
-            self.rollout.on([name for name in self._later if name in ready], self._tidy)
+            self.rollout.on([name for name in ready if name in self._later or name in self._held.texts], self._tidy)
         return endings
 
     def _update(self, update: GroupUpdate, ready: Collection[str]) -> Ending:
-        ending, names = Ending(update.changed, self.new_id, reloads=update.reloads), " and ".join(update.changed)
+        ending = Ending(update.changed, self.new_id, reloads=update.reloads, app=update.app)
+        names = ending.subject
         offers = {name: self._offer(update, name) for name in update.changes if name in ready}
         absent = sorted({name for volume in update.group.volumes if volume.is_copied for name in volume.nodes} - {*ready})
         has_image = any(isinstance(step, LoadImage) for step in update.steps())
@@ -159,15 +208,22 @@ class PlanUpdates:
             ending.notes.append(self._keep_images(update, ending))
         elif absent and not ending.failure:
             ending.notes.append(f"{' and '.join(absent)} takes over only if it has this version too: picluster up")
+        self._failed_apps |= {name for _, name in self._held.apps if name == update.app and ending.failure}
         for name, changes in update.changes.items():
             if name not in ending.updated:
-                self.left_out[name] += [*changes, *self._later[name]]
+                self.left_out[name] += [*changes, *self._later[name], *self._removals.pop((name, update.app), ())]
             elif version := offers[name].version:  # a node with picluster 0.3.0 has not recorded it
                 self._later[name] += [Change("services", "the version", "", stamps_of(version))]
         return ending
 
     def _offer(self, update: GroupUpdate, node: str) -> Update:
-        steps, planned, inventory = update.steps(node), update.versions[node], self._facts[node].files.get(INVENTORY)
+        steps, planned, gone = update.steps(node), update.versions[node], self._gone(node, update.app)
+        removed = [
+            step
+            for change in self._removals.get((node, update.app), ())
+            for step in change.steps
+            if isinstance(step, Restore)
+        ]
         links = [{"do": "image_link", "service": step.service} for step in steps if isinstance(step, LoadImage)]
         files = [step for step in steps if isinstance(step, Write | Restore | Stamp) and not _is_list(step)]
         volumes = (volume for volume in update.group.volumes if volume not in update.running.volumes)
@@ -175,15 +231,17 @@ class PlanUpdates:
         return Update(
             update.group.name,
             self.new_id,
-            tuple(service.unit for service in update.group.services),
+            (*(service.unit for service in update.group.services), *map(unit_of, gone)),
             update.changed,
             tuple(UpdateVolume(volume.name, volume.path, volume.copy_s > 0, volume.mirrored) for volume in volumes),
             step_texts((*links, *map(encoded, files))),
             inventory=self.text,
-            inventory_before=((inventory and inventory.content) or b"").decode(errors="replace"),
+            inventory_before=installed_text(self._facts[node]),
             reloads=update.reloads,
             version=replace(planned.version, number=number, update=self.new_id),
             version_before=planned.before,
+            app=update.app * ((node, update.app) in self._held.apps),
+            leftovers=step_texts((*({"do": "image_link", "service": name} for name in gone), *map(encoded, removed))),
         )
 
     def _keep_images(self, update: GroupUpdate, ending: Ending) -> str:
@@ -203,13 +261,25 @@ class PlanUpdates:
         return "the inventory still has the change, so the next picluster up tries it again"
 
     def _tidy(self, node: Node, shell: Shell) -> None:
-        """Remove images that nothing uses, and take removed files off the node's list."""
-        left = self.left_out[node.name]
+        """Remove containers and images that nothing uses, and take them off the node's list."""
+        left = self.left_out.get(node.name, [])
+        removals = [change for (name, _), some in self._removals.items() if name == node.name for change in some]
         changes = [
-            replace(change, steps=(RemoveImages(),)) if change in left else change for change in self._later[node.name]
+            replace(change, steps=tuple(step for step in change.steps if not _is_own_list(step))) for change in removals
         ]
+        changes += [
+            replace(change, steps=(RemoveImages(),)) if change in left else change
+            for change in self._later.get(node.name, ())
+        ]
+        if self._failed_apps:  # the nodes of an update that did not end conclude it by themselves
+            for update in self._updates:
+                if (node.name, update.app) in self._held.apps and update.app not in self._failed_apps:
+                    self.rollout.call(
+                        node, shell, "sections", update.group.name, update.app, sections_of(self.text, update.app)
+                    )
         done = [change for update in self._updates for change in update.changes.get(node.name, ()) if change not in left]
-        if gone := {file_entry(change.what) for change in done if _is_removal(change)}:
+        gone = {file_entry(change.what) for change in done if _is_removal(change)}
+        if gone := gone | {entry(change.what) for change in removals for entry in (file_entry, unit_entry)}:
             lines: list[str] = []
             shell.run(f"cat /var/lib/picluster/stamps/{LIST}", lines.append, root=True)
             stamp = Stamp(LIST, "\n".join(line for line in lines if line not in gone))
@@ -244,6 +314,10 @@ def _changes_of(node: NodePlan, planned: VersionChange, changed: Group) -> Itera
 
 def _is_removal(change: Change) -> bool:
     return any(isinstance(step, Restore) for step in change.steps)
+
+
+def _is_own_list(step: Step) -> bool:
+    return isinstance(step, Stamp) and step.name == LIST
 
 
 def _is_list(step: Step) -> bool:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from picluster.core.model.containers import MOUNTS, SEEDS, unit_of
 from picluster.core.model.file_format import newer_format
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.errors import ProvisionError
@@ -85,6 +86,12 @@ class Update:
     version: Version | None = None
     """None in records of picluster 0.3.0."""
     version_before: Version | None = None
+    app: str = ""
+    """With a name, that app's sections in the node's inventory are exchanged too, and with them its set of containers."""
+    leftovers: tuple[str, ...] = ()
+    """The steps that remove the containers which the new version lacks. They follow its conclusion."""
+    excused: tuple[str, ...] = ()
+    """Side parts that did not work before either. They restart, and are not judged."""
 
     @property
     def mark(self) -> str:
@@ -153,6 +160,16 @@ class Rehearser:
 def offer_name(name: str) -> str:
     """The stamp in which the controller hands an update to a node."""
     return f"update-{name}"
+
+
+def is_of_parts(subject: str, names: Iterable[str]) -> bool:
+    """Whether this unit, or this path on a node, belongs to one of these containers alone."""
+    places = (
+        place
+        for name in names
+        for place in (f"/etc/systemd/system/{unit_of(name)}", f"{MOUNTS}/{name}/", f"{SEEDS}/{name}/")
+    )
+    return (subject if subject.startswith("/") else f"/etc/systemd/system/{subject}").startswith((*places,))
 
 
 def step_texts(steps: Iterable[Mapping[str, Any]]) -> tuple[str, ...]:

@@ -20,7 +20,7 @@ from picluster.agent.requests import RestartService
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.serialization import rebuilt
 from picluster.core.model.services import Run, ServiceState
-from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.errors import ControlError, ProvisionError
 from picluster.inventory.groups import Group
 from picluster.provision.facts import Question
@@ -57,6 +57,11 @@ class Ending:
     """Whether the new version itself has failed."""
     reloads: bool = False
     """Whether a reload is enough, if the units can do that."""
+    app: str = ""
+
+    @property
+    def subject(self) -> str:
+        return self.app or " and ".join(self.names)
 
 
 class Rollout:
@@ -88,7 +93,7 @@ class Rollout:
             digests = {offer.version.digest for offer in offers.values() if offer.version}
             self.decide(group, list(offers), ending, rehearses=rehearses, digests=digests)
         except ProvisionError as error:
-            unknown = f"the update of {' and '.join(ending.names)} did not end: {error}"
+            unknown = f"the update of {ending.subject} did not end: {error}"
             ending.failure = ending.failure or f"{unknown}\nIts data decides which version starts. Run picluster up again"
 
     def decide(
@@ -109,7 +114,7 @@ class Rollout:
             if result.verdict is Verdict.UNSAVED:
                 risk = f"{' and '.join(result.unsaved)} on {name} is too large to copy, and has no backup: {result.reason}"
                 if not self._confirm(f"{risk}. If the new version fails, this data cannot go back. Go on?"):
-                    ending.failure = f"{' and '.join(ending.names)} stays as it was, since {risk}"
+                    ending.failure = f"{ending.subject} stays as it was, since {risk}"
                     self._finish(group, waiting, ending, "old")
                     return
                 options.append("unsaved")
@@ -128,7 +133,7 @@ class Rollout:
             ending.is_tried = any(self._installed(group, name) in digests for name in users)
             if follows or (users and not ending.is_tried) or not nodes:
                 mend = f"Run this again with {' and '.join(users)}" if users else "Run this again"
-                ending.failure = f"{' and '.join(ending.names)} stays as it was, since no node has tried it. {mend}"
+                ending.failure = f"{ending.subject} stays as it was, since no node has tried it. {mend}"
                 self._finish(group, waiting, ending, "old")
                 return
         self._finish(group, waiting, ending, "follow" if follows and group.run is Run.ONCE else "new")
@@ -140,7 +145,7 @@ class Rollout:
         seen, names = self.snapshot(nodes), {service.name for service in group.services}
         users = [node.name for node in self._inventory.candidates(group.services[0])]
         if seen is not None:
-            users = [node for view in seen.services if view.name in names for node in view.active_on]
+            users = [node for view in seen.services if _is_of(view, names, group.services[0].app) for node in view.active_on]
             users += filter(None, [holder_of(seen, group.services[0].address)] if group.run is Run.ONCE else [])
         apart = (node for node in dict.fromkeys(users) if node not in nodes)
         return [node for node in apart if not any(service.data_elsewhere(node) for service in group.services)]
@@ -206,10 +211,11 @@ class Rollout:
 
     def _places(self, group: Group, nodes: Sequence[str]) -> list[str]:
         """The nodes for trials, in their order. A service that is just moving or starting is waited for."""
-        names, holder = {service.name for service in group.services}, None
+        names, holder, app = {service.name for service in group.services}, None, group.services[0].app
         for _ in self.cluster.waiting(MOVING_S):
             seen = self.snapshot(nodes)
-            views = [view for view in seen.services if view.name in names and not view.stopped] if seen else []
+            views = [view for view in seen.services if _is_of(view, names, app) and not view.stopped] if seen else []
+            views = [view for view in views if not view.is_side_part] or views
             holder = seen and holder_of(seen, group.services[0].address)
             states = [report.state for view in views for report in view.nodes if report.node == holder]
             is_settled = states and all(state is ServiceState.RUNNING or state.is_trouble for state in states)
@@ -229,8 +235,13 @@ class Rollout:
                     self.cluster.ask(node, RestartService(view.name))
 
 
+def _is_of(view: ServiceView, names: Collection[str], app: str) -> bool:
+    """The installed version of an app may have other parts."""
+    return view.name in names or view.app == app != ""
+
+
 def _told_failure(result: Result, node: str, ending: Ending, group: Group) -> str:
-    names = " and ".join(ending.names)
+    names = ending.subject
     left = " and ".join((*result.unsaved, *(service.name for service in group.outside)))
     if result.verdict is Verdict.REFUSED:
         text = f"{names} stays as it was, since the new version failed in its rehearsal on {node}: {result.reason}"

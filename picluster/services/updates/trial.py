@@ -6,6 +6,7 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from picluster.core.model.service_notes import exit_code
 from picluster.core.model.services import Service
 from picluster.services.rules.endings import told_result
 
@@ -28,6 +29,8 @@ class UnitState:
     can_reload: bool = False
     restarts: int = 0
     """How often systemd has started it again since its last start by request."""
+    ending: str = ""
+    """The last `end_note` of its container."""
 
     @property
     def is_active(self) -> bool:
@@ -55,12 +58,15 @@ class Trial:
     is_working: Callable[[float, float], bool] = lambda _waited_s, _limit_s: False
     """Asked when it is late: whether it gets as long again."""
     crashes_allowed: int = 0
+    ending: str = ""
+    """The note of an ending that is known already."""
     has_passed: bool = False
     answers_s: float | None = None
     ready_s: float = math.inf
     """From when other services can count on it."""
     _invocation: str = ""
     _has_ended: bool = False
+    _is_done: bool = False
     _began_s: float | None = None
     _active_s: float | None = None
     _extra_s: float = 0.0
@@ -82,8 +88,18 @@ class Trial:
 
     def look(self, now_s: float, unit: UnitState) -> str:
         """Why it has failed; empty while it has not."""
+        is_new, self.ending = unit.ending != self.ending and unit.ending.split()[:1] != [self.before], unit.ending
+        if is_new and (code := exit_code(unit.ending)) is not None:
+            return self._judge_ending(now_s, code, unit.ending.split()[0])
         if not self._invocation and (unit.invocation in ("", self.before) or unit.sub == "condition"):
             return ""
+        if self.service.restart and not self._invocation and unit.result == "exec-condition":
+            return ""  # the replicator may learn of a new part a moment after the agent
+        if self._is_done:
+            return ""
+        if self.service.restart and unit.active == "deactivating" and not self._has_ended:
+            self.has_passed = False
+            return ""  # its note follows
         has_ended = unit.active in ("inactive", "failed", "deactivating") or unit.sub.startswith("auto-restart")
         has_missed_run = bool(self.before and unit.restarts) and not self._invocation
         has_restarted = has_missed_run or (self._invocation not in ("", unit.invocation) and bool(unit.invocation))
@@ -101,6 +117,21 @@ class Trial:
         if self.is_ready_when_active:
             self.ready_s = self._active_s
         return self._judge_answer(now_s, self._active_s, self.ask() if self.ask else "")
+
+    def _judge_ending(self, now_s: float, code: int, invocation: str) -> str:
+        """Of an app's container. One without clients may end when its work is done."""
+        self._is_done = self.has_passed = code == 0 and not self.service.is_used_by_clients
+        if self._is_done:
+            self._began_s, self.answers_s, self.ready_s = (
+                self._began_s or now_s,
+                self.answers_s or now_s,
+                min(self.ready_s, now_s),
+            )
+        is_excused = self._is_done or self._has_ended or self._is_excused(now_s)
+        self.before, self._invocation, self._has_ended = invocation, invocation * self._is_done, False
+        if not self._is_done:
+            self._began_s = None
+        return "" if is_excused else f"exited with code {code}"
 
     def _is_excused(self, now_s: float) -> bool:
         ready_s = max((need.ready_s for need in self.needs if not need.is_ready_when_active), default=-math.inf)

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from picluster.agent.install.agent import INVENTORY
-from picluster.core.model.containers import place_of
+from picluster.core.model.containers import MOUNTS, is_within, place_of
 from picluster.core.model.serialization import plain
 from picluster.core.model.services import Service
 from picluster.errors import PiclusterError
@@ -76,9 +76,13 @@ class GroupVersion:
         new = [part for name, own in had.items() for part in wanted[name] - own]
         # The other daemons follow the inventory at once, so the earlier version could not come back to its place.
         changed = [] if any(part.endswith(" place") for part in new) else [name for name in had if had[name] != wanted[name]]
+        app = self.group.services[0].app
+        if has_other_parts := bool(app) and self._has_other_parts(app):
+            changed = [name for name in wanted if name in had or self.contents[name].is_able]
         # A service that was removed has left its stamp and its data behind.
         left = {name: own for name, own in recorded.items() if own and name not in had and self.group.volumes}
         untried = [part for name, own in left.items() for part in wanted[name] - own if part.endswith(" image")]
+        untried *= not (app and changed)
         untried += [] if changed else [part for part in new if part.endswith(" image")]
         unrecorded = tuple(sorted(part for own in had.values() for part in own))
         generated = {path for service in installed for path, _ in service.generated_files} | {"place"}
@@ -93,8 +97,19 @@ class GroupVersion:
             "differs" if before.parts else "is not recorded",
             stamps_of(version),
             meaning=". ".join(text for text, applies in ((meaning, goes_back), (no_trial, untried)) if applies),
-            version=VersionChange(version, before if before.parts else Version(parts=unrecorded), (*changed,), goes_back),
+            version=VersionChange(
+                version, before if before.parts else Version(parts=unrecorded), (*changed,), goes_back, has_other_parts
+            ),
         )
+
+    def _has_other_parts(self, app: str) -> bool:
+        """Whether the node runs the app with other containers, or with other folders of the same volumes."""
+        with suppress(KeyError, PiclusterError):
+            known = load((self.context.facts.files[INVENTORY].content or b"").decode(errors="replace"), "the inventory")
+            old, new = ([one for one in some.services if one.app == app] for some in (known, self.context.inventory))
+            if any(unit_entry(one.unit) in listed(self.context.facts) for one in old) and can_exchange(old, new):
+                return _layout(old) != _layout(new)
+        return False
 
     def _wanted(self, service: Service) -> set[str]:
         content = self.contents[service.name]
@@ -114,6 +129,23 @@ class GroupVersion:
         gone = (path for path, _ in (*service.files, *service.secrets) if path not in kept)
         removed = dict.fromkeys(place_of(service.name, path) if service.container else path for path in gone)
         return _parts(service, content.release if is_same else "another", {**files, **removed})
+
+
+def _layout(parts: Sequence[Service]) -> object:
+    return {
+        (one.name, *(mount for mount in one.container.mounts if not is_within(mount.source, MOUNTS)))
+        for one in parts
+        if one.container
+    }
+
+
+def can_exchange(old: Sequence[Service], new: Sequence[Service]) -> bool:
+    """Whether a trial can put these parts of an app in the place of those. Volumes and addresses change at once."""
+
+    def needs(parts: Sequence[Service]) -> object:
+        return {volume.name for one in parts for volume in one.volumes}, {(one.run, one.address) for one in parts}
+
+    return needs(old) == needs(new)
 
 
 def stamps_of(version: Version) -> tuple[Stamp, ...]:

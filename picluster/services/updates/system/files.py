@@ -14,22 +14,27 @@ import base64
 import fcntl
 import json
 import stat
+import tomllib
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from picluster.core.model.containers import service_of, unit_of
 from picluster.core.model.serialization import Plain
 from picluster.core.model.services import Service, drop_in_path
 from picluster.errors import ProvisionError
+from picluster.inventory import load
+from picluster.inventory.app_sections import sections_of, with_sections
 from picluster.provision.remote.apply import DOES
+from picluster.provision.remote.edits.places import INVENTORY
 from picluster.provision.remote.manifest import private, synced
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.step_context import Work
 from picluster.provision.remote.steps.files import put_file, put_link
 from picluster.provision.versions import OFFERED, Version, stamp_name
-from picluster.services.updates.record import PROGRAM, Phase, Side, Update, offer_name, step_texts
+from picluster.services.updates.record import PROGRAM, Phase, Side, Update, is_of_parts, offer_name, step_texts
 from picluster.volumes.system.data_versions import installed_version
 
 RUN = "/run/picluster-updates"
@@ -112,10 +117,12 @@ class UpdateFiles:
         if earlier is not None and earlier.phase is Phase.PROVEN:
             self.conclude(earlier, Side.NEW)
             earlier = None
+        self._install_new_parts(offer)
         unfinished = earlier.old if earlier and earlier.side is not Side.OLD else ()
         new = (*self.present(unfinished), *offer.new)
-        update = replace(offer, new=new, old=(*self.present(new), *unfinished), side=Side.MIXED if unfinished else Side.OLD)
-        if earlier is not None and earlier.new == new:
+        old = (*self.present((*new, *offer.leftovers)), *unfinished)
+        update = replace(offer, new=new, old=old, side=Side.MIXED if unfinished else Side.OLD)
+        if earlier is not None and (earlier.new == new or earlier.app):
             update = replace(update, inventory_before=earlier.inventory_before)
         work = self._work()
         for step in map(json.loads, update.new):
@@ -131,10 +138,26 @@ class UpdateFiles:
             self._apply([_stamp(self.name + OFFERED, offered)])
         return self.switch(update, Side.OLD)
 
+    def _install_new_parts(self, offer: Update) -> None:
+        """Nothing starts them before the inventory has them, and a unit has to exist to take part in an exchange."""
+        new = [
+            name
+            for name in map(service_of, offer.units)
+            if offer.app and name and not self.is_part(offer.app, unit_of(name))
+        ]
+        steps = [
+            step
+            for step in map(json.loads, offer.new)
+            if step.get("service") in new or is_of_parts(step.get("path", "/"), new)
+        ]
+        for step in (step for step in steps if step["do"] == "write"):
+            self._work().manifest.keep(step["path"])
+        self._apply(steps)
+
     def add_hooks(self, update: Update, tried: Sequence[Service] = ()) -> None:
         """Services that are `tried` get any time, since data is saved first and a migration may take long; the trial has its
         own limit. systemd keeps their order also where the executor does not start them, as in maintenance."""
-        lines = {unit: ["[Service]", f"ExecCondition=+{' '.join(PROGRAM)} prepare {self.name}"] for unit in update.units}
+        lines = {unit: ["[Service]", f"ExecCondition=+{' '.join(PROGRAM)} prepare {self.name} %n"] for unit in update.units}
         for service in tried:
             order = (f"After={other.unit}" for other in tried if other.name in service.after)
             lines[service.unit] += ["TimeoutStartSec=infinity", "[Unit]", *order]
@@ -151,11 +174,14 @@ class UpdateFiles:
         """That version stays."""
         update = self.note(replace(update, phase=Phase.PROVEN if side is Side.NEW else Phase.UNDONE))
         update = self.switch(update, side)
+        self.put_sections(update, side)
         services = update.version.services if update.version and side is Side.NEW else ()
         self._apply([*(_stamp(name, update.version) for name in services), _stamp(self.name + OFFERED, None)])
-        for service in update.changed:
+        gone = [step["service"] for step in map(json.loads, update.leftovers) if step["do"] == "image_link"]
+        for service in (*update.changed, *gone):
             if side is Side.NEW and (self._images / f"{service}{OLD}").is_symlink():
-                (self._images / f"{service}{OLD}").replace(self._images / f"{service}{KEPT}")
+                kept = f"{self.name}.{service}" if service in gone else service  # removing it deletes its own links
+                (self._images / f"{service}{OLD}").replace(self._images / f"{kept}{KEPT}")
             for ending in (OFFERED, OLD):
                 (self._images / f"{service}{ending}").unlink(missing_ok=True)
         self._apply({"do": "restore", "path": _hook_path(unit)} for unit in update.units)
@@ -165,6 +191,27 @@ class UpdateFiles:
         else:
             (self._place / OPEN).unlink()
         synced(self._place)
+
+    def put_sections(self, update: Update, side: Side) -> None:
+        """Those of the update's app, in this node's inventory."""
+        if update.app:
+            self.write_sections(
+                update.app, sections_of(update.inventory if side is Side.NEW else update.inventory_before, update.app)
+            )
+
+    def write_sections(self, app: str, sections: str) -> None:
+        with self.run_file("lock").with_name("inventory").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)  # several apps may start at once
+            if (text := with_sections(before := self._node.text(INVENTORY), app, sections)) != before:
+                old, new = ({(one.name, one.volumes) for one in load(some, INVENTORY).services} for some in (before, text))
+                put_file(self._node.at(INVENTORY), text.encode(), 0o644)
+                if old != new:  # it reads the inventory once
+                    self._node.commands.ask("systemctl", "try-restart", "picluster-volumes.service")
+                self._node.commands.ask("systemctl", "reload", "picluster.service")
+
+    def is_part(self, app: str, unit: str) -> bool:
+        """Whether the version in place has this unit."""
+        return service_of(unit) in tomllib.loads(sections_of(self._node.text(INVENTORY), app)).get("services", ())
 
     def present(self, steps: Iterable[str]) -> tuple[str, ...]:
         """The steps that would bring back what is now at the places which these change."""

@@ -4,7 +4,9 @@
     stage NAME                   take the update that the controller has handed over
     try NAME [OPTION…]           try it in a unit of its own, which goes on if the controller is gone
     finish NAME new|old|follow   conclude it as the trial on another node has decided; follow: when the data has arrived
-    prepare NAME                 for systemd, before each start
+    prepare NAME UNIT            for systemd, before each start
+    sections NAME APP TEXT       give the app these sections, on a node without a part in its rollback
+    at-work UNIT SECONDS PATH…   whether a start makes progress
     previous NAME SERVICE…       what a rollback would do here
     stage-rollback NAME ID [data] NUMBER
 
@@ -24,16 +26,17 @@ from pathlib import Path
 from picluster.core.model.serialization import Plain, plain
 from picluster.core.system.programs import run
 from picluster.errors import ProvisionError
+from picluster.inventory.app_sections import sections_of
 from picluster.provision.remote.node import Node
 from picluster.provision.versions import Version
 from picluster.services.updates.record import PROGRAM, Data, Phase, Side, Update, Verdict
 from picluster.services.updates.system.data import data_of, written_since
 from picluster.services.updates.system.files import UpdateFiles, is_of_inventory
-from picluster.services.updates.system.units import state_of
+from picluster.services.updates.system.units import is_at_work, state_of
 from picluster.services.updates.system.updater import ERRORS, Updater
 
-FAILED = 255
-"""From a start condition, lower codes would only skip the start (man 5 systemd.service)."""
+FAILED, SKIPPED = 255, 1
+"""From a start condition, lower codes than the first only skip the start (man 5 systemd.service)."""
 LOOK_S, UNIT_LOOKS = 0.1, 10
 ARRIVAL_S = 30.0
 SHOWN_FILES = 5
@@ -50,13 +53,16 @@ def main(do: str, name: str, *words: str) -> int:
         "attempt": lambda: updater.attempt(meant, words),
         "finish": lambda: finish(files, words[0], meant),
         "previous": lambda: _previous(files, words),
-        "prepare": updater.prepare,
+        "sections": lambda: files.write_sections(*words),
+        "at-work": lambda: is_at_work(name, words[1:], float(words[0])),
         "recover": updater.recover,
     }
     try:
         if do == "try":
             _try(files, words)
-        elif do in ("prepare", "recover"):
+        elif do == "prepare":
+            return 0 if updater.prepare(*words) else SKIPPED
+        elif do == "recover":
             verbs[do]()
         else:
             write({"result": plain(verbs[do]())})
@@ -133,6 +139,8 @@ def _previous(files: UpdateFiles, services: Sequence[str]) -> dict[str, object]:
         "number": files.installed(update).number,
         "changed": update.changed,
         "units": update.units,
+        "app": update.app,
+        "sections": update.app and sections_of(update.inventory_before, update.app),
         "unsaved": [volume.path for volume in update.volumes if not volume.saved],
         "tried_s": since_s,
         "uses_data": bool(saved),
@@ -152,12 +160,14 @@ def reversed_update(files: UpdateFiles, new_id: str, number: str, *, with_data: 
     version = last.version_before if last.version_before and last.version_before.digest else Version(digest=new_id)
     copied = tuple(volume.name for volume in last.volumes if volume.snapshots or volume.mirrored)
     whole = present if present.digest else Version(services=last.changed, volumes=copied)
+    whole = replace(whole, services=tuple(dict.fromkeys((*whole.services, *version.services))))
     earlier = (*present.parts, *present.earlier)
     return replace(
         Update(last.name, new_id, last.units, last.changed, volumes, last.old, reloads=last.reloads and not volumes),
         inventory=last.inventory_before or last.inventory,
         inventory_before=last.inventory,
         rolls_back=last.id,
+        app=last.app,
         data_from=last.saved_name if with_data else "",
         version=Version(int(number), version.digest, new_id, whole.services, whole.volumes, version.parts, earlier).after(
             present

@@ -7,8 +7,11 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 
 from picluster.core.console.log_lines import plain_line
+from picluster.core.model.containers import service_of
+from picluster.core.model.service_notes import end_note, note_path
 from picluster.core.model.services import Check, Service
 from picluster.core.system.programs import run
 from picluster.errors import ProvisionError
@@ -35,7 +38,22 @@ def state_of(unit: str) -> UnitState:
     lines = systemctl("show", f"--property={','.join(PROPERTIES)}", "--", unit).splitlines()
     found = dict(line.split("=", 1) for line in lines if "=" in line)
     active, sub, invocation, result, status, reloads, restarts = (found.get(name, "") for name in PROPERTIES)
-    return UnitState(active, sub, invocation, result, status, reloads == "yes", int(restarts or 0))
+    return UnitState(
+        active,
+        sub,
+        invocation,
+        result,
+        status,
+        reloads == "yes",
+        int(restarts or 0),
+        read_note(end_note(service_of(unit) or unit.removesuffix(".service"))),
+    )
+
+
+def read_note(name: str) -> str:
+    with suppress(FileNotFoundError):
+        return Path(note_path(name)).read_text(encoding="utf-8", errors="replace")
+    return ""
 
 
 class StartProgress:
@@ -87,13 +105,15 @@ def trials_of(
         def listens(service: Service = service, port: Check | None = port) -> bool:
             return port is not None and not ask(service, port)
 
+        state = state_of(service.unit)
         trials[service.unit] = Trial(
             service,
             partial(ask, service, check) if check else None,
             service.watch_s if most_s is None else min(most_s, service.watch_s),
-            state_of(service.unit).invocation if restarts else "",
+            state.invocation if restarts else "",
             [trial for trial in trials.values() if trial.service.name in service.after],
             partial(progress.goes_on, listens),
+            ending=state.ending,
         )
     return trials
 
@@ -122,10 +142,28 @@ def follow(trials: Mapping[str, Trial], progress: StartProgress | None, interrup
             left_s -= time.monotonic() - began_s
 
 
-def journal_since(unit: str, since_s: float, *, is_final: bool = True) -> tuple[str, ...]:
+def is_at_work(unit: str, paths: Sequence[str], within_s: float) -> bool:
+    """Whether it has written data in this time, or a kind of line that it had not written before."""
+    since_s = time.time() - within_s
+    earlier, recent = (
+        {re.sub(r"\d+", "", line) for line in journal_since(unit, *times, is_final=False)}
+        for times in ((since_s - LONGEST_S, since_s), (since_s,))
+    )
+    return bool(recent - earlier) or any(written_since(path, since_s) for path in paths)
+
+
+def journal_since(unit: str, since_s: float, until_s: float = 0.0, *, is_final: bool = True) -> tuple[str, ...]:
     """The last lines of its program. If it wrote none, only the final reading has those of systemd and Podman."""
     most = f"--lines={SEARCHED_LINES if is_final else 300}"
-    options = (f"--since=@{since_s:.6f}", most, "--output=short-unix", "--no-hostname", "--no-pager", "--quiet")
+    options: tuple[str, ...] = (
+        f"--since=@{since_s:.6f}",
+        most,
+        "--output=short-unix",
+        "--no-hostname",
+        "--no-pager",
+        "--quiet",
+    )
+    options += (f"--until=@{until_s:.6f}",) if until_s else ()
     with suppress(ProvisionError):
         run("journalctl", "--sync", kind=ProvisionError) if is_final else None
     try:

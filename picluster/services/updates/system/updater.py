@@ -16,6 +16,7 @@ from pathlib import Path
 
 from picluster.agent.requests import CheckResult, RestartService, UpdateEnded, Updating
 from picluster.agent.system.control import ask, local_status
+from picluster.core.model.service_notes import note_path, seed_note
 from picluster.core.model.services import Run, Service
 from picluster.core.system.clock import BootClock
 from picluster.core.system.programs import run
@@ -26,7 +27,15 @@ from picluster.provision.remote.failure import Failure
 from picluster.services.updates.record import Data, Phase, Rehearser, Result, Side, Update, Verdict
 from picluster.services.updates.system.data import data_of, version_for
 from picluster.services.updates.system.files import UpdateFiles
-from picluster.services.updates.system.units import StartProgress, follow, journal_since, state_of, systemctl, trials_of
+from picluster.services.updates.system.units import (
+    StartProgress,
+    follow,
+    journal_since,
+    read_note,
+    state_of,
+    systemctl,
+    trials_of,
+)
 from picluster.services.updates.trial import Trial
 from picluster.volumes.requests import OpenVolume
 from picluster.volumes.system.btrfs import PLACE
@@ -43,7 +52,7 @@ HOLD_S = 60
 """For so long after each look the agent keeps the address here."""
 CRASHES_IN_AN_UNDO = 2
 LEFT = "its address has left the node of the trial"
-QUIET_S = 900.0
+QUIET_S, AGENT_S = 900.0, 30.0
 LOOK_S = 0.2
 
 
@@ -64,16 +73,18 @@ class Updater:
 
     # ── before each start ───────────────────────────────────────────────────────────────────────────────────────────
 
-    def prepare(self) -> None:
-        """Put in place the files that belong to the data. That waits until all services of the group have stopped."""
+    def prepare(self, unit: str = "") -> bool:
+        """Put in place the files that belong to the data. That waits until all services of the group have stopped. Returns
+        whether the version in place has this unit."""
         if (update := self._files.open()) is None:
-            return
+            return True
+        app = update.app
         self._open_volumes(update)
         deadline_s = time.monotonic() + QUIET_S
         while time.monotonic() < deadline_s:
             with self._files.locked():
                 if (update := self._files.open()) is None or self._try_to_prepare(update):
-                    return
+                    return not (app and unit) or self._files.is_part(app, unit)
             time.sleep(LOOK_S)
         raise ProvisionError("the other services with the same data do not stop, so the update cannot go on")
 
@@ -138,13 +149,15 @@ class Updater:
         if update is None or update.phase is not Phase.STAGED:
             raise ProvisionError("no update is staged here; run picluster up again")
         services = [service for service in services_of(update) if _is_wanted(service)]
+        earlier = _earlier(update, services)
         # A rollback is also for a service that has failed.
-        is_held = update.data_from and services and services[0].run is Run.ONCE and not _interruption(services)
-        if not is_held and not any(state_of(service.unit).is_active for service in services):
+        is_held = update.data_from and earlier and earlier[0].run is Run.ONCE and not _interruption(earlier)
+        if not services or not (is_held or any(state_of(service.unit).is_active for service in earlier)):
             return Result(Verdict.IDLE, notes=(f"{_names(update)} does not run, so it has had no trial",))
+        update = replace(update, excused=_failing_side_parts(update))
         changed = [service for service in services if service.name in update.changed]
         reloads = update.reloads and all(state_of(service.unit).can_reload for service in changed)
-        notes: tuple[str, ...] = ()
+        notes = tuple(f"{name} did not work before either, so it is not judged" for name in update.excused)
         if "rehearse" in options and not reloads and services[0].run is Run.ONCE:
             rehearsal = self._rehearse(update)
             if rehearsal.verdict is Verdict.REFUSED:
@@ -152,7 +165,7 @@ class Updater:
                     self._files.conclude(update, Side.OLD)
                 self._announce(update, f"was not made, since its rehearsal failed: {rehearsal.reason}", is_undone=True)
                 return rehearsal
-            notes = rehearsal.notes
+            notes += rehearsal.notes
         volumes = () if reloads else zip(update.volumes, self._data(update), strict=True)
         update = replace(update, volumes=tuple(replace(volume, saved=data.can_save()) for volume, data in volumes))
         if unsaved := tuple(volume.path for volume in update.volumes if not volume.saved):
@@ -182,7 +195,9 @@ class Updater:
         """After the trial's process has ended: if that was early, a restart undoes the update."""
         update = self._files.open()
         if update is not None and update.phase is Phase.TRIAL:
-            _restart([service for service in services_of(update) if _is_wanted(service)])
+            known = _parts_known(update.app) if update.app else None
+            both = {one.name: one for one in (*services_of(update), *_earlier(update, ()))}.values()
+            _restart([service for service in both if _is_wanted(service) and (known is None or service.name in known)])
 
     def _rehearse(self, update: Update) -> Result:
         self._say(f"rehearsing the new version of {_names(update)} on a snapshot of its data")
@@ -195,8 +210,11 @@ class Updater:
         update = replace(update, phase=Phase.TRIAL, proven_s=time.time())
         is_saved = all(volume.saved for volume in update.volumes)
         progress = StartProgress(self._say, [volume.path for volume in update.volumes], is_saved=is_saved)
-        trials = trials_of(services, progress, SHORT_WATCH_S if is_short else None, restarts=not reloads)
-        earlier = trials_of(_earlier(update, services), StartProgress(self._say, ()), 0)
+        judged, before = (_without(some, update.excused) for some in (services, _earlier(update, services)))
+        trials = trials_of(judged, progress, SHORT_WATCH_S if is_short else None, restarts=not reloads)
+        earlier = trials_of(before, StartProgress(self._say, ()), 0)
+        for service in services:
+            Path(note_path(seed_note(service.name))).unlink(missing_ok=True)
         self._say(f"trying the new version of {_names(update)}")
         try:
             with self._files.locked():
@@ -205,8 +223,9 @@ class Updater:
                     self._files.switch(update, Side.NEW)
                 else:
                     self._files.add_hooks(update, services)
-            _hold(services, HOLD_S)
-            systemctl("reload", *trials) if reloads else _restart(services)
+            _hold((*services, *before), HOLD_S)
+            kept = self._exchange_parts(update, Side.NEW, services)
+            systemctl("reload", *trials) if reloads else _restart(kept)
             unit, reason = follow(trials, progress, partial(_interruption, services))
             reason = reason or self.commit()
         except ERRORS as error:
@@ -214,14 +233,30 @@ class Updater:
         if not reason:
             _release(services, answer=True)
             self._announce(update, "has succeeded")
-            return Result(Verdict.PROVEN)
+            unused = (line for service in services for line in read_note(seed_note(service.name)).splitlines())
+            return Result(Verdict.PROVEN, notes=tuple(dict.fromkeys(unused)))
         lines = journal_since(unit or services[0].unit, update.proven_s)
-        notes, problem = self._undo(services, earlier, reason)
+        notes, problem = self._undo(_earlier(update, services) if update.app else services, earlier, reason)
         notes += [f"the earlier version does not work either: {problem}"] if problem else []
         self._announce(update, f"was undone: {reason}", is_undone=True)
         if reason == LEFT or (self._files.open() is not None and any(volume.mirrored for volume in update.volumes)):
             raise ProvisionError(reason)  # no verdict: the other nodes go by the data that they find
         return Result(Verdict.UNDONE, reason, lines, tuple(notes), is_down=bool(problem))
+
+    def _exchange_parts(self, update: Update, side: Side, services: Sequence[Service]) -> Sequence[Service]:
+        """Let the agent follow that version: it stops the parts that go, and starts those that come. Returns the others."""
+        if not update.app:
+            return services
+        both = (*services_of(update), *services_of(update, update.inventory_before))
+        known, deadline_s = _parts_known(update.app), time.monotonic() + AGENT_S + sum(one.stop_s for one in both)
+        self._files.put_sections(update, side)
+        text = update.inventory if side is Side.NEW else update.inventory_before
+        wanted = {one.name for one in load(text, "the inventory").services if one.app == update.app}
+        while _parts_known(update.app) != wanted or any(_interruption([one]) for one in services):
+            if time.monotonic() > deadline_s:
+                raise ProvisionError(_interruption(services) or "the agent does not follow its inventory")
+            time.sleep(LOOK_S / 4)
+        return [service for service in services if service.name in known]
 
     def commit(self) -> str:
         """Why the new version cannot stay; empty if it does."""
@@ -246,11 +281,17 @@ class Updater:
                 raise ProvisionError(f"the new version works, but its update is not concluded: {reason}")
             if update:  # already now, since systemd would not even prepare a unit whose new file it cannot read
                 self._files.switch(self._files.note(replace(update, phase=Phase.UNDONE)), Side.OLD)
-        if not (problem := _interruption(services)):
-            for unit, trial in earlier.items():
-                # systemd may restart it by itself meanwhile.
-                trial.before, trial.crashes_allowed = state_of(unit).invocation, CRASHES_IN_AN_UNDO
-            _restart(services)
+        for unit, trial in earlier.items():
+            state = state_of(unit)  # systemd may restart it by itself meanwhile
+            trial.before, trial.ending, trial.crashes_allowed = state.invocation, state.ending, CRASHES_IN_AN_UNDO
+        try:
+            _hold(services, HOLD_S)
+            kept = self._exchange_parts(update, Side.OLD, services) if update and reason != LEFT else services
+            problem = _interruption(services)
+        except ERRORS as error:
+            problem = str(error)
+        if not problem:
+            _restart(kept)
             problem = follow(earlier, None, partial(_interruption, services))[1]
         _release(services, answer=not problem)
         return [
@@ -265,11 +306,33 @@ def services_of(update: Update, text: str = "") -> list[Service]:
 
 
 def _earlier(update: Update, services: Sequence[Service]) -> list[Service]:
-    """The same services as they were before, as far as that is known."""
+    """The same services as they were before, as far as that is known; of an app, those that it had."""
+    if update.app:
+        return [service for service in services_of(update, update.inventory_before) if _is_wanted(service)]
     known: dict[str, Service] = {}
     with suppress(PiclusterError):
         known = {service.name: service for service in services_of(update, update.inventory_before)}
     return [known.get(service.name, service) for service in services]
+
+
+def _without(services: Sequence[Service], names: Collection[str]) -> list[Service]:
+    return [service for service in services if service.name not in names]
+
+
+def _parts_known(app: str) -> set[str]:
+    """To the agent."""
+    with suppress(ControlError):
+        return {view.name for view in local_status(AGENT).cluster.services if view.app == app}
+    return set()
+
+
+def _failing_side_parts(update: Update) -> tuple[str, ...]:
+    """Unless nothing else would be judged."""
+    with suppress(ControlError):
+        views = [view for view in local_status(AGENT).cluster.services if view.unit in update.units]
+        failing = tuple(view.name for view in views if view.is_side_part and not view.runs_on and not view.stopped)
+        return failing if len(failing) < len(services_of(update)) else ()
+    return ()
 
 
 def _is_wanted(service: Service) -> bool:
@@ -291,8 +354,8 @@ def _restart(services: Sequence[Service]) -> None:
 
 def _interruption(services: Sequence[Service]) -> str:
     _hold(services, HOLD_S)
-    has_left = any(service.run is Run.ONCE and lease_end_ns(service.name) < BootClock().now_ns() for service in services)
-    return LEFT if has_left else ""
+    has_left = all(service.run is Run.ONCE and lease_end_ns(service.name) < BootClock().now_ns() for service in services)
+    return LEFT if has_left and services else ""
 
 
 def _hold(services: Sequence[Service], time_s: float) -> None:
@@ -314,4 +377,7 @@ def _release(services: Sequence[Service], *, answer: bool) -> None:
 
 
 def _names(update: Update) -> str:
-    return " and ".join(update.changed)
+    apps: set[str] = set()
+    with suppress(PiclusterError):
+        apps = {service.app for service in services_of(update) if service.name in update.changed}
+    return (apps.pop() if len(apps) == 1 else "") or update.app or " and ".join(update.changed)
