@@ -44,11 +44,13 @@ def read_backup(section: Table | None, nodes: Sequence[str], services: Sequence[
         for key, low, default in (("days", 1, USUAL.days), ("weeks", 0, USUAL.weeks), ("months", 0, USUAL.months))
     )
     without = section.names("without", '["dns"]') or ()
-    names = [service.name for service in services]
+    names = list(dict.fromkeys(name for service in services for name in (service.app, service.name) if name))
     for name in without:
         if name not in names:
             mend = suggestion(name, names) if names else "Delete the line"
             section.add("without", f"{quoted(name)} names no service", mend)
+    parts = {name: [service.name for service in services if service.app == name] for name in without}
+    without = tuple(part for name in without for part in parts[name] or [name])
     return Backup(to, at, days, weeks, months, without, also) if to else None
 
 

@@ -25,6 +25,7 @@ from picluster.backup.commands.chosen_services import current, known_services
 from picluster.backup.listed_versions import noting_versions
 from picluster.backup.places import SPARE, backed_up
 from picluster.backup.versions import ALSO, Record, Version, newest_record, ordered
+from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.core.texts.amounts import duration
 from picluster.errors import BackupError
@@ -100,7 +101,7 @@ def back_up_here(arguments: argparse.Namespace) -> int:
             except BackupError as error:
                 say(str(error))
         for service in node.services(arguments.services):
-            say(f"{service.name}: begins")
+            say(f"{service.title}: begins")
             results.append(node.job.back_up(service))
         about = {"place": node.job.place} if node.backup.also else {}
         told += [{**words, **about} for result in results if isinstance(words := plain(result), dict)]
@@ -191,7 +192,9 @@ def back_up_all(arguments: argparse.Namespace) -> int:
     if arguments.json:
         print(json.dumps({"results": results, "not_backed_up": left_out, "damage": damage}, indent=2))
     else:
-        show_lines(*(line_of(result) for result in results), *left_out_lines(left_out), *(f"✗ {text}" for text in damage))
+        show_lines(
+            *map(line_of, _by_app(there.inventory, results)), *left_out_lines(left_out), *(f"✗ {text}" for text in damage)
+        )
     good = [not result["failure"] for result in results]
     return 0 if all(good) and not damage else 1 if any(good) else 2
 
@@ -207,7 +210,7 @@ def list_all(arguments: argparse.Namespace) -> int:
         print(json.dumps({"services": found, "unreached": failures, "damage": damage}, indent=2))
     else:
         unreached = (f"! {node}: {failure}" for node, failure in failures.items())
-        show_lines(*lines_of(found), *(f"✗ {text}" for text in damage), *unreached)
+        show_lines(*lines_of(_by_app(there.inventory, found)), *(f"✗ {text}" for text in damage), *unreached)
     return 1 if failures or damage else 0
 
 
@@ -228,6 +231,16 @@ def damage_in(answers: Answers) -> list[str]:
 
 
 # ── in words ────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _by_app(inventory: Inventory, entries: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+    """Under the names of their apps. A backup has all parts of an app, so of those that went well one is enough."""
+    titles = {service.name: service.title for service in inventory.services}
+    found: dict[object, Mapping[str, Any]] = {}
+    for entry in entries:
+        title = titles.get(entry["service"], entry["service"])
+        found.setdefault((title, entry["node"], entry.get("place"), entry["failure"]), {**entry, "service": title})
+    return list(found.values())
 
 
 def line_of(result: Mapping[str, Any]) -> str:

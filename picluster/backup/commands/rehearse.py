@@ -79,7 +79,7 @@ def rehearse_here(arguments: argparse.Namespace) -> int:
     check = "passed its check" if service.check else "ran; it has no health check"
     came = f"did not run with its restored data: {problem}" if problem else f"{check} {ready_s:.0f} s after its start"
     age = ", ".join([f"{duration(age_s)} old", *version.marks])
-    told = f"{service.name}: a second copy {came}. The data was {age}, and the rehearsal took {took_s:.0f} s"
+    told = f"{service.title}: a second copy {came}. The data was {age}, and the rehearsal took {took_s:.0f} s"
     for part in parts_of(node.place.inventory, service):
         record = replace(node.records.read(part.name), rehearsed_s=began_s, rehearsal=told, rehearsed_well=not problem)
         node.records.write(part.name, record)
@@ -101,15 +101,15 @@ def rehearsed(node: Here, service: Service, version: Version) -> tuple[str, floa
         part for part in group if part.name == service.name or (not part.devices and {*part.volumes} <= {*service.volumes})
     ]
     if lack := lack_of_memory(able):
-        raise BackupError(f"{service.name}: {lack}. Stop something else on {node.name} first")
+        raise BackupError(f"{service.title}: {lack}. Stop something else on {node.name} first")
     try:
         targets = node.restoring.plan(service, version).targets
     except DoesNotFitError as error:
         return f"a restore would be refused: {error}", 0.0
     if any(volume.path not in targets for volume in service.volumes):
-        raise BackupError(f"this version is from before the volumes of {service.name} changed. Run picluster backup first")
+        raise BackupError(f"this version is from before the volumes of {service.title} changed. Run picluster backup first")
     try:
-        say(f"restoring {service.name}")
+        say(f"restoring {service.title}")
         copy = SecondCopy(able, place := node.data.empty(SPARE))
         node.restoring.extract(version, place)
         say(f"starting a second copy of {' and '.join(part.name for part in able)}")

@@ -160,7 +160,7 @@ def question(service: Service, version: Version, node: str, into: Mapping[str, s
     """Raises DoesNotFitError."""
     whose = "that" if version.service == service.name else f"that of {version.service}"
     return (
-        f"Replace the data of {service.name} on {node} by {whose} of {told_version(version)}?"
+        f"Replace the data of {service.title} on {node} by {whose} of {told_version(version)}?"
         f"{told_paths(service, version, into)} It stops meanwhile. "
         "Its present data becomes a version of its own, as far as it can be read."
     )
@@ -194,7 +194,7 @@ def restore_here(arguments: argparse.Namespace) -> int:
         return 0
     service, into = service_of(inventory, arguments.service), dict(arguments.into)
     if not node.services([service.name]):
-        raise BackupError(f"{service.name} does not run here, so its data is in use elsewhere. See picluster services")
+        raise BackupError(f"{service.title} does not run here, so its data is in use elsewhere. See picluster services")
     version = found_version(versions, arguments, former, replaces=True)
     untried = node.stamps.check_restore(service, version, is_agreed=arguments.any_version)
     if not confirmed(question(service, version, node.name, into), arguments):

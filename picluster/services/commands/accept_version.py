@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import argparse
+import time
+from dataclasses import replace
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.core.conditions.reasons import Code
 from picluster.core.console.dialogue import confirmed, show_message
 from picluster.core.model.inventory import Node
+from picluster.core.model.services import ServiceState
 from picluster.core.texts.amounts import listed
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory.groups import group_of
@@ -19,7 +22,8 @@ from picluster.provision.nodes.node_client import Labelled, apply_steps, ask_fac
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.steps import Stamp
 from picluster.provision.versions import CONSENT, Version, stamp_name
-from picluster.services.commands.services import change_all, finish, known
+from picluster.services.commands.services import change_all, finish_all, known
+from picluster.services.updates.versions import stamps_of
 
 ANSWER_S = 60.0
 
@@ -30,19 +34,23 @@ def accept_version(arguments: argparse.Namespace) -> int:
     names, stamp = [service.name for service in group.services], stamp_name(group.services[0].name)
 
     def task(node: Node, shell: Shell) -> None:
-        digest = Version.read(ask_facts(shell, Question(stamps=(stamp,))).stamps.get(stamp, "")).digest
-        steps = [Labelled(Stamp(CONSENT.format(volume.name), digest), "the consent") for volume in group.volumes]
+        version = Version.read(ask_facts(shell, Question(stamps=(stamp,))).stamps.get(stamp, ""))
+        # A consent counts only for data that is older than the version's number, and so not after a later update.
+        stamps = stamps_of(replace(version, number=max(int(time.time()), version.number)))
+        consents = (Stamp(CONSENT.format(volume.name), version.digest) for volume in group.volumes)
+        steps = [Labelled(step, "the consent") for step in (*stamps, *consents)]
         apply_steps(shell, node.name, steps, (), who(), lambda _progress: None)
 
     with alone(path, "services accept"), session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
         cluster = Cluster(there.pool, inventory)
         reports = [report for view in cluster.snapshot().services if view.name in names for report in view.nodes]
-        nodes = [
-            node for node in inventory.nodes if any(one.node == node.name and one.because(Code.UNTRIED) for one in reports)
-        ]
+        is_down = not any(report.state is ServiceState.RUNNING for report in reports)
+        refusing = {one.node for one in reports if one.because(Code.UNTRIED) or (is_down and one.because(Code.OUTDATED))}
+        nodes = [node for node in inventory.nodes if node.name in refusing]
         if not nodes:
             raise PiclusterError(f"no Pi refuses {name} for its version. See picluster services")
         question = f"Let the version of {name} on {listed(node.name for node in nodes)} start without a trial?"
+        question += " A later version has written that data." * any(one.because(Code.OUTDATED) for one in reports)
         if arguments.dry_run or not confirmed(f"{question} It may change the data for good.", arguments):
             show_message("nothing was done")
             return 0
@@ -53,4 +61,4 @@ def accept_version(arguments: argparse.Namespace) -> int:
             report.node in view.runs_on for view in cluster.snapshot().services if view.name in names for report in reports
         ):
             change_all(cluster, "stop", names)  # a refusal counts until then
-        return max(finish(view, "start") for view in change_all(cluster, "start", names))
+        return finish_all(change_all(cluster, "start", names), "start")

@@ -16,7 +16,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import size
 from picluster.core.portable.console import has_keyboard
 from picluster.errors import PiclusterError, ProvisionError, UseUnknownError
-from picluster.inventory.apps import App, DataFolder, apps_of, services_named
+from picluster.inventory.apps import AppSource, DataFolder, apps_of, services_named
 from picluster.inventory.value_reader import suggestion
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
@@ -63,7 +63,7 @@ def copy_data(arguments: argparse.Namespace) -> int:
         return swap_data(there, volume, [data.path for data in found], _Staging(volume, machine, found).on_node)
 
 
-def _app_named(inventory: Inventory, name: str, path: Path) -> App:
+def _app_named(inventory: Inventory, name: str, path: Path) -> AppSource:
     apps = apps_of(inventory)
     if name not in apps:
         mend = suggestion(name, tuple(apps)) if apps else "Add one: picluster services add FOLDER"
@@ -84,7 +84,7 @@ def _old_machine(source: str, inventory: Inventory, path: Path) -> tuple[OldMach
     return OldMachine(host, words, folder), folder
 
 
-def _find(machine: OldMachine, app: App, folder: str, *, asks_docker: bool) -> dict[DataFolder, Found]:
+def _find(machine: OldMachine, app: AppSource, folder: str, *, asks_docker: bool) -> dict[DataFolder, Found]:
     """Docker names volumes after the Compose file's folder, which may have had another name there."""
     projects = list(dict.fromkeys((project_name(posixpath.basename(folder.rstrip("/"))) or app.project, app.project)))
     own = f"{DOCKER}/{app.project}_"

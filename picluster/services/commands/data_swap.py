@@ -22,7 +22,7 @@ from picluster.provision.commands.ssh_session import Session, who
 from picluster.provision.nodes.edit_steps import ask
 from picluster.provision.nodes.shell import Shell
 from picluster.services import incoming_data
-from picluster.services.commands.services import change_all, finish
+from picluster.services.commands.services import change_all, finish_all
 from picluster.services.control import view_of
 
 
@@ -71,7 +71,7 @@ def swap_data(
         )
     finally:
         views = change_all(cluster, "start", running)
-    return max((finish(view, "start") for view in views), default=0)
+    return finish_all(views, "start")
 
 
 def must(shell: Shell, command: str, pieces: Iterable[bytes] | None = None) -> list[str]:

@@ -127,7 +127,7 @@ def _target(answers: Mapping[str, str], node: str, address: str, others: Sequenc
         first_container=max(map(IPv4Address, FIXED_ADDRESS.findall(text)), default=FIRST_CONTAINER - 1) + 1,
         folders=folders,
         own_ports=":" not in answers["address"],
-        neighbours=neighbours,
+        neighbours={("", name): address for name, address in neighbours.items()},
     )
 
 

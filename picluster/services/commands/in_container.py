@@ -27,6 +27,8 @@ def run_in_container(arguments: argparse.Namespace) -> int:
     name = arguments.service
     parts = known(inventory, name, path)
     service = next((part for part in parts if len(parts) == 1 or part.name == name), None)
+    if service is None and len(used := [part for part in parts if part.is_used_by_clients]) == 1:
+        [service] = used
     if service is None:
         choices = ", ".join(f"{name}/{part.name.removeprefix(f'{name}-')}" for part in parts)
         raise PiclusterError(f"{name} has several containers. Name one of {choices}")

@@ -186,7 +186,7 @@ def _restore(there: Session, piece: Piece, arguments: argparse.Namespace) -> int
     facts = there.pool.each(_node(there, piece), lambda _node, shell: ask_facts(shell, Question(stamps=(stamp,))), ANSWER_S)
     if (found := facts[piece.node].value) is None:
         raise ProvisionError(f"{piece.node}: {facts[piece.node].failure}")
-    installed, name = Version.read(found.stamps.get(stamp, "")), service.app or service.name
+    installed, name = Version.read(found.stamps.get(stamp, "")), service.title
     if is_of_later_version(piece, installed) and not arguments.any_version:
         raise PiclusterError(f"a later version of {name} has written this data. Install that first, or add --any-version")
     what = " and ".join(volume.path + folder for folder in piece.folders)

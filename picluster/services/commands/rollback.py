@@ -6,6 +6,7 @@ import argparse
 import json
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +17,7 @@ from picluster.core.console.dialogue import confirmed, show_lines, show_message
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.texts.amounts import duration
-from picluster.errors import PiclusterError
+from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory.apps import services_named
 from picluster.inventory.groups import Group, group_of
 from picluster.inventory.value_reader import suggestion
@@ -54,7 +55,8 @@ def rollback(arguments: argparse.Namespace) -> int:
         node = _with_data(whole, places, known, silent, keeps_data=arguments.keep_data)
         last = known[next((name for name in places if name in known), node)]
         units = last.get("units", [service.unit for service in whole.services if service.name in last["changed"]])
-        group = Group(last.get("name", whole.name), tuple(service for service in whole.services if service.unit in units))
+        members = tuple(service for service in whole.services if service.unit in units)
+        group = Group(last.get("name", whole.name), members or whole.services)
         left = [] if arguments.keep_data else left_out(whole, units, known[node].get("unsaved", ()))
         left += [f"{' and '.join(others)} is left as it is, and needs picluster up afterwards"] if others else []
         with_data = last["uses_data"] and not arguments.keep_data
@@ -71,16 +73,17 @@ def rollback(arguments: argparse.Namespace) -> int:
             return 0
         if moves:
             _move(rollout.cluster, str(group.services[0].address), places[0], node)
-        ending = Ending(tuple(last["changed"]), new_update_id())
+        ending = Ending(tuple(last["changed"]), new_update_id(), app=whole.services[0].app)
         number = max(int(time.time()), *(answer.get("number", 0) + 1 for answer in known.values()))
         words = ("stage-rollback", group.name, ending.id, *([] if arguments.keep_data else ["data"]), str(number))
         rollout.on(list(known), lambda staged, shell: rollout.call(staged, shell, *words))
         rollout.decide(group, list(known), ending, rehearses=False, follows=with_data)
         if not ending.failure:
+            _tell_others(rollout, group.name, last, [name for name in rollout.cluster.statuses() if name not in known])
             ending.notes += [*left, _keep_images(rollout, path, group, node, known[node])]
             ending.notes += ["backups name the newer version until you run picluster up"] if inventory.backup else []
         there.watcher.leave()
-    told = ending.failure or f"{' and '.join(ending.names)} has its earlier version again"
+    told = ending.failure or f"{ending.subject} has its earlier version again"
     told += "" if ending.failure or ending.is_tried else ", which had no trial"
     if arguments.json:
         print(json.dumps({"well": not ending.failure, "told": told, "notes": ending.notes}, indent=2))
@@ -91,6 +94,13 @@ def rollback(arguments: argparse.Namespace) -> int:
             *(f"    {line}" for line in (*rest, *ending.notes)),
         )
     return 1 if ending.failure else 0
+
+
+def _tell_others(rollout: Rollout, name: str, last: Previous, nodes: Sequence[str]) -> None:
+    """They show the app too, and the earlier version may have other containers."""
+    if last.get("app"):
+        with suppress(ProvisionError):  # the next picluster up mends that
+            rollout.on(nodes, lambda node, shell: rollout.call(node, shell, "sections", name, last["app"], last["sections"]))
 
 
 def left_out(group: Group, units: Collection[str], unsaved: Sequence[str]) -> list[str]:
@@ -164,7 +174,7 @@ def _move(cluster: Cluster, address: str, holder: str, node: str) -> None:
 
 def _plan(previous: Previous, group: Group, *, keeps_data: bool) -> Iterator[str]:
     ago = f" {duration(max(0.0, time.time() - previous['tried_s']))} ago" if previous["tried_s"] else ""
-    yield f"{' and '.join(previous['changed'])} goes back to the version from before its update{ago}, and restarts"
+    yield f"{group.services[0].app or ' and '.join(previous['changed'])} goes back to the version from before its update{ago}, and restarts"
     if previous["uses_data"] and keeps_data:
         yield "it keeps its present data, which the earlier version may not be able to read"
     elif previous["uses_data"]:

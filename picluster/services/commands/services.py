@@ -14,13 +14,14 @@ import shlex
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from picluster.agent.commands.agent_commands import add_run_dir, asks_here, own_agent
 from picluster.agent.commands.observer_session import add_observing, joined, observed, seconds
-from picluster.agent.requests import StartService
+from picluster.agent.requests import StartService, StopService
 from picluster.core.conditions.cluster import failure_of
 from picluster.core.conditions.services import severity_of
 from picluster.core.console.dialogue import show_lines
@@ -213,7 +214,7 @@ def lines_of(snapshot: ClusterSnapshot) -> Iterator[str]:
         yield f"! {maintenance}"
     entries = list(entries_of(snapshot.services))
     width = max((len(name) for name, _ in entries), default=0)
-    for name, service in entries:
+    for number, (name, service) in enumerate(entries):
         yield f"{SIGNS[severity_of(service, snapshot)]} {name:<{width}}  {told_place(service)}"
         before = " " * (width + 4)
         if service.stopped:
@@ -222,6 +223,8 @@ def lines_of(snapshot: ClusterSnapshot) -> Iterator[str]:
             yield f"{before}{failure.cure[0].lower()}{failure.cure[1:]}"
         if service.sites:
             yield f"{before}open it: {', '.join(service.sites)}"
+        if service.app and any(later.app == service.app for _, later in entries[number + 1 :]):
+            continue  # the rest is said once for an app
         if reason := told_reason(snapshot, service):
             yield f"{before}{reason}"
         if failover := told_failover(snapshot, service):
@@ -289,19 +292,19 @@ def act_on(cluster: Agents, inventory: Inventory | None, arguments: argparse.Nam
         show_lines(f"this would {arguments.do} {', '.join(names or [arguments.service])}")
         return 0
     views = change_all(cluster, arguments.do, names or [arguments.service])
-    return max(finish(view, arguments.do, arguments.service) for view in views)
+    return finish_all(views, arguments.do, arguments.service)
 
 
 def change_all(cluster: Agents, do: str, names: Sequence[str]) -> list[ServiceView]:
     """`names` are in the order of their start. It ends with one that does not start, since others may wait for that."""
     from picluster.services.control import change  # noqa: PLC0415  as above
 
-    for name in names if do == "start" and len(names) > 1 else ():
-        cluster.ask(None, StartService(name))  # one may answer only when a later one runs
+    for name in names if do != "restart" and len(names) > 1 else ():  # the executor keeps their order
+        cluster.ask(None, StartService(name) if do == "start" else StopService(name))
     views = []
     for name in reversed(names) if do == "stop" else names:
         views.append(change(cluster, do, name))
-        if do != "stop" and not views[-1].runs_on:
+        if do != "stop" and not views[-1].runs_on and not views[-1].is_side_part:
             break
     return views
 
@@ -312,6 +315,11 @@ def known(inventory: Inventory, name: str, path: Path) -> tuple[Service, ...]:
         return found
     names = list(dict.fromkeys(word for service in inventory.services for word in (service.app, service.name) if word))
     raise PiclusterError(f"there is no service {name} in {path}. {suggestion(name, names)}")
+
+
+def finish_all(views: Sequence[ServiceView], do: str, name: str = "") -> int:
+    """An app that is well has one line."""
+    return max((finish(replace(view, name=shown), do, name) for shown, view in entries_of(views)), default=0)
 
 
 def finish(service: ServiceView, do: str, name: str = "") -> int:
