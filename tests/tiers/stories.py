@@ -13,9 +13,11 @@ FIXED = (
 )
 """How their names begin."""
 COVERED = {
+    "apps/test_as_under_docker": "services/compose services/containers services/system services/rules",
     "apps/test_data_of_an_app": "controller/edits controller/recovery provision/remote/edits services/commands",
     "apps/test_life_of_an_app": "services volumes inventory",
     "apps/test_updates_of_an_app": "services/updates services/compose backup",
+    "apps/test_versions_of_an_app": "services/updates services/commands agent/hosting",
     "cluster/test_boards": "agent failover core/system",
     "cluster/test_control_groups": "lab/booted",
     "cluster/test_doctor": "monitoring/doctor",

@@ -4,6 +4,7 @@ import urllib.request
 from contextlib import contextmanager
 
 from picluster import __version__
+from tests.docker_judge import images as probe_images
 from tests.machines.support.fresh import WEB, fresh, holder, holding, new, put_cards_in
 from tests.machines.support.image_server import ENDS, PORT, Images, serving
 from tests.support.releases import RELEASES, unpack_release
@@ -170,3 +171,24 @@ def test_an_updated_container_of_0_3_0(stage):
 def test_an_updated_app_of_0_4_0(stage):
     (stage.desk / "compose.yml").write_text(COMPOSE)
     upgrade_after_an_update(stage, "0.4.0", APP, "notes-front", [f"{WEB}:8080", f"{WEB}:8081"])
+
+
+@fresh(3, powered=False, prepared=True, most_s=900.0)
+def test_what_an_app_of_0_4_0_has_in_a_volume_of_its_image_goes_into_its_copied_volume(stage):
+    """Each Pi has its own folder for it, and the upgrade moves the address."""
+    images, settings = (
+        Images(),
+        probe_images.configuration("declares") | {"Cmd": ["sh", "-c", "httpd -p 8080 -h /data; idle"]},
+    )
+    images.put("1", probe_images.layer(), settings)
+    (stage.desk / "compose.yml").write_text(COMPOSE.replace(' volumes: ["./files:/data"],', ""))
+    with serving(images, stage.world.controller):
+        with released(stage, "0.4.0", APP):
+            for node, text in (("pi1", "stale"), ("pi2", "uploads")):
+                stage.until(lambda: "takes over" in stage.picluster("services", code=None).text, "a successor", ANSWER_S)
+                stage.picluster("move", "notes", "--to", node, code=None, most_s=COMMAND_S)
+                run(stage, "services", "exec", "notes/front", "--", "sh", "-c", f"printf {text} >/data/text")
+        until_served(stage, "uploads", [f"{WEB}:8080"])
+        stage.settled("notes-front")
+        run(stage, "move", "notes", "--to", "pi1")
+        until_served(stage, "uploads", [f"{WEB}:8080"])
