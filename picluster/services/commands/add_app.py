@@ -33,6 +33,7 @@ from picluster.services.commands.add_service import space_lines
 from picluster.services.commands.import_services import imported_before, notes_of, with_imported, words_of
 from picluster.services.commands.service_answers import answered
 from picluster.services.compose.apps import KEEP
+from picluster.services.compose.differences import Difference
 from picluster.services.compose.draft import Target, joined
 from picluster.services.compose.inventory_text import section_text
 from picluster.services.compose.mounts import REMOVABLE
@@ -238,6 +239,8 @@ def _share_lines(shares: Sequence[str], others: Sequence[str]) -> Iterator[str]:
 
 
 def _next_steps(name: str, keys: Mapping[str, object], data_bytes: int | None) -> Iterator[str]:
+    yield f"Unlike with Docker, {Difference.OWN_FILES.what}."
+    yield "  For all differences, see: picluster docs compose"
     yield "Next:"
     yield "  picluster up     brings it to the Pis, and again after each edit of its Compose file"
     if "size" in keys:

@@ -174,7 +174,8 @@ def _move(cluster: Cluster, address: str, holder: str, node: str) -> None:
 
 def _plan(previous: Previous, group: Group, *, keeps_data: bool) -> Iterator[str]:
     ago = f" {duration(max(0.0, time.time() - previous['tried_s']))} ago" if previous["tried_s"] else ""
-    yield f"{group.services[0].app or ' and '.join(previous['changed'])} goes back to the version from before its update{ago}, and restarts"
+    name = group.services[0].app or " and ".join(previous["changed"])
+    yield f"{name} goes back to the version from before its update{ago}, and restarts"
     if previous["uses_data"] and keeps_data:
         yield "it keeps its present data, which the earlier version may not be able to read"
     elif previous["uses_data"]:

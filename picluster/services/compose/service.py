@@ -100,6 +100,8 @@ def read_service(name: str, section: Section, keys: Keys, stack: Stack) -> None:
     if stack.target.is_app:
         _hide_passwords(keys, stack)
     _note_lost_data(section, keys, stack)
+    if "DOCKER_MODS" in keys.environment:  # images of linuxserver.io install these at the start
+        section.notes.differ(section.at("environment"), Difference.OWN_FILES, "So its mods are fetched at each start")
     section.skip("volumes_from")  # when all services are read
     section.finish(LEFT)
 

@@ -145,7 +145,7 @@ def test_a_container_that_starts_at_boot_waits_for_the_network():
 def test_ready_can_be_the_health_check_of_the_image():
     configuration = b'{"config": {"Healthcheck": {"Test": ["CMD-SHELL", "pg_isready || exit 1"]}}}'
     plan = plan_with('ready = ["HEALTHCHECK"]', replace(READY, health=read_health_check(configuration)))
-    assert words(unit_in(plan), "ExecStartPost")[3:] == ["notes", "/bin/sh", "-c", "pg_isready || exit 1"]
+    assert words(unit_in(plan), "ExecStartPost")[3:] == ["notes", "60", "/bin/sh", "-c", "pg_isready || exit 1"]
     plan = plan_with('ready = ["HEALTHCHECK"]')
     assert "ExecStartPost" not in unit_in(plan)
     assert any("has no HEALTHCHECK" in note for note in plan.notes)
