@@ -5,7 +5,6 @@
     PACKAGE/worker     what runs beside the agent           picluster.agent.companion.workers.Worker
     PACKAGE/checks     its checks for `picluster doctor`    picluster.monitoring.doctor.checks.Checks
     PACKAGE/evidence   what the controller finds for them   picluster.monitoring.doctor.evidence.Gatherer
-    PACKAGE/system/update_rehearsal   tries an update first picluster.services.updates.record.Rehearser
 
 Each part is a module, or a package, with an object `PART` of that type; a feature has only the parts that it needs. To
 add a feature, write its package and name it in `FEATURES`, and its commands in `picluster.cli.verbs`.

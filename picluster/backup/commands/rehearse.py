@@ -92,7 +92,7 @@ def rehearsed(node: Here, service: Service, version: Version) -> tuple[str, floa
     """Why copies of it and of the services that it belongs to do not run with that version, or an empty text; and how long
     they took to be ready."""
     from picluster.backup.commands.on_node import say  # noqa: PLC0415  as above
-    from picluster.backup.system.second_copy import SecondCopy, lack_of_memory  # noqa: PLC0415  as above
+    from picluster.services.rehearsals.system.second_copy import SecondCopy, lack_of_memory  # noqa: PLC0415  as above
 
     inventory = node.place.inventory
     group = group_of(inventory.services, service.name).services

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 import json
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -148,13 +148,6 @@ class Result:
     """The paths of volumes that an undo has left as the new version wrote them."""
     is_down: bool = False
     """Whether the earlier version has failed too."""
-
-
-@dataclass(frozen=True, slots=True)
-class Rehearser:
-    """The part of a feature that can try an update on a second copy. Its second argument receives the progress."""
-
-    rehearse: Callable[[Update, Callable[[str], None]], Result]
 
 
 def offer_name(name: str) -> str:

@@ -21,10 +21,9 @@ from picluster.core.model.services import Run, Service
 from picluster.core.system.clock import BootClock
 from picluster.core.system.programs import run
 from picluster.errors import ControlError, PiclusterError, ProvisionError
-from picluster.features import parts
 from picluster.inventory import load
 from picluster.provision.remote.failure import Failure
-from picluster.services.updates.record import Data, Phase, Rehearser, Result, Side, Update, Verdict
+from picluster.services.updates.record import Data, Phase, Result, Side, Update, Verdict
 from picluster.services.updates.system.data import data_of, version_for
 from picluster.services.updates.system.files import UpdateFiles
 from picluster.services.updates.system.units import (
@@ -200,9 +199,11 @@ class Updater:
             _restart([service for service in both if _is_wanted(service) and (known is None or service.name in known)])
 
     def _rehearse(self, update: Update) -> Result:
+        from picluster.services.rehearsals.system.of_update import rehearse  # noqa: PLC0415  each start loads this module
+
         self._say(f"rehearsing the new version of {_names(update)} on a snapshot of its data")
         try:
-            return parts("system.update_rehearsal", Rehearser)[0].rehearse(update, self._say)
+            return rehearse(update, self._say)
         except ERRORS as error:
             return Result(Verdict.IDLE, notes=(f"{_names(update)} could not be rehearsed: {error}",))
 

@@ -1,9 +1,9 @@
 """The unit of a second copy reaches nothing of the first one."""
 
-from picluster.backup.second_copy import NAME, container_copy, inner_check, limits, unit_copy
 from picluster.core.model.containers import Container, Mount, Port, Volume
 from picluster.core.model.services import Check, CheckKind, Run, Service
 from picluster.services.containers.install import unit_text
+from picluster.services.rehearsals.copy_units import NAME, container_copy, inner_check, limits, unit_copy
 
 HOME = Volume("home", "/srv/home", ("pi1",))
 

@@ -6,9 +6,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from picluster.backup.system.second_copy import networks
 from picluster.core.model.containers import Container
 from picluster.core.model.services import Run, Service
+from picluster.services.rehearsals.system.second_copy import networks
 
 
 def part(name, **settings):

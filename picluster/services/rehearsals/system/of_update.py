@@ -13,14 +13,14 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.backup.system.second_copy import SecondCopy, lack_of_memory
 from picluster.core.model.containers import Volume
 from picluster.core.model.services import Service
 from picluster.core.system.programs import run, space_of
 from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.inventory.groups import Group, group_of
-from picluster.services.updates.record import Rehearser, Result, Update, Verdict
+from picluster.services.rehearsals.system.second_copy import SecondCopy, lack_of_memory
+from picluster.services.updates.record import Result, Update, Verdict
 from picluster.services.updates.system.files import RUN
 from picluster.volumes.system.btrfs import PLACE
 
@@ -99,6 +99,3 @@ def _snapshots(volumes: Sequence[Volume]) -> Iterator[str]:
         yield str(SCRATCH)
     finally:
         clean_up()
-
-
-PART = Rehearser(rehearse)

@@ -13,7 +13,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from picluster.backup.second_copy import NAME, container_copy, inner_check, limits, unit_copy
 from picluster.core.model.containers import IMAGES
 from picluster.core.model.service_notes import end_note, note_path
 from picluster.core.model.services import Check, Service
@@ -25,6 +24,7 @@ from picluster.services.containers.container_mounts import option_values
 from picluster.services.containers.docker_defaults import SYSCTLS
 from picluster.services.containers.image import read_health_check
 from picluster.services.containers.install import unit_text
+from picluster.services.rehearsals.copy_units import NAME, container_copy, inner_check, limits, unit_copy
 from picluster.services.system.health_checks import problem_of
 from picluster.services.updates.system.units import StartProgress, follow, journal_since, state_of, trials_of
 

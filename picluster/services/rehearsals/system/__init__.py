@@ -1,0 +1,1 @@
+"""Runs rehearsals on a node."""
