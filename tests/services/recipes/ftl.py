@@ -5,6 +5,7 @@ It follows FTL 6.4 (src/api, src/timers.c, src/zip/teleporter.c) and gravity.sh,
 - The timer of "disable for 5 minutes" is only in memory, while the switch is saved. Each import restarts it.
 - Gravity answers 200 although lists have failed, and ends by putting back the tables of its start.
 - An import brings the status of the lists, but not their domains.
+- Each export loses memory.
 """
 
 import copy
@@ -25,6 +26,8 @@ COLUMNS = {
     "domainlist": "domain, date_added",
     **dict.fromkeys(("client", "adlist_by_group", "domainlist_by_group", "client_by_group"), "id"),
 }
+LISTED = {"groups": "group", "lists": "adlist", "domains": "domainlist", "clients": "client"}
+"""Their rows name their groups."""
 DEFAULTS = {
     "dns.hosts": [],
     "dns.upstreams": [],
@@ -46,7 +49,8 @@ class Ftl(ThreadingHTTPServer):
     def __init__(self, name, clock):
         super().__init__(("127.0.0.1", 0), Api)
         self.name, self.clock, self.sessions = name, clock, []
-        self.restarts = self.downloads = 0
+        self.restarts = self.downloads = self.exports = 0
+        self.started_s = clock()
         self.unreachable_lists, self.other_files = set(), []
         self.may_end_download, self.has_begun_download = threading.Event(), threading.Event()
         self.may_end_download.set()
@@ -60,7 +64,7 @@ class Ftl(ThreadingHTTPServer):
         self.downloaded, self.until_s = {"https://example.org/first"}, None
 
     def restart(self):
-        self.restarts, self.until_s = self.restarts + 1, None
+        self.restarts, self.until_s, self.started_s = self.restarts + 1, None, self.clock()
 
     def set_blocking(self, blocking, timer=None):
         self.config["dns.blocking.active"], self.until_s = blocking, timer and self.clock() + timer
@@ -146,9 +150,18 @@ class Api(BaseHTTPRequestHandler):
             return 200, {"session": {"sid": ftl.sessions[-1]}}
         if self.headers.get("X-FTL-SID") not in ftl.sessions:
             return 401, {"error": {"key": "unauthorized"}}
+        return self.serve(ftl, body)
+
+    def serve(self, ftl, body):
         match self.command, self.path.removeprefix("/api/"):
             case "GET", "teleporter":
+                ftl.exports += 1
                 return 200, ftl.archive()
+            case "GET", "groups" | "lists" | "domains" | "clients" as name:
+                rows = [rows for table, rows in ftl.tables.items() if table.startswith(LISTED[name])]
+                return 200, {name: rows, "took": ftl.clock()}
+            case "GET", "info/ftl":
+                return 200, {"ftl": {"uptime": (ftl.clock() - ftl.started_s) * 1_000}}
             case "POST", "teleporter":
                 ftl.restore(self.headers["Content-Type"], body)
             case "GET", "config?detailed=true":

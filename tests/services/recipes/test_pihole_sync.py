@@ -91,6 +91,18 @@ def test_a_round_without_changes_writes_nothing(house):
     assert [file.stat().st_ino for file in files] == before
 
 
+def test_an_idle_hour_exports_nothing_and_a_change_once(house):
+    pi1, *_ = house.pis
+    before = [pi.ftl.exports for pi in house.pis]
+    for _ in range(20):
+        house.now_s += 180 - EVERY_S
+        house.rounds(*house.pis, count=1)
+    assert [pi.ftl.exports for pi in house.pis] == before
+    pi1.ftl.tables["client_by_group"] = [(1,)]
+    house.rounds(*house.pis)
+    assert ([pi.ftl.tables["client_by_group"] for pi in house.pis], pi1.ftl.exports) == ([[(1,)]] * 3, before[0] + 1)
+
+
 @pytest.mark.parametrize("past", ["nothing", "unseen change", "new card", "emptied volume", "damaged record"])
 def test_a_pi_that_was_off_and_boots_first_gets_the_newest_settings(house, past):
     pi1, pi2, pi3 = house.pis
@@ -222,6 +234,7 @@ def test_an_imported_range_says_that_dhcp_is_off_until_the_cluster_serves_it(hou
     assert "picluster services add dhcp" in pi1.problem
     assert pi2.ftl.config["dhcp.hosts"] == pi1.ftl.config["dhcp.hosts"]
     pi1.ftl.other_files.append("etc/dnsmasq.d/picluster-dhcp.conf")
+    pi1.ftl.restart()  # a container sees the files of its start
     house.rounds(*house.pis, count=1)
     assert not pi1.problem
 
