@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import json
 import posixpath
 import re
@@ -17,6 +18,15 @@ from picluster.inventory.groups import group_of
 LONGEST_NAME = 32
 COMPOSE_LINE = re.compile(r"^# picluster: the app (\S+) is made from (\".*\")$", re.MULTILINE)
 """In the inventory that nodes get. It is a comment, so that earlier releases can read that."""
+
+
+class Weight(enum.IntEnum):
+    """Of a difference from Docker, for the verdict on its app."""
+
+    DOUBTFUL = 1
+    """Something is missing that the program may do without."""
+    LOSES_DATA = 2
+    DOES_NOT_WORK = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,8 +64,8 @@ class AppSource:
     """The name of the volume that its keys `size` and `keep` are for; empty if it has none."""
     main: str = ""
     """The container that has the app's own name."""
-    obstacle: str = ""
-    """Why it cannot work on any node, and what to do."""
+    heaviest: tuple[Weight, str] | None = None
+    """Of its differences from Docker, with cause and cure."""
 
     def place_of(self, data: DataFolder) -> str:
         """Where Docker has this data."""

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
+from picluster.core.model.readable_sizes import size
 from picluster.core.model.services import Run, Service
-from picluster.inventory.apps import apps_of
+from picluster.core.units import MEGABYTE
+from picluster.inventory.apps import Weight, apps_of
 
 DATABASES = ("postgres", "postgis", "pgvector", "timescaledb", "mariadb", "mysql", "mongo", "influxdb", "couchdb")
 """Names of images."""
+FREE_MB = {"jellyfin": 2_148}
+"""Programs that do not start with less free space: jellyfin/jellyfin, StorageHelper.cs."""
+SPARE_MB = 1_000
+"""For the data of such a program, at least."""
 
 
 def homes_of(inventory: Inventory, service: Service) -> list[str]:
@@ -31,22 +37,26 @@ def program_of(image: str) -> str:
     return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
 
 
+def free_space_mb(images: Iterable[str]) -> int:
+    """What these demand."""
+    return max((FREE_MB.get(program_of(image), 0) for image in images), default=0)
+
+
 def survives(inventory: Inventory, name: str, services: Sequence[Service]) -> bool:
-    return not _app_obstacle(inventory, name) and not _obstacle(inventory, services)
+    return not _objection(inventory, name, services)
 
 
 def told_survival(inventory: Inventory, name: str, services: Sequence[Service]) -> str:
-    """One line for these services, which have that name together."""
-    if obstacle := _app_obstacle(inventory, name):
-        return f"! {name} does not work on these Pis: {obstacle}."
-    if obstacle := _obstacle(inventory, services):
-        return f"! {name} does not survive a dead Pi: {obstacle}."
-    lost_s = max((volume.copy_s for service in services for volume in service.volumes), default=0)
+    """One line for these services, which have that name together. Only a rehearsal can promise more of an app."""
+    if objection := _objection(inventory, name, services):
+        return f"! {name} {objection}."
+    app, lost_s = apps_of(inventory).get(name), max((one.copy_s for part in services for one in part.volumes), default=0)
     loss = f", and loses about the last {lost_s} s of its changes" if lost_s else ""
     needs = [path for service in services for path in service.devices]
     needs += [path for service in services if service.container for path in service.container.shares]
     condition = f", if each of its Pis has {' and '.join(dict.fromkeys(needs))}" if needs else ""
-    return f"✓ {name} survives a dead Pi{loss}{condition}."
+    doubt = f", but {app.heaviest[1]}" if app and app.heaviest else ""
+    return f"✓ {name} {'can fail over' if app else 'survives a dead Pi'}{loss}{condition}{doubt}."
 
 
 def survival_lines(inventory: Inventory) -> list[str]:
@@ -58,9 +68,43 @@ def survival_lines(inventory: Inventory) -> list[str]:
     return [told_survival(inventory, name, groups[name]) for name in names]
 
 
-def _app_obstacle(inventory: Inventory, name: str) -> str:
+def _objection(inventory: Inventory, name: str, services: Sequence[Service]) -> str:
+    """The heaviest; it follows the name."""
     app = apps_of(inventory).get(name)
-    return app.obstacle if app else ""
+    weight, note = app.heaviest if app and app.heaviest else (None, "")
+    if cause := note if weight is Weight.DOES_NOT_WORK else _lack_of_room(services):
+        return f"does not work on these Pis: {cause}"
+    if cause := note if weight is Weight.LOSES_DATA else _obstacle(inventory, services):
+        return f"does not survive a dead Pi: {cause}"
+    if app and not _is_reached(inventory, services):
+        return "has no port and no site, so nobody can reach it. If it should answer, publish a port or add a site"
+    return ""
+
+
+def _lack_of_room(services: Sequence[Service]) -> str:
+    for service in services:
+        free_mb = free_space_mb([service.container.image]) if service.container else 0
+        for volume in service.volumes if free_mb else ():
+            if 0 < volume.size_mb < free_mb + SPARE_MB and not volume.disks:
+                section = "apps" if volume.name == service.app else "volumes"
+                cause = f"{service.name} does not start with less than {size(free_mb * MEGABYTE)} free"
+                return f"{cause}. Write a larger size in [{section}.{volume.name}]"
+    return ""
+
+
+def _is_reached(inventory: Inventory, parts: Sequence[Service]) -> bool:
+    """From outside, or by a container that is, such as the owner's own proxy."""
+
+    def options(some: Iterable[Service]) -> list[str]:
+        return [option for service in some if service.container for option in service.container.options]
+
+    def is_open(service: Service) -> bool:
+        published = (option for option in options([service]) if option.startswith("--publish="))
+        return service.is_used_by_clients or any("127.0.0.1" not in word and "[::1]" not in word for word in published)
+
+    own = tuple(option.replace("--ip=", ":") for option in options(parts) if option.startswith("--ip="))
+    doors = (service for service in inventory.services if is_open(service))
+    return any(map(is_open, parts)) or any(word.startswith("--add-host=") and word.endswith(own) for word in options(doors))
 
 
 def _obstacle(inventory: Inventory, services: Sequence[Service]) -> str:

@@ -204,7 +204,11 @@ def _read_service(
         essential=section.flag("essential", default=True) if "essential" in section else None,
         seeds=tuple(read_seeds(section, name, used)),
     )
-    return replace(service, restart=_read_restart(section, service)) if unit else None
+    is_rehearsed = section.flag("rehearse", default=bool(service.app))
+    if is_rehearsed and run is not Run.ONCE and "rehearse" in section:
+        section.add("rehearse", "a service that runs everywhere is not started by a takeover", "Delete it")
+    is_rehearsed = is_rehearsed and run is Run.ONCE
+    return replace(service, restart=_read_restart(section, service), is_rehearsed=is_rehearsed) if unit else None
 
 
 def _read_restart(section: Table, service: Service) -> str:

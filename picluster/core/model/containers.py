@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 import zlib
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 IMAGES = "/var/lib/picluster/images"
@@ -126,6 +128,17 @@ class Container:
 def is_within(path: str, folder: str) -> bool:
     """Whether the path is that folder, or below it."""
     return f"{path}/".startswith(f"{folder.rstrip('/')}/")
+
+
+def mount_units(paths: Sequence[str]) -> list[str]:
+    """Of all folders at which these may be mounted (man 5 systemd.unit, "String escaping"). They are only wanted: a unit
+    whose requirement fails does not start, and tells no reason."""
+    units = []
+    for path in paths:
+        escaped = re.sub(rb"^\.|[^\w:./]", lambda found: b"\\x%02x" % found[0][0], path.strip("/").encode())
+        parts = escaped.decode().split("/")
+        units += [f"{'-'.join(parts[:length])}.mount" for length in range(1, len(parts) + 1)]
+    return list(dict.fromkeys(units))
 
 
 def mirror_number(volume: str) -> int:

@@ -37,6 +37,8 @@ class Task:
     """As in the inventory. With a value, the executor restarts it, and the agent remembers its failures."""
     serves: bool = False
     """Whether clients use it."""
+    shares: tuple[str, ...] = ()
+    """Paths that have to be on a mounted file system."""
 
 
 @dataclass(frozen=True, slots=True)

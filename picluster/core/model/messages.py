@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from picluster.core.conditions.notes import is_lossy, unable_in
 from picluster.core.model.inventory import Role
-from picluster.core.model.services import MaintenanceOrder, ServiceOrder, ServiceReport
+from picluster.core.model.services import MaintenanceOrder, Rehearsal, ServiceOrder, ServiceReport
 from picluster.core.model.vitals import Vitals
 
 
@@ -200,11 +200,14 @@ class DataReport:
 
 @dataclass(frozen=True, slots=True)
 class DataReports:
-    """For users only: no decision depends on it."""
+    """No lease depends on it."""
 
     reports: tuple[DataReport, ...] = ()
     free_memory_mb: int | None = None
     """Of the sender."""
+    rehearsals: tuple[Rehearsal, ...] = ()
+    rehearsing: str = ""
+    """The subject of the one that is under way."""
 
 
 @dataclass(frozen=True, slots=True)

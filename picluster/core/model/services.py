@@ -104,6 +104,8 @@ class Service:
     essential: bool | None = None
     """Whether its app is down without it; None: `picluster.inventory.app_parts` decides."""
     seeds: tuple[Seed, ...] = ()
+    is_rehearsed: bool = False
+    """Whether its successors try its start in advance."""
 
     @property
     def title(self) -> str:
@@ -213,6 +215,57 @@ class ServiceReport(Noted):
     def able(self) -> bool:
         """Whether an address may come to this node for the sake of this service."""
         return self.state.able
+
+
+class Outcome(enum.Enum):
+    PASSED = "passed"
+    FAILED = "failed"
+    SKIPPED = "skipped"
+
+    @classmethod
+    def _missing_(cls, _value: object) -> Outcome:
+        """One of a later release."""
+        return cls.SKIPPED
+
+
+@dataclass(frozen=True, slots=True)
+class Rehearsal:
+    """A node's last attempt to start an app on a snapshot of its data. `picluster.core.conditions.rehearsals` judges it."""
+
+    subject: str
+    """The app, or a service that is part of none."""
+    outcome: Outcome
+    version: str = ""
+    """As `ServiceReport.digest`."""
+    node: str = ""
+    age_s: int = 0
+    attempts: int = 1
+    """How many in a row have ended like this."""
+    since_s: int = 0
+    """The age of the first of these."""
+    ready_ms: int = 0
+    """From its start until all main parts answered."""
+    cause: str = ""
+    """Why it has failed, or was skipped."""
+    part: str = ""
+    """The service that has failed."""
+    lines: tuple[str, ...] = ()
+    """The last ones of that service, without secrets."""
+    cure: str = ""
+    blames_processor: bool = False
+    blames_room: bool = False
+    """Whether the program has said that space is short. No lack of a network explains that."""
+    answered: tuple[str, ...] = ()
+    """The other services, as far as they have."""
+    ran_here: bool = False
+    """Whether the app itself ran well on that node."""
+    is_outdated: bool = False
+    """Whether the node has changed since."""
+    is_asked: bool = False
+    """Whether a user waits for another one."""
+
+    def later(self, passed_s: int) -> Rehearsal:
+        return replace(self, age_s=self.age_s + passed_s, since_s=self.since_s + passed_s)
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ from picluster.core.conditions.notes import Noted, reasons_in
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Role
-from picluster.core.model.services import Run, ServiceState
+from picluster.core.model.services import Rehearsal, Run, ServiceState
 from picluster.core.model.timing import Timing
 from picluster.core.model.vitals import Vitals
 
@@ -202,6 +202,11 @@ class ServiceView:
     """The most that it uses on one node."""
     is_side_part: bool = False
     """Whether its app works without it."""
+    is_rehearsed: bool | None = None
+    """Whether its successors try its start in advance; None for a service outside apps that does not ask for that."""
+    rehearsals: tuple[Rehearsal, ...] = ()
+    """The last one of each node, if that was of the version which the node has."""
+    rehearsing_on: tuple[str, ...] = ()
 
     @property
     def running_reasons(self) -> tuple[Reason, ...]:

@@ -1,7 +1,7 @@
 """Check an inventory, and print its voters, the candidates of each address, the expected outage and the network
 load.
 
-It ends with a line for each app and service that says whether it survives a dead Pi. Every mistake is reported with its
+It ends with a line for each app and service that says whether it can fail over. Every mistake is reported with its
 line and its fix. docs/reference/inventory.md lists all keys.
 
 Exit code 0: the inventory is valid; 2: it has mistakes.

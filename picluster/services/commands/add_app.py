@@ -26,7 +26,7 @@ from picluster.inventory.apps import apps_of, part_name, services_named
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document
 from picluster.inventory.loader import warnings_of
-from picluster.inventory.survival import program_of, survives, told_survival
+from picluster.inventory.survival import free_space_mb, program_of, survives, told_survival
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.provision.secrets import place_of
 from picluster.services.commands.add_service import space_lines
@@ -77,7 +77,7 @@ def add_app(arguments: argparse.Namespace) -> int:
     data_bytes = _size_of(project, imported, places)
     if any(volume.folder not in places for volume in imported.volumes):
         keys.setdefault("nodes", _nodes_of(inventory, address))
-        keys |= {"keep": given.get("keep", KEEP), "size": given.get("size") or _proposed_size(data_bytes)}
+        keys |= {"keep": given.get("keep", KEEP), "size": given.get("size") or _proposed_size(data_bytes, imported)}
     keys |= {key: value for key, value in (("shares", shares), ("volumes", places), ("main", main)) if value}
     section = section_text(("apps", name), keys)
     whole, sites = _with_sites(with_imported(draft.text, str(path), section), str(path), imported)
@@ -225,8 +225,9 @@ def _size_of(project: ComposeProject, imported: Imported, elsewhere: Mapping[str
     return None if any(isinstance(error, PermissionError) for error in errors) else total
 
 
-def _proposed_size(data_bytes: int | None) -> str:
-    return f"{max(LEAST_GB, math.ceil(ROOM * data_bytes / GIGABYTE)) if data_bytes else UNKNOWN_GB} GB"
+def _proposed_size(data_bytes: int | None, imported: Imported) -> str:
+    data_gb = max(LEAST_GB, math.ceil(ROOM * data_bytes / GIGABYTE)) if data_bytes else UNKNOWN_GB
+    return f"{data_gb + round(free_space_mb(keys.image for keys in imported.services) / 1_000)} GB"
 
 
 def _share_lines(shares: Sequence[str], others: Sequence[str]) -> Iterator[str]:

@@ -22,6 +22,7 @@ from picluster.core.units import MEGABYTE
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
 from picluster.inventory.files import read_document
+from picluster.inventory.survival import free_space_mb
 from picluster.inventory.toml.editor import TomlEditor, spelled
 from picluster.provision.facts import Facts
 from picluster.volumes.install import volume_space
@@ -90,9 +91,11 @@ def offers(inventory: Inventory, facts: Mapping[str, Facts], fills: Mapping[str,
         room_mb = min((_room_mb(volume, facts[node], missing[node]) for node in cards), default=0)
         lacking_mb = [missing[node].get(volume.name, 0) // MEGABYTE for node in cards]
         fill = max((fills.get(user.name, 0) for user in inventory.services if user.volumes == (volume,)), default=0)
+        images = (user.container.image for user in inventory.services if user.container and volume in user.volumes)
+        is_tight = volume.size_mb * (100 - fill) / 100 < 1.25 * free_space_mb(images)
         if cards and min(lacking_mb) == volume.size_mb and LEAST_GROWN_MB <= room_mb < volume.size_mb:
             yield Offer(app.name, f"The cards have no room to spare for {size(volume.size_mb * MEGABYTE)}", room_mb)
-        elif fill >= AMPLE_PERCENT and room_mb and not any(lacking_mb) and not volume.mirrored:
+        elif (fill >= AMPLE_PERCENT or is_tight) and room_mb and not any(lacking_mb) and not volume.mirrored:
             size_mb = volume.size_mb + min(volume.size_mb, room_mb)
             yield Offer(app.name, f"The volume of {app.name} is {fill} % full", max(size_mb // STEP_MB, 3) * STEP_MB)
 

@@ -13,7 +13,7 @@ from typing import Any
 
 from picluster.core.model.containers import is_within
 from picluster.errors import InventoryError, PiclusterError
-from picluster.inventory.apps import AppSource, DataFolder, compose_line
+from picluster.inventory.apps import AppSource, DataFolder, Weight, compose_line
 from picluster.inventory.section import Expansion
 from picluster.inventory.survival import program_of
 from picluster.inventory.toml.positions import KeyPath, statements
@@ -165,12 +165,18 @@ def _warn_of_split_folders(draft: _Draft, app: AppSource, earlier: Sequence[AppS
             return
 
 
-def _obstacle(draft: _Draft, sections: Sections) -> str:
+def _weighed(draft: _Draft, sections: Sections) -> Iterator[tuple[Weight, str]]:
+    yield from draft.imported.weighed
     for service in draft.imported.services:
         program, mounts = program_of(service.image), str(sections["services", service.name].get("volumes"))
-        if program in DOCKER_TOOLS and service.name in draft.imported.without_socket and "docker.sock" not in mounts:
-            return f"{program} needs Docker's socket, and nodes have none. Instead, use {DOCKER_TOOLS[program]}"
-    return ""
+        if service.name not in draft.imported.without_socket or "docker.sock" in mounts:
+            continue
+        if program in DOCKER_TOOLS:
+            yield (
+                Weight.DOES_NOT_WORK,
+                f"{program} needs Docker's socket, and nodes have none. Instead, use {DOCKER_TOOLS[program]}",
+            )
+        yield Weight.DOUBTFUL, f"{service.name} has no socket of Docker here. Look whether it works without"
 
 
 def _place_data(draft: _Draft) -> dict[str, DataFolder]:
@@ -240,10 +246,11 @@ def _sections(draft: _Draft, data: Mapping[str, DataFolder], usual_nodes: list[s
     if any(folder.volume == own for folder in data.values()):
         sections["volumes", own] = {"keep": KEEP} | {key: keys[key] for key in VOLUME_KEYS if key in keys}
         sections["volumes", own].setdefault("nodes", usual_nodes)
-    changes = _read_changes(draft)
+    changes, is_rehearsed = _read_changes(draft), draft.table.flag("rehearse", default=True)
     for name, service in zip(draft.imported.names, draft.imported.services, strict=True):
         found = {**service_keys(_in_folders(service, data), draft.address), "app": draft.name}
         found |= {"seeds": seeds} if (seeds := _seeds(draft, service, data)) else {}
+        found |= {} if is_rehearsed else {"rehearse": False}
         for key, value in changes.get(name, {}).items():
             before = found.get(key)
             if isinstance(before, list) and isinstance(value, list) and key in ("options", "volumes", "after"):
@@ -303,7 +310,7 @@ def _app(draft: _Draft, sections: Sections, data: tuple[DataFolder, ...]) -> App
         imported.secrets,
         next((path[1] for path in sections if path[0] == "volumes"), ""),
         draft.target.main,
-        _obstacle(draft, sections),
+        max(_weighed(draft, sections), key=lambda note: note[0], default=None),
     )
 
 

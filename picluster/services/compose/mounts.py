@@ -6,6 +6,7 @@ import posixpath
 import re
 
 from picluster.core.model.containers import is_within
+from picluster.inventory.apps import Weight
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import quoted
 from picluster.services.compose.amounts import file_mode
@@ -111,7 +112,7 @@ def _read_long(item: Section, keys: Keys, stack: Stack, path: KeyPath) -> None:
         _mount(keys, stack, path, (source, target, tuple(how)), volume.text("subpath") or "")
     else:
         item.skip("image", "npipe", "cluster")
-        stack.notes.leave(path, f"picluster has no mounts of the type {kind}", "Use a volume")
+        stack.notes.leave(path, f"picluster has no mounts of the type {kind}", "Use a volume", Weight.DOUBTFUL)
 
 
 def _mount(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, tuple[str, ...]], subpath: str = "") -> None:
@@ -186,9 +187,10 @@ def _relative(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, bo
     elif is_file is None:
         keys.files[target] = stack.beside_inventory(source)
         mend = f"Put the file at {keys.files[target]} beside the inventory. If it is a folder, create it first"
-        stack.notes.leave(path, f"there is no {source}", mend)
+        stack.notes.leave(path, f"there is no {source}", mend, Weight.DOUBTFUL)
     elif is_binary:
-        stack.notes.leave(path, f"{source} is not text, or too long", "Put it into a directory, and mount that")
+        weight = Weight.DOUBTFUL if read_only else Weight.LOSES_DATA
+        stack.notes.leave(path, f"{source} is not text, or too long", "Put it into a directory, and mount that", weight)
     elif read_only:
         _file(keys, stack, source, target)
     else:
@@ -225,18 +227,22 @@ def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, st
     elif _is_share(source, stack) and is_path(source) and not set(how) & set(PROPAGATION):
         _share(keys, source, f"{target}{read_only}")
     elif is_within(source, "/var/lib/docker") and not source.startswith(f"{DOCKER}/"):
-        notes.leave(path, "nodes run Podman, and have no such directory", "Podman has /var/lib/containers")
+        notes.leave(path, "nodes run Podman, and have no such directory", "Podman has /var/lib/containers", Weight.DOUBTFUL)
     elif source == "/etc/timezone":
         notes.change(path, "Debian 13 has no such file", "The node's time zone comes with --tz=local")
         keys.options.append("--tz=local")
     elif not is_path(source):
-        notes.leave(path, f"{quoted(source)} is not a path for Podman", "Use one without .. and special characters")
+        mend = "Use one without .. and special characters"
+        notes.leave(
+            path, f"{quoted(source)} is not a path for Podman", mend, Weight.DOUBTFUL if read_only else Weight.LOSES_DATA
+        )
     elif spread := [word for word in how if word in PROPAGATION]:
         keys.options.append(f"--volume={source}:{target}:{'ro,' if read_only else ''}{','.join(spread)}")
     elif SYSTEM.fullmatch(source) and not (stack.target.is_app and not read_only and DATA_IN_SYSTEM.fullmatch(source)):
         if re.fullmatch(r"/(?:home|root|opt|srv)(?:/.*)?", source) or (MAY_HAVE_DATA.match(source) and not read_only):
             wrong = f"{source} is the folder of whichever node runs the service, and is not copied or backed up"
-            notes.change(path, wrong, "If it has data, mount the folder with the data instead")
+            weight = Weight.DOUBTFUL if read_only or MAY_HAVE_DATA.match(source) else Weight.LOSES_DATA
+            notes.change(path, wrong, "If it has data, mount the folder with the data instead", weight)
         keys.volumes.append(f"{source}:{target}{read_only}")
     elif stack.target.is_app and stack.files.text(source) is not None:
         _relative(keys, stack, path, (source, target, bool(read_only)))
@@ -245,6 +251,7 @@ def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, st
             path,
             f"{source} has to be on each node that may run it",
             "Or bring it with the key files. If it is a folder, make it a volume",
+            Weight.LOSES_DATA if WRITTEN.fullmatch(source) and not read_only else Weight.DOUBTFUL,
         )
         keys.volumes.append(f"{source}:{target}{read_only}")
     else:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from picluster.inventory.apps import Weight
 from picluster.services.compose.differences import Difference
 from picluster.services.compose.draft import Keys, Stack
 from picluster.services.compose.section import Section
@@ -59,7 +60,9 @@ def read_options(section: Section, keys: Keys, stack: Stack) -> None:
     _read_limits(section, keys)
     platform = section.text("platform")
     if platform and not PI.fullmatch(platform):
-        stack.notes.leave(section.at("platform"), f"a Pi cannot run {platform}", "Use an image for linux/arm64")
+        stack.notes.leave(
+            section.at("platform"), f"a Pi cannot run {platform}", "Use an image for linux/arm64", Weight.DOUBTFUL
+        )
 
 
 def _note_differences(section: Section, stack: Stack) -> None:

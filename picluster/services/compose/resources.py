@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from picluster.inventory.apps import Weight
 from picluster.inventory.value_reader import quoted
 from picluster.services.compose.draft import Keys
 from picluster.services.compose.section import Section
@@ -35,7 +36,9 @@ def read_resources(section: Section, keys: Keys) -> None:
     _read_reserved(reserved, "memory", keys)
     reserved.skip("cpus", "devices")
     if "devices" in reserved:
-        section.notes.leave(reserved.at("devices"), "a Pi has no such processor", "Look whether the service works without")
+        section.notes.leave(
+            reserved.at("devices"), "a Pi has no such processor", "Look whether the service works without", Weight.DOUBTFUL
+        )
     copies = [deploy.text("replicas"), section.text("scale")]
     if (number := copies[0] or copies[1]) not in (None, "1"):
         section.notes.change(section.path, f"Compose starts {number} of them", "picluster starts one")

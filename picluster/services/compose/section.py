@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from picluster.errors import InventoryError, Mistake
+from picluster.inventory.apps import Weight
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import nearest, quoted, spelled_out
 from picluster.services.compose.differences import Difference
@@ -38,6 +39,8 @@ class Notes:
         """What is not carried over."""
         self.changed: list[Mistake] = []
         """What is carried over, and works differently."""
+        self.weighed: list[tuple[Weight, str]] = []
+        """Those of both that the verdict depends on."""
         self.own: dict[str, None] = {}
         """Keys that need no place in an inventory."""
         self._values = self._characters = 0
@@ -47,11 +50,13 @@ class Notes:
     def mistake(self, path: KeyPath, wrong: str, mend: str) -> None:
         self.mistakes.append(self._at(path, wrong, mend))
 
-    def leave(self, path: KeyPath, wrong: str, mend: str) -> None:
+    def leave(self, path: KeyPath, wrong: str, mend: str, weight: Weight | None = None) -> None:
         self.left.append(self._at(path, wrong, mend))
+        self.weighed += [(weight, f"{wrong}. {mend}")] if weight else []
 
-    def change(self, path: KeyPath, wrong: str, mend: str) -> None:
+    def change(self, path: KeyPath, wrong: str, mend: str, weight: Weight | None = None) -> None:
         self.changed.append(self._at(path, wrong, mend))
+        self.weighed += [(weight, f"{wrong}. {mend}")] if weight else []
 
     def differ(self, path: KeyPath, difference: Difference, cure: str = "") -> None:
         self.change(path, difference.what, cure or difference.cure)

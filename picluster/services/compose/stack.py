@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from picluster.errors import InventoryError, Mistake
+from picluster.inventory.apps import Weight
 from picluster.inventory.value_reader import quoted
 from picluster.services.compose.differences import Difference
 from picluster.services.compose.document import Document
@@ -58,6 +59,7 @@ class Imported:
     """The networks and host names of containers that publish a port under its own number."""
     without_socket: tuple[str, ...]
     """The services that had Docker's socket."""
+    weighed: tuple[tuple[Weight, str], ...]
 
 
 def convert(document: Document, variables: Mapping[str, str], files: Files, target: Target) -> Imported:
@@ -118,6 +120,7 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
         tuple(sites),
         tuple(published_hosts(by_name, stack)),
         tuple(stack.without_socket),
+        tuple(notes.weighed),
     )
 
 
@@ -142,7 +145,12 @@ def _joined_networks(services: dict[str, Section], notes: Notes) -> dict[str, st
     for name in [name for name, other in joined.items() if not other or other in joined]:
         section = services.pop(name)
         wrong = f"{name} is left out: it needs the network of a container that has none in this file, such as a VPN"
-        notes.leave(section.at("network_mode"), wrong, "Put both into one file, and write network_mode: service:NAME")
+        notes.leave(
+            section.at("network_mode"),
+            wrong,
+            "Put both into one file, and write network_mode: service:NAME",
+            Weight.DOES_NOT_WORK,
+        )
         section.skip(*section.keys)
     return {name: other for name, other in joined.items() if name in services}
 
@@ -161,7 +169,7 @@ def _is_carried(name: str, section: Section, notes: Notes) -> bool:
     chosen = {name.strip() for name in notes.variables.get("COMPOSE_PROFILES", "").split(",")}
     if "image" not in section and "build" in section:
         mend = f"Build it for the Pis' processor, push it to a registry, and write image: REGISTRY/{name}:1 here"
-        notes.leave(section.at("build"), f"{name} is left out: picluster builds no images", mend)
+        notes.leave(section.at("build"), f"{name} is left out: picluster builds no images", mend, Weight.DOES_NOT_WORK)
     elif "image" not in section:
         notes.mistake(section.path, "it has no image", "Write image: and the name of one")
     elif (profiles := section.texts("profiles")) and not {"*", *profiles} & chosen:
@@ -190,7 +198,7 @@ def _read_volumes(top: Section, stack: Stack) -> None:
             device = f"/mnt/{name}"
         elif device.startswith("/dev/"):
             mend = f"Mount it on the node, and write the directory as path of the volume {name}"
-            stack.notes.leave(options.path, f"the data is on the disk {device}", mend)
+            stack.notes.leave(options.path, f"the data is on the disk {device}", mend, Weight.DOUBTFUL)
             device = ""
         elif kind == "tmpfs":
             stack.notes.change(options.path, "the data was in memory", "It is on the node's disk now")

@@ -34,7 +34,7 @@ def test_an_app_is_added_sized_by_its_data_and_removed(desk, capsys):
     assert (
         last_line(capsys, *ADD)
         == last_line(capsys, "check")
-        == "✓ news survives a dead Pi, and loses about the last 10 s of its changes."
+        == "✓ news can fail over, and loses about the last 10 s of its changes."
     )
     assert desk.services()["news-db"].volumes[0].size_mb == 6_000
     assert main(ADD) == 2
@@ -59,6 +59,42 @@ def test_an_app_is_added_sized_by_its_data_and_removed(desk, capsys):
 def test_the_last_line_says_why_it_would_not_survive(desk, capsys, words, compose, cause):
     desk.write({"news/compose.yml": compose})
     assert last_line(capsys, *ADD, *words) == last_line(capsys, "check") == f"! news does not survive a dead Pi: {cause}"
+
+
+@pytest.mark.parametrize(
+    ("services", "begins"),
+    [
+        ("news: {image: a, ports: [80]}", "✓ news can fail over."),
+        ("news: {image: a, network_mode: host}", "✓ news can fail over."),
+        ("news: {image: a, ports: ['7000-7100:7000-7100']}", "✓ news can fail over."),
+        ("news: {image: a, ports: [80], volumes: ['/run/docker.sock:/s']}", "✓ news can fail over, but news has no socket"),
+        ("news: {image: a}", "! news has no port and no site"),
+        ("news: {image: a, ports: ['127.0.0.1:80:80']}", "! news has no port and no site"),
+        ("news: {image: a, volumes: ['/home/pi:/data']}", "! news does not survive a dead Pi: /home/pi is the folder of"),
+        ("news: {image: a, ports: [80], volumes: ['/opt/a.db:/a.db']}", "! news does not survive a dead Pi: /opt/a.db"),
+        ("app: {build: .}, db: {image: a, volumes: ['/root:/d']}", "! news does not work on these Pis: app is left out"),
+    ],
+)
+def test_the_last_line_follows_from_the_heaviest_note(desk, capsys, services, begins):
+    desk.write({"news/compose.yml": f"services: {{{services}}}"})
+    assert (line := last_line(capsys, *ADD)).startswith(begins)
+    assert last_line(capsys, "check") == line
+
+
+def test_an_app_behind_the_owners_proxy_is_reached(desk, capsys):
+    file = "services: {%s, networks: [front]}}\nnetworks: {front: {external: true}}"
+    desk.write({"news/compose.yml": file % "news: {image: a", "proxy/compose.yml": file % "caddy: {image: b, ports: [80]"})
+    assert last_line(capsys, *ADD).startswith("! news has no port")
+    desk.write({"home.toml": desk.path.read_text() + '[apps.proxy]\ncompose = "proxy"\naddress = "news"\n'})
+    assert main(["check"]) == 0
+    assert "✓ news can fail over" in capsys.readouterr().out
+
+
+def test_a_volume_leaves_the_free_space_that_its_program_demands(desk, capsys):
+    desk.write({"news/compose.yml": "services: {news: {image: jellyfin/jellyfin, ports: [80], volumes: ['./data:/d']}}"})
+    assert last_line(capsys, *ADD).startswith("✓")
+    desk.write({"home.toml": desk.path.read_text().replace('size = "6 GB"', 'size = "2 GB"')})
+    assert "does not start with less than 2.1 GB free. Write a larger size in [apps.news]" in last_line(capsys, "check")
 
 
 def test_a_share_is_recognised_and_a_name_of_traefik_becomes_a_site(desk):
@@ -113,12 +149,12 @@ def test_the_list_has_one_entry_for_an_app_until_a_container_fails(desk):
 
 
 def test_a_tool_for_docker_is_not_said_to_survive(desk, capsys):
-    file = "services: {news: {image: 'portainer/portainer-ce', volumes: ['/var/run/docker.sock:/var/run/docker.sock']}}"
+    file = "services: {news: {image: portainer-ce, ports: [9000], volumes: ['/run/docker.sock:/var/run/docker.sock']}}"
     desk.write({"news/compose.yml": file})
     assert last_line(capsys, *ADD).startswith("! news does not work on these Pis: portainer-ce needs Docker's socket")
     own = '[apps.news.services.news]\nvolumes = ["/run/podman/podman.sock:/var/run/docker.sock"]'
     desk.write({"home.toml": desk.path.read_text() + own})
-    assert last_line(capsys, "check") == "✓ news survives a dead Pi."
+    assert last_line(capsys, "check") == "✓ news can fail over."
 
 
 def test_a_container_with_the_name_of_a_role_gives_the_app_that_of_its_folder(desk):

@@ -6,7 +6,7 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 
-from picluster.inventory.apps import apps_of
+from picluster.inventory.apps import Weight, apps_of
 from picluster.inventory.files import read_inventory
 from tests.services.compose.folder import HOME
 from tests.services.compose.test_apps import APP, Desk
@@ -124,7 +124,8 @@ def test_a_container_gets_no_address_that_the_inventory_has_given_away(desk):
 )
 def test_a_program_that_is_of_no_use_without_docker(desk, image, mount, instead):
     desk.write({"news/compose.yml": f"services: {{web: {{image: '{image}', volumes: ['{mount}:{mount}']}}}}"})
-    assert app_of(desk).obstacle.rpartition("Instead, use ")[2] == instead
+    weight, note = app_of(desk).heaviest or (None, "")
+    assert (weight is Weight.DOES_NOT_WORK, note.partition("Instead, use ")[2]) == (bool(instead), instead)
 
 
 @pytest.mark.parametrize(("network", "knows"), [("front", True), ("back", False)])
