@@ -100,6 +100,10 @@ class BackupError(PiclusterError, RuntimeError):
     """The data of a service was not backed up, restored or rehearsed. Nothing is lost; the message has the reason."""
 
 
+class GaveWayError(BackupError):
+    """A rehearsal was ended, since its node is needed for something else."""
+
+
 class NoRepositoryError(BackupError):
     """There is no repository for backups yet at this place."""
 

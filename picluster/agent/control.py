@@ -83,6 +83,8 @@ class Control:
                 agent.data.receive_memory(now_ns, free_mb, used_mb)
             case requests.BackupMade():
                 agent.data.receive_backup(now_ns, request)
+            case requests.Rehearse() | requests.Rehearsed() | requests.Rehearsing():
+                agent.services.news |= agent.services.rehearsals.receive(now_ns, request)
             case _:
                 agent.emit(_as_event(request))
 

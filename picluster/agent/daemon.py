@@ -379,7 +379,7 @@ class Agent:
 
     def _testimony(self, now_ns: int) -> PeerReport:
         heartbeat = replace(self._heartbeat(now_ns), hearings=self.messenger.hearings(now_ns))
-        services, data = self.services.summary(now_ns), self.data.reports(now_ns, self.inventory.services)
+        services, data = self.services.summary(now_ns), self._data_reports(now_ns)
         return PeerReport(heartbeat, heard_age_ns=0, endpoint="here", services=services, data=data)
 
     def snapshot(self, clock: str) -> ClusterSnapshot:
@@ -439,11 +439,14 @@ class Agent:
             self.emit(event)
         self.member.maintained = self.services.maintained
         self._carry_out(self.member.set_unable(now_ns, self.services.unable(now_ns)))
-        data = self.data.reports(now_ns, self.inventory.services)
-        if data.reports or data.free_memory_mb or self._told_data:  # first, since `status` waits only for the services
+        data = self._data_reports(now_ns)
+        if data != DataReports() or self._told_data:  # first, since `status` waits only for the services
             self._told_data = True
             self.messenger.send_data(now_ns, data)
         self.messenger.send_services(now_ns, self.services.summary(now_ns))
+
+    def _data_reports(self, now_ns: int) -> DataReports:
+        return self.services.rehearsals.added_to(now_ns, self.data.reports(now_ns, self.inventory.services))
 
     def _heartbeat(self, now_ns: int) -> Heartbeat:
         """What everybody is told; challenge and hearings are each peer's own."""

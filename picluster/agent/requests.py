@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Literal
 
+from picluster.core.model.services import Rehearsal
 from picluster.core.model.vitals import Vitals
 from picluster.core.requests import Request
 
@@ -71,6 +72,12 @@ class RestartService(Request, do="restart-service"):
     service: str
 
 
+class Rehearse(Request, do="rehearse"):
+    """This node rehearses the takeover of an app, as soon as it can."""
+
+    subject: str
+
+
 class Maintenance(Request, do="maintenance"):
     switch: Literal["on", "off"]
     nodes: tuple[str, ...] = ()
@@ -133,6 +140,17 @@ class BackupMade(Request, do="backup-made"):
     service: str
     age_s: int | None = None
     failure_age_s: int | None = None
+
+
+class Rehearsed(Request, do="rehearsed"):
+    rehearsal: Rehearsal
+
+
+class Rehearsing(Request, do="rehearsing"):
+    subject: str = ""
+    """Empty if none is under way."""
+    left_to_others: tuple[str, ...] = ()
+    """Apps that other nodes should take over instead."""
 
 
 class DataKept(Request, do="data-kept"):

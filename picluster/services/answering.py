@@ -105,10 +105,11 @@ class _LateStarts:
     """Those whose check has failed from the beginning. They are not starting, whatever they write."""
 
     def crashing_s(self, view: ServiceView, waited_s: float) -> float:
-        """How long it may go on crashing. After a long wait for its database, the pause before its restart is a minute."""
+        """How long it may go on crashing. After a long wait for its database, the pause before its restart is a minute.
+        A run that has begun by the end may still prove itself."""
         self._waited |= {view.name for there in view.nodes if there.because(Code.ENDS_EARLY)}
         crashes = [there.for_s for there in view.nodes if there.because(Code.KEEPS_CRASHING)]
-        if view.name in self._waited:
+        if view.name in self._waited or any(there.because(Code.RUNS_AGAIN) for there in view.nodes):
             return 2 * CRASHING_S
         return CRASHING_S if any(for_s < waited_s + CRASHING_S for for_s in crashes) else 0.0
 

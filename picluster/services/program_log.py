@@ -16,7 +16,7 @@ NOISE = re.compile(r"conmon \w+ <.*|[0-9a-f]{64}|\S+: (open already|turn \d+, .*
 """Podman's monitor, the ID of a container, the opening of a volume, and a health check that came too late."""
 
 
-def program_lines(journal: Sequence[str], *, only_own: bool = False) -> list[str]:
+def program_lines(journal: Sequence[str], *, only_own: bool = False, most: int = LINES) -> list[str]:
     """The program's own last lines, each once; if it wrote none, those of systemd and Podman. `journal` has the format
     `short-unix` without host names: `1766719267.5 name[12]: text`."""
     own: list[str] = []
@@ -32,4 +32,4 @@ def program_lines(journal: Sequence[str], *, only_own: bool = False) -> list[str
             kept = others if is_manager else own
         if text.strip():
             kept.append("".join(letter for letter in text.rstrip() if letter.isprintable())[:300])
-    return [*list(dict.fromkeys(reversed(own if own or only_own else others)))[:LINES][::-1], *page_size_advice(own)]
+    return [*list(dict.fromkeys(reversed(own if own or only_own else others)))[:most][::-1], *page_size_advice(own)]

@@ -140,6 +140,11 @@ def threads(place: Place, watch: AgentClient) -> Iterator[Part]:
         from picluster.services.system.memory_use import report_memory  # noqa: PLC0415  saves memory on a Pi Zero
 
         yield Part("memory", partial(report_memory, once, watch))
+    if any(service.is_rehearsed for service in place.inventory.services):
+        from picluster.services.rehearsals.system.record_file import read_records, this_machine  # noqa: PLC0415  as above
+        from picluster.services.rehearsals.worker import Rehearsals  # noqa: PLC0415  as above
+
+        yield Part("rehearsals", Rehearsals(place.node.name, watch, read_records, this_machine).work)
     if checked := [service for service in place.inventory.services if service.check or service.tcp_port]:
         from picluster.services.system.health_checks import problem_of  # noqa: PLC0415  saves memory on a Pi Zero
         from picluster.services.system.published_ports import leads_nowhere  # noqa: PLC0415  as above

@@ -112,7 +112,7 @@ def test_bash_completes_nodes_and_addresses_where_they_belong() -> None:
 @pytest.mark.needs("bash")
 def test_bash_completes_services(tmp_path: Path) -> None:
     (tmp_path / "home.toml").write_text("[cluster]\n[services.photos]\n[services.home]\n")
-    assert completed("services", "re", where=tmp_path) == ["remove", "renew", "restart"]
+    assert completed("services", "re", where=tmp_path) == ["remove", "renew", "rehearse", "restart"]
     assert completed("services", "restart", "", where=tmp_path) == ["home", "photos"]
     assert completed("services", "stop", "p", where=tmp_path) == ["photos"]
     (tmp_path / "compose.yml").touch()

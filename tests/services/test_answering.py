@@ -61,6 +61,19 @@ def test_a_node_whose_executor_has_not_reported_yet_is_waited_for(reports_s, wai
     assert waited_s <= sum(pauses) < waited_s + 1
 
 
+@pytest.mark.parametrize(("runs_again", "is_given_up"), [(True, False), (False, True)])
+def test_a_container_that_has_stopped_crashing_gets_the_time_to_prove_that(runs_again, is_given_up):
+    def snapshot():
+        reasons = (Reason(Code.KEEPS_CRASHING), *[Reason(Code.RUNS_AGAIN)] * (runs_again and sum(pauses) > 40))
+        there = ServiceNodeView("pi1", FAILED, reasons=reasons) if sum(pauses) < 55 else ServiceNodeView("pi1", RUNNING)
+        return replace(SCENES["services"], services=(ServiceView("home", HOME.unit, HOME.run, "web", (there,)),))
+
+    pauses = []
+    assert (
+        bool(until_all_answer([replace(HOME, app="home")], snapshot, str, pauses.append, lambda: sum(pauses))) is is_given_up
+    )
+
+
 def test_services_behind_a_failed_one_are_not_waited_for_wherever_they_stand():
     app, migrate = replace(HOME, name="app", after=("migrate",)), replace(HOME, name="migrate", start_s=1_800)
     states = {"app": STARTING, "migrate": FAILED}

@@ -77,7 +77,8 @@ class AppMoves:
             self._failure = self._failure if now_ns < self._failed_ns + REMEMBER_NS else None
             if self._failure and reports[self._failure.service].state in (ServiceState.STOPPED, ServiceState.STOPPING):
                 own, for_s = reports[self._failure.service], (now_ns - self._failed_ns) // NS_PER_S
-                told[own.service] = replace(own.having(ServiceState.FAILED, *self._failure.reasons), for_s=for_s)
+                causes = (cause for cause in self._failure.reasons if cause.code is not Code.RUNS_AGAIN)
+                told[own.service] = replace(own.having(ServiceState.FAILED, *causes), for_s=for_s)
             return told
         failing = (reports[part.name] for part in self._main if self._fails(part, reports, passed))
         if (failure := next(failing, None) if self._has_answered else None) and now_ns < self._stays_until_ns:

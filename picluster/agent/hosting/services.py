@@ -11,6 +11,7 @@ from dataclasses import replace
 from picluster.agent.hosting.app_moves import AppMoves
 from picluster.agent.hosting.data_handovers import DataHandovers
 from picluster.agent.hosting.executor_requests import Requests
+from picluster.agent.hosting.local_rehearsals import LocalRehearsals
 from picluster.agent.hosting.maintenance import Maintenance
 from picluster.agent.hosting.manual_orders import Orders
 from picluster.agent.hosting.readiness import Readiness
@@ -54,6 +55,7 @@ class LocalServices:
         """Whether this node is in maintenance: picluster starts, stops and moves nothing here, but continues to monitor."""
         self._requests = Requests(self._once_with)
         self.handovers = DataHandovers(executor.ask)
+        self.rehearsals = LocalRehearsals()
         self._unanswered: dict[str, Leave] = {}
         self._draining: dict[str, int] = {}
         """By address, the number of the request to let its requests end."""
@@ -388,7 +390,7 @@ class LocalServices:
         should come."""
         if self.maintained:
             return dict.fromkeys(self._mine() - self._holding, f"{self._node} is in maintenance")
-        found: dict[str, str] = {}
+        found, doubted = dict[str, str](), self.rehearsals.left_to_others(now_ns)
         for report, service in zip(self.reports(now_ns), self._here(), strict=True):
             if self._orders.stopped(service.name) or now_ns < self._updating_until_ns.get(service.name, 0):
                 continue
@@ -399,6 +401,8 @@ class LocalServices:
                 found.setdefault(
                     service.address, f"{service.name} is {report.state.value}: {report.note}".removesuffix(": ")
                 )
+            elif service.address and service.address not in self._holding and service.title in doubted:
+                found.setdefault(service.address, f"{service.title}: {Reason(Code.REHEARSAL_FAILED)}")
         return found
 
     def new_events(self, now_ns: int) -> Iterator[Event]:
@@ -535,6 +539,7 @@ class LocalServices:
             image=f"{IMAGES}/{service.name}/manifest" if service.container else "",
             restart=service.restart,
             serves=service.is_used_by_clients,
+            shares=service.container.shares if service.container else (),
         )
 
 

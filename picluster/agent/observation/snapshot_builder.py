@@ -283,7 +283,18 @@ class _Looker:
             data_view(self.inventory, service, by_node, view.runs_on, self.absent),
             self._link(service, view.runs_on),
         )
-        return replace(view, data=data, link=link, memory_mb=max(filter(None, used_mb), default=None))
+        view = replace(view, data=data, link=link, memory_mb=max(filter(None, used_mb), default=None))
+        return self._with_rehearsals(view, service, said) if service.is_rehearsed or service.app else view
+
+    def _with_rehearsals(self, view: ServiceView, service: Service, said: Mapping[str, ServiceReport]) -> ServiceView:
+        rehearsals = tuple(
+            replace(last.later(self.testimonies[node].data_age_ns // NS_PER_S), node=node)
+            for node, report in said.items()
+            for last in self.testimonies[node].data.rehearsals
+            if (last.subject, last.version) == (service.title, report.digest)
+        )
+        busy = tuple(one.node for one in view.nodes if self.testimonies[one.node].data.rehearsing == service.title)
+        return replace(view, is_rehearsed=service.is_rehearsed, rehearsals=rehearsals, rehearsing_on=busy)
 
     def _data_reports(self, service: str) -> dict[str, DataReport]:
         """By node, with the ages of backups as they are now."""

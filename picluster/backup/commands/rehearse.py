@@ -93,6 +93,7 @@ def rehearsed(node: Here, service: Service, version: Version) -> tuple[str, floa
     they took to be ready."""
     from picluster.backup.commands.on_node import say  # noqa: PLC0415  as above
     from picluster.services.rehearsals.system.second_copy import SecondCopy, lack_of_memory  # noqa: PLC0415  as above
+    from picluster.services.rehearsals.system.stage import stage  # noqa: PLC0415  as above
 
     inventory = node.place.inventory
     group = group_of(inventory.services, service.name).services
@@ -110,11 +111,11 @@ def rehearsed(node: Here, service: Service, version: Version) -> tuple[str, floa
         raise BackupError(f"this version is from before the volumes of {service.title} changed. Run picluster backup first")
     try:
         say(f"restoring {service.title}")
-        copy = SecondCopy(able, place := node.data.empty(SPARE))
-        node.restoring.extract(version, place)
+        node.restoring.extract(version, place := node.data.empty(SPARE))
         say(f"starting a second copy of {' and '.join(part.name for part in able)}")
-        addresses = [str(floating.address) for floating in inventory.configuration.addresses]
-        reason, lines = copy.outcome(0 if all(part.check for part in able) else STEADY_S, say, addresses)
-        return reason and f"{reason}: {'; '.join(lines[-3:])}".removesuffix(": "), copy.ready_s
+        with stage() as reserved:
+            watch_s = 0 if all(part.check for part in able) else STEADY_S
+            ending = SecondCopy(reserved, inventory, able, place).start_once(watch_s, say)
+        return ending.reason and f"{ending.reason}: {'; '.join(ending.lines[-3:])}".removesuffix(": "), ending.ready_s
     finally:
         node.data.remove(SPARE)

@@ -38,7 +38,7 @@ from picluster.controller.cluster.installed_inventory import Installed
 from picluster.controller.edits.guard import EditGuard
 from picluster.controller.plan import report as report_text
 from picluster.controller.plan.desired_state import PARTS
-from picluster.controller.plan.new_apps import told_new_apps
+from picluster.controller.plan.new_apps import new_apps, told_new_apps
 from picluster.controller.plan.node_planner import Images, NodePlanner
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.up import Survey, Up
@@ -128,7 +128,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_allow_downgrade(parser)
     parser.add_argument("--reboot", action="store_true", help="reboot the nodes that need it, one after the other")
     parser.add_argument("--wait", type=duration, metavar="TIME", help="how long to wait for missing nodes, such as 10m")
-    parser.add_argument("--no-rehearsal", action="store_true", help="do not try new versions of services on a copy first")
+    parser.add_argument(
+        "--no-rehearsal", action="store_true", help="try no new version on a copy first, and wait for no rehearsal"
+    )
     parser.add_argument("--no-undo", action="store_true", help="keep new versions of services, even if they fail")
     parser.add_argument("--wheels", type=Path, metavar="DIR", help="use libraries from there instead of a package index")
     parser.add_argument("--json", action="store_true", help="print the plan and the result as JSON (needs --yes)")
@@ -302,7 +304,9 @@ class UpRun:
                 return Round(survey.plan)
             if self._read() == (inventory, content):
                 self._images.fetch(survey.plan)
-                noted, report = dict(self._images.notes), self._apply(up, survey)
+                is_awaited = self._offers and not vars(self._arguments).get("no_rehearsal")
+                awaited = new_apps(inventory, content, survey.facts) if is_awaited else {}
+                noted, report = dict(self._images.notes), self._apply(up, survey, awaited)
                 if inventory.backup and self._images.notes != noted and "agent" in (survey.only or PARTS):
                     report = _with_new_archive(self._up(inventory, content), report)
                 has_data = inventory.backup and any(service.volumes for service in inventory.services)
@@ -355,10 +359,10 @@ class UpRun:
         """Nobody has to read the same reason twice."""
         return replace(node, text="see above") if (node.node, node.text) in self._problems and node.text else node
 
-    def _apply(self, up: Up, survey: Survey) -> Report:
+    def _apply(self, up: Up, survey: Survey, new: Collection[str]) -> Report:
         """The report's time leaves out how long the user has read the plan."""
         began_s = self._session.pool.working_s() - max(survey.took_s.values(), default=0.0)
-        report = up.apply(survey, with_reboots=self._arguments.reboot)
+        report = up.apply(survey, with_reboots=self._arguments.reboot, new=new)
         return replace(report, took_s=self._session.pool.working_s() - began_s)
 
     def _hints(self, report: Report) -> list[str]:

@@ -12,6 +12,7 @@ Exit code 0: all nodes are upgraded and the cluster is healthy; 1: only some are
 from __future__ import annotations
 
 import argparse
+from collections.abc import Collection
 from contextlib import nullcontext
 from pathlib import Path
 
@@ -50,7 +51,7 @@ def run(arguments: argparse.Namespace) -> int:
 class OneByOne(UpRun):
     """Like `up`, but one node after the other."""
 
-    def _apply(self, up: Up, survey: Survey) -> Report:
+    def _apply(self, up: Up, survey: Survey, _new: Collection[str]) -> Report:
         inventory = read(self._session.path)[0]
         return Upgrade(inventory, up, Cluster(self._session.pool, inventory)).apply(survey)
 

@@ -13,22 +13,25 @@ from picluster.core.texts.amounts import listed
 from picluster.provision.facts import Facts
 
 
-def told_new_apps(inventory: Inventory, content: bytes, facts: Mapping[str, Facts]) -> Iterator[str]:
-    """`content` is the inventory as nodes get it."""
+def new_apps(inventory: Inventory, content: bytes, facts: Mapping[str, Facts]) -> dict[str, list[Service]]:
+    """With their parts. `content` is the inventory as nodes get it."""
     installed = [known.files[INVENTORY].content for known in facts.values() if INVENTORY in known.files]
     if not facts or None in installed:  # too long to be sent
-        return
+        return {}
     new = _service_names(content).difference(*(_service_names(text or b"") for text in installed))
     apps: dict[str, list[Service]] = {}
     for service in inventory.services:
         apps.setdefault(service.title, []).append(service)
-    for name, services in apps.items():
-        if all(service.name in new for service in services):
-            floating = inventory.configuration.floating(services[0].address or "")
-            homes = list(dict.fromkeys(node for service in services for volume in service.volumes for node in volume.nodes))
-            count = f" with {len(services)} containers" if len(services) > 1 else ""
-            place = f" at {floating.address}" if floating else ""
-            yield f"{name} starts{count}{place}" + (f", and keeps its data on {listed(homes)}" if homes else "")
+    return {name: services for name, services in apps.items() if all(service.name in new for service in services)}
+
+
+def told_new_apps(inventory: Inventory, content: bytes, facts: Mapping[str, Facts]) -> Iterator[str]:
+    for name, services in new_apps(inventory, content, facts).items():
+        floating = inventory.configuration.floating(services[0].address or "")
+        homes = list(dict.fromkeys(node for service in services for volume in service.volumes for node in volume.nodes))
+        count = f" with {len(services)} containers" if len(services) > 1 else ""
+        place = f" at {floating.address}" if floating else ""
+        yield f"{name} starts{count}{place}" + (f", and keeps its data on {listed(homes)}" if homes else "")
 
 
 def _service_names(text: bytes) -> set[str]:

@@ -49,6 +49,8 @@ class Report:
     """Lines about the services that were updated."""
     is_unfinished: bool = False
     """Whether services stay stopped until a run has succeeded on all of their nodes."""
+    takeovers: tuple[str, ...] = ()
+    """Lines about the successors of apps."""
 
     @property
     def failed(self) -> tuple[NodeReport, ...]:
@@ -91,6 +93,7 @@ class Report:
         ]
         holders = dict(self.standing.holders) if self.standing else {}
         told = {"troubles": list(self.troubles), **({"updates": list(self.updates)} if self.updates else {})}
+        told |= {"takeovers": list(self.takeovers)} if self.takeovers else {}
         return {"nodes": nodes, "took_s": round(self.took_s, 2), "holders": holders, **told}
 
 
@@ -99,7 +102,7 @@ def lines(report: Report) -> list[str]:
     told = _table(report.nodes)
     if report.standing is not None:
         told += [f"{address} is held by {holder}" for address, holder in report.standing.holders.items() if holder]
-    told += report.updates
+    told += (*report.updates, *report.takeovers)
     told += [f"✗ {trouble}".replace("\n", "\n    ") for trouble in (*report.troubles, *report.unmet)]
     return [*told, f"{_summary(report)} in {report.took_s:.1f} s"]
 

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
@@ -28,6 +28,8 @@ from picluster.controller.cluster.epoch_order import waves
 from picluster.controller.edits.guard import EditGuard
 from picluster.controller.plan.node_planner import Blueprint
 from picluster.controller.plan.report import LEFT, NodeReport, Report, State
+from picluster.core.conditions.reasons import Code
+from picluster.core.conditions.rehearsals import Proof
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.core.model.services import Service, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot
@@ -43,6 +45,7 @@ from picluster.provision.plan import Change, NodePlan, Plan
 from picluster.provision.steps import ChangeUnit
 from picluster.services.answering import Silent, last_lines, until_all_answer
 from picluster.services.control import broken
+from picluster.services.rehearsals.waiting import takeover_lines, takeovers, until_rehearsed
 from picluster.services.updates.of_plan import PlanUpdates
 from picluster.services.updates.rollout import Ending, Rollout
 from picluster.sites.acme.waiting import until_certified
@@ -137,8 +140,8 @@ class Up:
 
     # ── apply ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def apply(self, survey: Survey, *, with_reboots: bool = False) -> Report:
-        """Apply the plan, and report the results."""
+    def apply(self, survey: Survey, *, with_reboots: bool = False, new: Collection[str] = ()) -> Report:
+        """Apply the plan, and report the results. The first rehearsal of the `new` apps is waited for."""
         before, has_stopped = survey.facts, self._edits is not None and self._edits.begin()
         if has_stopped:
             survey = self._after_stop(survey)
@@ -170,6 +173,8 @@ class Up:
         if not report.troubles and (not survey.only or "services" in survey.only):
             report = self._with_services(report, survey)
         unmarked = notes.after_starts(has_updated=bool(endings)) if notes else ()
+        if not (report.troubles or report.failed) and (not survey.only or "services" in survey.only):
+            report = self._with_takeovers(report, new)
         return _with_endings(replace(report, troubles=(*report.troubles, *unmarked)), endings)
 
     def write_only(self, names: Iterable[str], paths: tuple[str, ...]) -> dict[str, str]:
@@ -341,6 +346,25 @@ class Up:
         return Report(
             report.nodes, time.monotonic() - self._began_s, standing, (*map(self._explained, silent), *uncertified)
         )
+
+    def _with_takeovers(self, report: Report, new: Collection[str]) -> Report:
+        """Of the new apps, and of those that lack a successor."""
+        if not any(service.app or service.is_rehearsed for service in self._inventory.services):
+            return report
+        node, hear = report.nodes[0].node, self._pool.prompts.watcher.hear
+        try:
+            seen = until_rehearsed(self._cluster, new, lambda text: hear(Progress(node, Kind.STAGE, text)))
+        except ControlError as error:
+            return replace(report, takeovers=(f"! it is not known whether other Pis could take over: {error}",))
+        finally:
+            hear(Progress(node, Kind.ENDED, ""))
+        lines, troubles = list[str](), list[str]()
+        for name, view, found in takeovers(seen):
+            if name in new and found.verdict and found.verdict.proof is Proof.FAILED:
+                troubles.append("\n".join(line.strip() for line in takeover_lines(name, view, found)).removeprefix("✗ "))
+            elif name in new or any(cause.code in (Code.NO_SHARE, Code.REHEARSAL_FAILED) for cause in found.reasons):
+                lines += takeover_lines(name, view, found)
+        return replace(report, takeovers=tuple(lines), troubles=tuple(troubles))
 
     def _is_at_work(self, service: Service, node: str, within_s: float) -> bool:
         rollout = Rollout(self._pool, self._inventory, self._who, self._pause)

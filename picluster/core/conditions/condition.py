@@ -42,6 +42,7 @@ class Kind(enum.Enum):
     ONE_COPY = "one-copy"
     NO_SUCCESSOR = "no-successor"
     SUCCESSOR_MEMORY = "successor-memory"
+    REHEARSAL_FAILED = "rehearsal-failed"
     BACKUP_FAILED = "backup-failed"
     BACKUP_OLD = "backup-old"
     BACKUP_MISSING = "backup-missing"

@@ -14,6 +14,7 @@ class Code(enum.Enum):
     OTHER = "other"
     # why a service cannot run on a node
     NO_DEVICE = "no-device"
+    NO_SHARE = "no-share"
     NO_IMAGE = "no-image"
     LOW_MEMORY = "low-memory"
     CARD_FULL = "card-full"
@@ -40,6 +41,7 @@ class Code(enum.Enum):
     MAINTAINED = "maintained"
     ENDED = "ended"
     KEEPS_CRASHING = "keeps-crashing"
+    RUNS_AGAIN = "runs-again"
     NEEDED_SIGKILL = "needed-sigkill"
     CHECK_PENDING = "check-pending"
     CHECK_FAILED = "check-failed"
@@ -70,6 +72,7 @@ class Code(enum.Enum):
     DATAGRAMS_DROPPED = "datagrams-dropped"
     # why nothing would take over
     LAST_MAJORITY = "last-majority"
+    REHEARSAL_FAILED = "rehearsal-failed"
 
     @classmethod
     def _missing_(cls, _value: object) -> Code:
@@ -79,6 +82,7 @@ class Code(enum.Enum):
 
 SENTENCES = {
     Code.NO_DEVICE: "no {}",
+    Code.NO_SHARE: "the share {} is not mounted",
     Code.NO_IMAGE: "no image; run picluster up",
     Code.LOW_MEMORY: "needs {} MB of memory, and this board has {}",
     Code.CARD_FULL: "its card is full",
@@ -103,6 +107,7 @@ SENTENCES = {
     Code.STOPPED_BY_HAND: "stopped by hand",
     Code.MAINTAINED: "stopped, and in maintenance",
     Code.KEEPS_CRASHING: "keeps crashing",
+    Code.RUNS_AGAIN: "it has just started again",
     Code.NEEDED_SIGKILL: "its last stop needed SIGKILL",
     Code.CHECK_PENDING: "it has not passed its check yet",
     Code.CHECKS_STOPPED: "its checks have stopped on this node: does the board hang?",
@@ -130,6 +135,7 @@ SENTENCES = {
     Code.DATAGRAMS_DROPPED: "{} datagrams came that are {}",
     Code.READING: "{}: {}",
     Code.LAST_MAJORITY: "no majority of the voters would be left",
+    Code.REHEARSAL_FAILED: "it has failed its rehearsal",
 }
 """The other codes have their text as their value. Agents of 0.3.0 get these sentences, and decide by some of them."""
 LASTING = (Code.NO_DEVICE, Code.NO_IMAGE, Code.LOW_MEMORY, Code.DATA_ONLY_ON)

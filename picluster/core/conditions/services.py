@@ -8,9 +8,10 @@ from functools import partial
 
 from picluster.core.conditions.condition import Condition, Kind
 from picluster.core.conditions.reasons import Code, Reason, told
+from picluster.core.conditions.rehearsals import Proof, verdict_on
 from picluster.core.conditions.successors import LAST_MAJORITY, Succession, address_succession, succession
 from picluster.core.model.events import Severity
-from picluster.core.model.services import Run, ServiceState
+from picluster.core.model.services import Rehearsal, Run, ServiceState
 from picluster.core.model.snapshot import BackupState, ClusterSnapshot, FloatingView, NodeState, ServiceNodeView, ServiceView
 from picluster.core.texts.amounts import duration, listed
 from picluster.core.texts.memory import shortages
@@ -29,6 +30,7 @@ CURES = {
     Code.REFILL_UNFINISHED: ("Move it to the node that was interrupted, or run", "picluster restore {whole}"),
     Code.OUTDATED: ("To bring it up to date", UP),
     Code.NO_IMAGE: ("", ""),
+    Code.NO_SHARE: ("Check that its server is on, and that /etc/fstab on that Pi has a line for it", ""),
     Code.CARD_FULL: ("Delete files on that card", ""),
     Code.DAMAGE_FOUND: ("Replace that card or disk soon", ""),
 }
@@ -43,7 +45,12 @@ AWAY = (NodeState.SILENT, NodeState.LEFT)
 def of_services(snapshot: ClusterSnapshot) -> Iterator[Condition]:
     alike: dict[object, list[Condition]] = {}
     for service in snapshot.services:
-        for found in (*of_state(service, snapshot), *_of_warnings(service, snapshot), *_of_backup(service)):
+        for found in (
+            *of_state(service, snapshot),
+            *_of_warnings(service, snapshot),
+            *_of_backup(service),
+            *_of_rehearsals(service),
+        ):
             alike.setdefault(found.key, []).append(replace(found, services=(service.name,)))
     down = {parts[0].subject for parts in alike.values() if parts[0].kind is Kind.SERVICE_DOWN}
     for parts in alike.values():
@@ -169,6 +176,23 @@ def _of_warnings(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Co
         yield found(Kind.SERVICE_WARNING, WARNING, subject, f"{subject}: {told(rest)}", *cure, reasons=rest)
 
 
+def cure_of_failure(service: ServiceView, failed: Rehearsal) -> tuple[str, str]:
+    """Advice and command."""
+    return (
+        f"{failed.cure or f'Mend that on {failed.node}'}. Then",
+        f"picluster services rehearse {service.app or service.name}",
+    )
+
+
+def _of_rehearsals(service: ServiceView) -> Iterator[Condition]:
+    subject, able = service.app or service.name, {one.node for one in service.nodes if one.node not in service.active_on}
+    for failed in () if service.stopped else service.rehearsals:
+        if failed.node in able and (verdict := verdict_on(service, failed.node)) and verdict.proof is Proof.FAILED:
+            last = "".join(f', after the line "{line}"' for line in failed.lines[-1:] if line not in failed.cause)
+            text, cure = f"{subject}: {verdict.text}{last}", cure_of_failure(service, failed)
+            yield Condition(Kind.REHEARSAL_FAILED, WARNING, subject, text, *cure, failed.since_s, nodes=(failed.node,))
+
+
 def _of_backup(service: ServiceView) -> Iterator[Condition]:
     name, data = service.app or service.name, service.data
     if data is None:
@@ -197,8 +221,12 @@ def _without_successor(snapshot: ClusterSnapshot) -> Iterator[Condition]:
     alike: dict[str, list[Condition]] = {}
     for name, services, found in judged:
         if found.hindrance:
-            text, explained = f"{name} has no successor: {found.hindrance}", LAST_MAJORITY in found.reasons
-            condition = Condition(Kind.NO_SUCCESSOR, WARNING, name, text, reasons=found.reasons, explained=explained)
+            text, explained = (
+                f"{name} has no successor: {found.hindrance}",
+                LAST_MAJORITY in found.reasons or bool(found.verdict),
+            )
+            advice = CURES[Code.NO_SHARE][0] if any(cause.code is Code.NO_SHARE for cause in found.reasons) else ""
+            condition = Condition(Kind.NO_SUCCESSOR, WARNING, name, text, advice, reasons=found.reasons, explained=explained)
             alike.setdefault(name, []).append(replace(condition, services=services))
     yield from map(_merged, alike.values())
 

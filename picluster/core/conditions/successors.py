@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from picluster.core.conditions.reasons import Code, Reason, told
+from picluster.core.conditions.rehearsals import Proof, Verdict, verdict_on
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, ServiceNodeView, ServiceView
 
@@ -19,6 +20,8 @@ class Succession:
     hindrance: str = ""
     reasons: tuple[Reason, ...] = ()
     """The codes of the hindrance, as far as nodes report them."""
+    verdict: Verdict | None = None
+    """On the node that would get the address, if the service is rehearsed."""
 
 
 def address_succession(snapshot: ClusterSnapshot, floating: FloatingView) -> Succession:
@@ -54,7 +57,10 @@ def succession(snapshot: ClusterSnapshot, service: ServiceView) -> Succession:
             return (
                 hindered if is_one_app else replace(hindered, hindrance=f"{other.name} cannot follow: {hindered.hindrance}")
             )
-    return found
+    verdict = verdict_on(service, found.successor) if found.successor else None
+    if verdict and verdict.proof is Proof.FAILED:
+        return Succession("", verdict.text, (Reason(Code.REHEARSAL_FAILED),), verdict)
+    return replace(found, verdict=verdict)
 
 
 def keeps_majority(snapshot: ClusterSnapshot, node: str, dead: str) -> bool:

@@ -19,9 +19,9 @@ class Mount(NamedTuple):
     source: Path
 
 
-class _Table:
-    def __init__(self) -> None:
-        self._lock = threading.Lock()
+class MountTable:
+    def __init__(self, path: str = "/proc/self/mountinfo") -> None:
+        self._path, self._lock = Path(path), threading.Lock()
         self._opened_in = (0, 0)
         """The process and its namespace."""
         self._file: BinaryIO | None = None
@@ -34,13 +34,13 @@ class _Table:
                 if self._file is not None:
                     self._file.close()
                 self._file = None  # also if it cannot be read now
-                file = Path("/proc/self/mountinfo").open("rb", buffering=0)  # noqa: SIM115  it reports changes
+                file = self._path.open("rb", buffering=0)
                 lines = (os.fsdecode(line).split(" ") for line in file.readall().splitlines())
                 self._lines, self._file, self._opened_in = {_unescaped(words[4]): words for words in lines}, file, here
             return self._lines.get(point)
 
 
-_TABLE = _Table()
+_TABLE = MountTable()
 
 
 def mount_at(path: Path) -> Mount | None:

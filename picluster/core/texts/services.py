@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from picluster.core.conditions.reasons import Code
-from picluster.core.conditions.successors import succession
-from picluster.core.model.services import Run, ServiceState
+from picluster.core.conditions.successors import Succession, succession
+from picluster.core.model.serialization import Plain
+from picluster.core.model.services import Outcome, Run, ServiceState
 from picluster.core.model.snapshot import VERBS, ClusterSnapshot, ServiceNodeView, ServiceView
 from picluster.core.texts.amounts import duration, listed
 from picluster.core.texts.moves import told_cause
@@ -65,8 +66,28 @@ def told_failover(snapshot: ClusterSnapshot, service: ServiceView) -> str:
     """`if this Pi fails, pi2 takes over`, or `no failover: ` and the reason. Empty where it does not run."""
     found = succession(snapshot, service)
     if found.successor:
-        return f"if this Pi fails, {told_successor(snapshot, service)}"
-    return found.hindrance and f"no failover: {found.hindrance}"
+        return f"if this Pi fails, {told_takeover(found) if found.verdict else told_successor(snapshot, service)}"
+    return found.hindrance and told_takeover(found)
+
+
+def told_takeover(found: Succession) -> str:
+    """`pi2 takes over: tried 3 d ago, it answered after 7 s`, or `no failover: ` and the reason."""
+    if not found.successor:
+        return f"no failover: {found.hindrance or 'nobody holds its address'}"
+    return f"{found.successor} takes over{f': {found.verdict.text}' if found.verdict else ''}"
+
+
+def takeover_json(found: Succession) -> dict[str, Plain]:
+    verdict = found.verdict
+    last = verdict.rehearsal if verdict else None
+    return {
+        "successor": found.successor or None,
+        "proof": verdict.proof.value if verdict else None,
+        "text": told_takeover(found) if found.successor or found.hindrance else "",
+        "age_s": last.age_s if last else None,
+        "ready_s": last.ready_ms / 1_000 if last and last.outcome is Outcome.PASSED else None,
+        "lines": [*last.lines] if last else [],
+    }
 
 
 def told_successor(snapshot: ClusterSnapshot, service: ServiceView) -> str:

@@ -8,6 +8,7 @@ from functools import lru_cache
 
 from picluster.core.conditions.cluster import of_kind
 from picluster.core.conditions.condition import Kind
+from picluster.core.conditions.rehearsals import Proof
 from picluster.core.conditions.successors import keeps_majority
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot
@@ -25,7 +26,7 @@ class Outlook:
 
 @lru_cache(maxsize=4)
 def outlook(snapshot: ClusterSnapshot) -> Outlook:
-    """SAFE only if everything runs, and would do so after the death of any one node."""
+    """SAFE only if everything runs and would do so after the death of any one node, which was tried for each app."""
     if snapshot.outdated:
         return Outlook(Severity.BAD, "UNKNOWN", "The agent does not answer. This is the last known state.")
     if snapshot.is_waiting:
@@ -48,6 +49,9 @@ def outlook(snapshot: ClusterSnapshot) -> Outlook:
         return Outlook(Severity.WARNING, "WAIT", f"{listed(changing)}.")
     if not wanted:
         return Outlook(Severity.INFO, "SAFE", "Any one Pi may die. Nothing is set to run.")
+    if untried := [one.name for one in wanted if (verdict := one.succession.verdict) and verdict.proof is not Proof.TRIED]:
+        names = listed([*untried[:3], f"{len(untried) - 3} more"] if len(untried) > 4 else untried)
+        return Outlook(Severity.INFO, "READY", f"Any one Pi may die, but the takeover of {names} was not tried.")
     return Outlook(Severity.INFO, "SAFE", "Any one Pi may die: the others take over everything.")
 
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from rich.style import Style
 
+from picluster.core.conditions.rehearsals import Proof
 from picluster.core.conditions.successors import LAST_MAJORITY
 from picluster.core.console.canvas import Align, Frame, Line, Panel, Piece, width_of
 from picluster.core.console.palette import BAD, CHOSEN, GOOD, NAME, PLAIN, QUIET, SEVERITIES, STATES, STRONG, WARNING
@@ -40,6 +41,15 @@ def _place(workload: Workload) -> Piece:
 
 
 def _successor(workload: Workload) -> Piece:
+    verdict = workload.succession.verdict
+    if verdict and verdict.proof is Proof.FAILED:
+        return "FAILED", WARNING + STRONG
+    if verdict:
+        return (
+            (f"{workload.successor} tried", GOOD)
+            if verdict.proof is Proof.TRIED
+            else (f"{workload.successor} untried", PLAIN)
+        )
     if workload.successor or not workload.runs:
         return workload.successor, GOOD
     return "NONE", BAD if LAST_MAJORITY in workload.succession.reasons else WARNING + STRONG

@@ -117,6 +117,10 @@ class FreshWorld(MachineWorld):
         """Undo `fill`."""
         self._storage[name].empty()
 
+    def card_device(self, name: str) -> str:
+        """As `major:minor`."""
+        return self._storage[name].device
+
     def written(self, name: str) -> Path:
         """The directory with a card's own layer: all files that differ from the shared ones."""
         return self._storage[name].home / "disk"

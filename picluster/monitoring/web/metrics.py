@@ -10,8 +10,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
 from picluster.core.conditions.cluster import conditions
+from picluster.core.conditions.rehearsals import Proof
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, Health, NodeState, NodeView, QuorumView, ServiceView
 from picluster.core.texts.links import Way, ways
+from picluster.core.texts.workloads import workloads
 from picluster.monitoring.web.board_metrics import board_families
 from picluster.monitoring.web.counters import MoveCounters
 from picluster.monitoring.web.exposition import Family, Kind, Labels
@@ -59,6 +61,7 @@ def families(snapshot: ClusterSnapshot, tally: MoveCounters) -> Iterator[Family]
         yield _gauge(end, help_text, [(whole, of_quorum(snapshot.quorum))])
     yield from _address_families(snapshot, tally, named)
     yield from _service_families(snapshot.services, tally, named)
+    yield from _takeover_families(snapshot, named)
     yield from _node_families(snapshot.nodes, named)
     heard = zip(snapshot.nodes, ways(snapshot), strict=True)
     unheard = [(named(node=node.name), _unheard(row)) for node, row in heard if Way.UNKNOWN not in row]
@@ -108,6 +111,17 @@ def _service_families(
         "How often this service has moved to another node since counting began.",
         moves,
     )
+
+
+def _takeover_families(snapshot: ClusterSnapshot, named: Callable[..., Labels]) -> Iterator[Family]:
+    verdicts = {one.name: one.succession.verdict for one in workloads(snapshot) if one.succession.verdict}
+    proofs = [(named(app=name, proof=proof.value), one.proof is proof) for name, one in verdicts.items() for proof in Proof]
+    yield _gauge("takeover_proof", "Whether the successor's rehearsal of this app has this result.", proofs)
+    tried = {named(app=name): one.rehearsal for name, one in verdicts.items() if one.proof is Proof.TRIED and one.rehearsal}
+    ages = [(labels, last.age_s) for labels, last in tried.items()]
+    yield _gauge("takeover_tried_seconds", "How long ago the successor has started this app in a rehearsal.", ages)
+    times = [(labels, _scaled(last.ready_ms, MILLI)) for labels, last in tried.items()]
+    yield _gauge("takeover_start_seconds", "How long the app took to answer in that rehearsal.", times)
 
 
 def _node_families(nodes: tuple[NodeView, ...], named: Callable[..., Labels]) -> Iterator[Family]:

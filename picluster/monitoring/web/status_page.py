@@ -14,6 +14,7 @@ from html import escape
 from itertools import accumulate
 
 from picluster.core.conditions.cluster import problems
+from picluster.core.conditions.rehearsals import Proof
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, QuorumView
 from picluster.core.texts.amounts import duration, number
@@ -158,7 +159,10 @@ def _workload(workload: Workload) -> Markup:
     ]
     if workload.runs:
         successor = f"successor {workload.successor}" if workload.successor else "no successor"
-        facts.insert(0, element("span", successor, kind="good" if workload.successor else "warning"))
+        tone = "good" if workload.successor else "warning"
+        if workload.successor and (verdict := workload.succession.verdict):
+            successor, tone = f"{successor}: {verdict.text}", tone if verdict.proof is Proof.TRIED else "quiet"
+        facts.insert(0, element("span", successor, kind=tone))
     if workload.floating is not None:
         facts.append(element("span", workload.floating.address, kind="quiet"))
     return element(

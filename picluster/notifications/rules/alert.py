@@ -20,6 +20,7 @@ class Topic(enum.Enum):
     SERVICE = "service"
     ADDRESS = "address"
     FAILOVER = "failover"
+    REHEARSAL = "rehearsal"
     VOLUME = "volume"
     DAMAGE = "damage"
     STORAGE = "storage"

@@ -240,6 +240,7 @@ class Notifier:
             *upkeep.boards(snapshot),
             *upkeep.links(snapshot),
             *upkeep.backups(snapshot),
+            *upkeep.rehearsals(snapshot),
             *upkeep.renewals(snapshot),
             *upkeep.certificates(self._settings.certificates, wall_s),
         ]

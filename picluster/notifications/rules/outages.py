@@ -202,7 +202,7 @@ class Outages:
 
     def _no_failover(self, name: str, parts: list[ServiceView], *, is_explained: bool) -> Alert:
         found = self._unprotected[name]
-        if is_explained:
+        if is_explained or found.because(Code.REHEARSAL_FAILED):
             delay_s = math.inf  # the message about the cause says it
         elif any(node.state is NodeState.STANDBY for node in self._snapshot.nodes):
             delay_s = FORGOTTEN_S

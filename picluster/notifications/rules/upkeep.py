@@ -13,8 +13,9 @@ from picluster.core.conditions.reasons import Code, told
 from picluster.core.model.backup import LATE_S
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Inventory
+from picluster.core.model.services import Outcome
 from picluster.core.model.snapshot import BackupState, ClusterSnapshot
-from picluster.core.texts.amounts import duration
+from picluster.core.texts.amounts import duration, listed
 from picluster.core.vitals import Verdict, judge
 from picluster.notifications.rules.absences import is_alive
 from picluster.notifications.rules.alert import Alert, Topic
@@ -101,6 +102,20 @@ def backups(snapshot: ClusterSnapshot) -> Iterator[Alert]:
             yield Alert(key, f"The backup of {name} {verb}", delay_s, Severity.WARNING, text, advice)
         elif any(view.backup is BackupState.FRESH for view in views):
             yield Alert(key, f"{name} is backed up again", FREED_S)
+
+
+def rehearsals(snapshot: ClusterSnapshot) -> Iterator[Alert]:
+    failed = {found.subject: found for found in of_kind(snapshot, Kind.REHEARSAL_FAILED)}
+    for name, parts in by_name(snapshot).items():
+        key, idle = Topic.REHEARSAL.key(name), (one for one in parts[0].rehearsals if one.node not in parts[0].active_on)
+        outcomes = {one.outcome for one in idle}
+        if found := failed.get(name):
+            title = f"{listed(found.nodes)} could not take over {name}"
+            yield Alert(key, title, FULL_S, Severity.WARNING, found.text, found.cure)
+        elif outcomes == {Outcome.PASSED}:
+            yield Alert(key, f"The takeover of {name} was tried, and works", FULL_S)
+        elif parts[0].is_rehearsed is False:
+            yield Alert(key, f"The takeover of {name} is no longer rehearsed", FULL_S)
 
 
 def certificates(expiries: Iterable[Expiry], wall_s: float) -> Iterator[Alert]:

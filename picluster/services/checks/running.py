@@ -7,12 +7,13 @@ from dataclasses import replace
 
 from picluster.core.conditions.cluster import of_kind
 from picluster.core.conditions.condition import Kind
+from picluster.core.conditions.rehearsals import Proof
 from picluster.core.conditions.services import LOG
 from picluster.core.conditions.successors import succession
-from picluster.core.texts.services import told_place, told_successor
+from picluster.core.texts.services import told_place, told_successor, told_takeover
 from picluster.core.vitals import Verdict
 from picluster.monitoring.doctor.evidence import Evidence
-from picluster.monitoring.doctor.findings import Finding, bad, finding_of, good, latest_snapshot, warning
+from picluster.monitoring.doctor.findings import Finding, bad, finding_of, good, hint, latest_snapshot, warning
 from picluster.services.install.desired_services import needed_modules
 
 NOT_WELL = (
@@ -50,13 +51,20 @@ def spare(evidence: Evidence) -> Iterator[Finding]:
     if (seen := latest_snapshot(evidence)) is None:
         return
     findings: dict[str, Finding] = {}
+    cures = {found.subject: found.advice for found in of_kind(seen, Kind.NO_SUCCESSOR)}
     for service in seen.services:
         name, found = service.app or service.name, succession(seen, service)
         if found.hindrance:
             text = f"{name} would run nowhere if {service.runs_on[0]} failed: {found.hindrance}"
-            findings[name] = warning(text, "Fix that, or add a candidate")
+            findings[name] = warning(text, cures.get(name) or "Fix that, or add a candidate")
+        elif found.verdict:
+            text, is_tried = f"{name}: {told_takeover(found)}", found.verdict.proof is Proof.TRIED
+            findings.setdefault(
+                name, good(text) if is_tried else hint(text, "A drill tries the real takeover", "picluster drill")
+            )
         elif found.successor:
             findings.setdefault(name, good(f"{name}: {told_successor(seen, service)}"))
+    findings |= {found.subject: finding_of(found, evidence) for found in of_kind(seen, Kind.REHEARSAL_FAILED)}
     yield from findings.values()
 
 

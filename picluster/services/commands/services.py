@@ -22,8 +22,11 @@ from typing import TYPE_CHECKING
 from picluster.agent.commands.agent_commands import add_run_dir, asks_here, own_agent
 from picluster.agent.commands.observer_session import add_observing, joined, observed, seconds
 from picluster.agent.requests import StartService, StopService
-from picluster.core.conditions.cluster import failure_of
+from picluster.core.conditions.cluster import failure_of, of_kind
+from picluster.core.conditions.condition import Kind
+from picluster.core.conditions.rehearsals import rehearsal_on
 from picluster.core.conditions.services import severity_of
+from picluster.core.conditions.successors import succession
 from picluster.core.console.dialogue import show_lines
 from picluster.core.console.parts import Part
 from picluster.core.console.time_arguments import count
@@ -34,7 +37,7 @@ from picluster.core.model.services import Run, Service
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.app_rows import entries_of
 from picluster.core.texts.maintenance import told_maintenance
-from picluster.core.texts.services import is_well, told_failover, told_place, told_reason, told_successor
+from picluster.core.texts.services import is_well, takeover_json, told_failover, told_place, told_reason, told_successor
 from picluster.dashboard.commands.status import told, unheard
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory.apps import services_named
@@ -98,6 +101,13 @@ VERB_PARTS = {
         "list the data that was set aside, bring some back, or delete it",
         "--restore --into --any-version --delete --yes --dry-run --json",
         "kept_data.kept_data",
+    ),
+    "rehearse": Part(
+        "[NAME]",
+        "let the successor try now whether it could start an app",
+        "--json",
+        "rehearse_takeovers.rehearse_takeovers",
+        "Exit code 0: each was tried, and answered. See docs/guides/takeovers.md.",
     ),
     "accept": Part(
         "NAME", "start a version that has had no trial on its data", "--yes --dry-run", "accept_version.accept_version"
@@ -229,6 +239,17 @@ def lines_of(snapshot: ClusterSnapshot) -> Iterator[str]:
             yield f"{before}{reason}"
         if failover := told_failover(snapshot, service):
             yield f"{before}{failover}"
+        yield from (f"{before}{line}" for line in _cures_of_failover(snapshot, service))
+
+
+def _cures_of_failover(snapshot: ClusterSnapshot, service: ServiceView) -> Iterator[str]:
+    for found in of_kind(snapshot, Kind.NO_SUCCESSOR, Kind.REHEARSAL_FAILED):
+        if service.name in found.services and found.cure:
+            failed = rehearsal_on(service, found.nodes[0]) if found.nodes else None
+            if failed and succession(snapshot, service).successor:
+                yield f"{failed.node} could not start it in a rehearsal: {failed.cause}"
+            yield from (f"| {line}" for line in (failed.lines if failed else ()))
+            yield f"{found.cure[0].lower()}{found.cure[1:]}"
 
 
 def words_of(snapshot: ClusterSnapshot, service: ServiceView) -> dict[str, object]:
@@ -244,6 +265,7 @@ def words_of(snapshot: ClusterSnapshot, service: ServiceView) -> dict[str, objec
         "state": told_place(service),
         "reason": told_reason(snapshot, service),
         "if_it_died": told_successor(snapshot, service),
+        "takeover": takeover_json(succession(snapshot, service)),
         "nodes": plain(service.nodes),
         "sites": list(service.sites),
     }

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from picluster.core.model.containers import IMAGES, Container, health_file, unit_of
+from picluster.core.model.containers import IMAGES, Container, health_file, mount_units, unit_of
 from picluster.core.model.service_notes import end_note, note_path, seed_note
 from picluster.core.model.services import STOP_S, Run, Service
 from picluster.provision import steps
@@ -199,7 +199,7 @@ def unit_text(
         *(f"{key}={unit_of(container.network_of)}" for key in ("BindsTo", "After") if container.network_of),
         *(f"After={unit_of(name)}" for name in service.after if service.app and name != container.network_of),
         *(["StartLimitIntervalSec=0"] if service.restart else []),
-        *(f"{key}={' '.join(_mount_units(container.shares))}" for key in ("Wants", "After") if container.shares),
+        *(f"{key}={' '.join(mount_units(container.shares))}" for key in ("Wants", "After") if container.shares),
         "",
         "[Service]",
         "Type=notify",
@@ -250,17 +250,6 @@ def _ending_lines(service: Service, container: Container) -> Iterator[str]:
     quietly = "exec >/dev/null; " if service.restart else ""  # Podman prints the name of a container that is still there
     yield f"ExecStopPost=-{_line(*SHELL, quietly + AFTER_A_STOP, service.name)}"
     yield f"Restart={'no' if container.oneshot or service.restart else 'always'}"
-
-
-def _mount_units(paths: Sequence[str]) -> list[str]:
-    """Of all folders at which these may be mounted (man 5 systemd.unit, "String escaping"). They are only wanted: a unit
-    whose requirement fails does not start, and tells no reason."""
-    units = []
-    for path in paths:
-        escaped = re.sub(rb"^\.|[^\w:./]", lambda found: b"\\x%02x" % found[0][0], path.strip("/").encode())
-        parts = escaped.decode().split("/")
-        units += [f"{'-'.join(parts[:length])}.mount" for length in range(1, len(parts) + 1)]
-    return list(dict.fromkeys(units))
 
 
 def _health_lines(service: Service, command: Sequence[str]) -> Iterator[str]:

@@ -4,6 +4,7 @@ The executor may not wait for a card, and has to stay small. So a child process 
 service that is not known yet, and adds its services to a file below /run:
 
     NAME UNIT
+    NAME SHARE
 
 None is removed before the next boot: a service that has left the inventory may still have to be stopped.
 """
@@ -27,7 +28,7 @@ AGAIN_NS = 2 * NS_PER_S
 """The shortest time between two readings of the inventory."""
 VOLUME_NAME = re.compile(r"[\w-]+")
 Units = Iterable[tuple[str, str]]
-"""Names of services, each with its unit."""
+"""Names of services, each with its unit or one of its shares."""
 
 
 class AllowedRequests:
@@ -66,7 +67,7 @@ class AllowedRequests:
             return request if any(request.unit == drain_unit(name) for name, _ in self._known) else None
         if not isinstance(request, Guard | Hold | Leave):
             return request  # it names no unit
-        tasks = tuple(filter(self._is_known, request.tasks))
+        tasks = tuple(map(self._with_known_shares, filter(self._is_known, request.tasks)))
         if isinstance(request, Guard):
             self._incomplete = None if tasks == request.tasks else request
         if tasks != request.tasks:
@@ -75,6 +76,11 @@ class AllowedRequests:
 
     def _is_known(self, task: Task) -> bool:
         return (task.name, task.unit) in self._known and all(map(VOLUME_NAME.fullmatch, (*task.volumes, *task.after)))
+
+    def _with_known_shares(self, task: Task) -> Task:
+        """The executor mounts them."""
+        shares = tuple(share for share in task.shares if (task.name, share) in self._known)
+        return task if shares == task.shares else replace(task, shares=shares)
 
     def _listed(self) -> set[tuple[str, str]]:
         with suppress(OSError):

@@ -33,6 +33,7 @@ from picluster.core.model.executor_messages import (
 from picluster.core.model.service_notes import end_note, exit_code, start_note
 from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.core.model.volume_notes import closing_note, fault_note, opening_note, wear_note
+from picluster.services.daemon.share_watch import ShareWatch
 from picluster.services.daemon.start_permits import Permits
 from picluster.services.rules.endings import Endings, ending_reason
 from picluster.services.rules.lifecycle import GONE, Effect, Kill, Permit, Reset, Start, Stop, Tenancies, UnitView
@@ -99,6 +100,8 @@ class World:
     is_card_full: Callable[[], bool] = lambda: False
     version: Callable[[str], tuple[int, str]] = lambda _service: (0, "")
     """The number and the digest of a service's installed version."""
+    file_system: Callable[[str], str] = lambda _share: "unknown"
+    """The type of what is mounted there; empty if nothing is."""
 
 
 class Executor:
@@ -115,6 +118,7 @@ class Executor:
         self._endings: dict[str, Endings] = defaultdict(Endings)
         self._obstacles: dict[str, Obstacles] = defaultdict(Obstacles)
         self._restarts: dict[str, Restarts] = defaultdict(Restarts)
+        self._shares = ShareWatch(world.systemd, world.file_system)
         self._end_notes: dict[str, str] = {}
         """By container of an app that should run, the last note of an ending that needs no answer."""
         self._digests: dict[str, str] = {}
@@ -322,15 +326,17 @@ class Executor:
         refusal = "" if is_active or task.stopped else self._world.own_note(start_note(task.name))
         if task.stopped:  # as for the restore that mends it
             obstacles.dismiss_refusal(now_ns)
-        obstacles.update(now_ns, next(self._lacks(task, state), None), notes, refusal, is_retried=task.once)
+        obstacles.update(now_ns, next(self._lacks(task, now_ns, state), None), notes, refusal, is_retried=task.once)
         if was_blocked and not obstacles.cause:
             self._lifecycle.unblock(task.name)
         return obstacles
 
-    def _lacks(self, task: Task, state: str) -> Iterator[Reason]:
+    def _lacks(self, task: Task, now_ns: int, state: str) -> Iterator[Reason]:
         """What this board lacks for the service."""
         world = self._world
         yield from (reason(Code.NO_DEVICE, device) for device in task.devices if not world.exists(device))
+        for share in self._shares.missing(now_ns, task.shares, may_mount=not (self._maintenance or task.stopped)):
+            yield reason(Code.NO_SHARE, share)
         if task.image and not world.exists(task.image):
             yield Reason(Code.NO_IMAGE)
         if task.memory_mb > world.memory_mb:
@@ -443,4 +449,5 @@ class Executor:
             return [delay]
         if report.state is not ServiceState.FAILED:
             return [killed]
-        return [killed or self._reasons.get(name), *self._full.get(name, ())]
+        again = Reason(Code.RUNS_AGAIN) if self._restarts[name].has_run else None
+        return [killed or self._reasons.get(name), again, *self._full.get(name, ())]

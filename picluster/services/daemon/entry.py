@@ -21,6 +21,7 @@ from picluster.services.daemon.allowed_requests import AllowedRequests
 from picluster.services.daemon.daemon import Executor, World
 from picluster.services.daemon.start_permits import Permits
 from picluster.services.system.reported_version import reported_version
+from picluster.services.system.shares import Shares
 from picluster.services.system.systemd_bus import Systemd
 from picluster.volumes.system.drbd_kernel import end_wait
 from picluster.volumes.system.replicator_socket import read_note
@@ -57,6 +58,7 @@ def run_executor() -> None:
             end_wait=partial(end_wait, log=log),
             is_card_full=is_card_full,
             version=reported_version,
+            file_system=Shares().file_system,
         )
         executor = Executor(world)
 
@@ -78,7 +80,8 @@ def inventory_units() -> list[tuple[str, str]]:
         os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
     from picluster.agent.configuration import read_place  # noqa: PLC0415  the executor itself stays small
 
-    return [(service.name, service.unit) for service in read_place(CONFIGURATION).inventory.services]
+    services = read_place(CONFIGURATION).inventory.services
+    return [(one.name, word) for one in services for word in (one.unit, *(one.container.shares if one.container else ()))]
 
 
 def own_note(service: str) -> str:

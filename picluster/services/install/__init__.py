@@ -2,5 +2,6 @@
 
 from picluster.provision.needs import Needs
 from picluster.services.install.executor import resources
+from picluster.services.install.rehearser import rehearser
 
-PART = Needs(daemons=lambda context, agent: resources(context, (agent.software, agent.account)))
+PART = Needs(resources=rehearser, daemons=lambda context, agent: resources(context, (agent.software, agent.account)))

@@ -13,6 +13,13 @@ from picluster.core.model.services import Check, CheckKind, Run, Service
 
 NAME = "picluster-rehearsal"
 UNIT = f"{NAME}.service"
+SLICE = "picluster_rehearsal.slice"
+"""Not below picluster.slice, whose processes count as services that may not run twice."""
+ALLOWED = f"/run/{NAME}.allowed"
+GUARD = "[Service]\n" + "".join(
+    f"{key}=/usr/bin/test -e {ALLOWED}\n" for key in ("ExecCondition", "ExecStop", "ExecStopPost")
+)
+"""Begins each unit. Copies that were killed then call Podman no more, whose locks a takeover needs."""
 DIRECTORIES = ("RuntimeDirectory", "StateDirectory", "CacheDirectory", "LogsDirectory", "ConfigurationDirectory")
 """systemd would make these on the node itself, and remove the first one when the copy ends (man 5 systemd.exec)."""
 REACHING = re.compile(
@@ -24,11 +31,16 @@ DBUS = ("/run/dbus", "/var/run/dbus")
 """A socket also works in a read-only mount. By this one, a copy of Home Assistant could switch Bluetooth devices."""
 
 
-def limits(memory_bytes: int, network: str = "") -> str:
+def slice_text(memory_bytes: int) -> str:
+    """For all copies together."""
+    return f"[Slice]\nMemoryMax={memory_bytes}\nMemorySwapMax=0\nCPUWeight=20\nIOWeight=20\n"
+
+
+def limits(network: str = "") -> str:
     """The settings that every copy has; the last value of a setting counts. `network` is the path of a namespace."""
     lines = (
         f"NetworkNamespacePath={network}" if network else "PrivateNetwork=yes",
-        f"MemoryMax={memory_bytes}",
+        f"Slice={SLICE}",
         "OOMScoreAdjust=1000",
         "Nice=10",
         "Restart=no",
@@ -38,17 +50,20 @@ def limits(memory_bytes: int, network: str = "") -> str:
     return "[Service]\n" + "".join(f"{line}\n" for line in lines)
 
 
-def container_copy(service: Service, container: Container, place: str, name: str = NAME) -> tuple[Service, Container]:
-    """The container with its volumes from below `place`. It uses the network of its unit; other
-    files of the node are read-only."""
+def container_copy(
+    service: Service, container: Container, place: str, name: str = NAME, layers: Mapping[str, str] | None = None
+) -> tuple[Service, Container]:
+    """The container with its volumes from below `place`. It uses the network of its unit. Other files of the node are
+    read-only, unless `layers` has a stand-in for them."""
     volumes = {volume.path for volume in service.volumes}
-    mounts = tuple(
-        replace(mount, source=f"{place}{mount.source}")
-        if any(is_within(mount.source, path) for path in volumes)
-        else Mount(mount.source, mount.target, True)
-        for mount in container.mounts
-        if not any(is_within(mount.source, bus) for bus in DBUS)
-    )
+
+    def copied(mount: Mount) -> Mount:
+        if any(is_within(mount.source, path) for path in volumes):
+            return replace(mount, source=f"{place}{mount.source}")
+        layer = (layers or {}).get(mount.source)
+        return replace(mount, source=layer) if layer else replace(mount, read_only=True)
+
+    mounts = tuple(copied(mount) for mount in container.mounts if not any(is_within(mount.source, bus) for bus in DBUS))
     options = tuple(option for option in container.options if not REACHING.match(option))
     moved = tuple(replace(volume, path=f"{place}{volume.path}") for volume in service.volumes)  # no link in them is followed
     copy = replace(service, name=name, unit=f"{name}.service", run=Run.ONCE, volumes=moved, devices=(), ports=(), after=())

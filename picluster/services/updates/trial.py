@@ -81,6 +81,16 @@ class Trial:
         return self.has_begun and self.answers_s is None and not self._has_ended
 
     @property
+    def is_active(self) -> bool:
+        """Or has been, in its present run."""
+        return self._active_s is not None or self._is_done
+
+    @property
+    def is_down(self) -> bool:
+        """Whether it has ended, and was excused."""
+        return self._has_ended or (self._began_s is None and exit_code(self.ending) is not None)
+
+    @property
     def is_ready_when_active(self) -> bool:
         """Then other services are started only after that, whatever the order in which looks notice it."""
         container = self.service.container

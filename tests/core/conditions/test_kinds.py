@@ -6,6 +6,7 @@ from picluster.core.conditions.cluster import conditions, failure_of, of_kind, p
 from picluster.core.conditions.condition import Kind
 from picluster.core.conditions.reasons import Code, reason
 from picluster.core.model.events import Severity
+from picluster.core.model.services import Outcome, Rehearsal
 from picluster.core.model.snapshot import BackupState, DataView, Health, NodeState
 from picluster.core.model.vitals import Vitals
 from tests.core.conditions.snapshots import (
@@ -27,6 +28,7 @@ INFO, WARNING, BAD = Severity.INFO, Severity.WARNING, Severity.BAD
 HEALTHY, DEGRADED, DOWN = Health.HEALTHY, Health.DEGRADED, Health.DOWN
 LOG, FULL, BEHIND = "See its log: picluster services logs wiki", (MISSING, Code.CARD_FULL), (MISSING, Code.DATA_ELSEWHERE)
 CUT_OFF = {"state": NodeState.NO_QUORUM}
+FAILURE = (Rehearsal("wiki", Outcome.FAILED, node="pi2", attempts=2), Rehearsal("wiki", Outcome.PASSED, node="pi1"))
 
 
 def pi3(**fields):
@@ -111,6 +113,7 @@ KINDS = {
     ],
     Kind.NO_SUCCESSOR: [(cluster(successors=()), WARNING, HEALTHY, "web has no successor: no other candidate is ready")],
     Kind.SUCCESSOR_MEMORY: [(cluster(once(memory_mb=301), pi2={"free_memory_mb": 300}), WARNING, HEALTHY, "more memory.")],
+    Kind.REHEARSAL_FAILED: [(cluster(once(is_rehearsed=True, rehearsals=FAILURE)), WARNING, HEALTHY, "rehearse wiki")],
     Kind.BACKUP_UNREACHABLE: [(backup(BackupState.FRESH, absent_repository="nas"), WARNING, HEALTHY, "also in [backup].")],
     Kind.BACKUP_FAILED: [(backup(BackupState.FAILED), BAD, HEALTHY, "To see why: picluster backup wiki")],
     Kind.BACKUP_OLD: [

@@ -14,7 +14,7 @@ from tests.machines.support.image_server import PORT, Images, serving
 from tests.machines.support.stage import refused
 from tests.own_network import outside
 
-APP = '[apps.{0}]\ncompose = "{0}"\naddress = "web"\nnodes = ["pi1", "pi2"]\nsize = "200 MB"\n'
+APP = '[apps.{0}]\ncompose = "{0}"\naddress = "web"\nnodes = ["pi1", "pi2"]\nsize = "200 MB"\nrehearse = false\n'
 WAITING_S = 240.0
 
 

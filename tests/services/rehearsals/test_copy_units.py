@@ -14,7 +14,7 @@ def test_a_container_gets_the_restored_data_and_nothing_else_of_the_node():
     container = Container("registry/home:1", mounts=mounts, options=options)
     service = Service("home", "container-home.service", Run.ONCE, "web", devices=("/dev/ttyUSB0",), ports=(Port(80, 8123),),
         volumes=(HOME,), container=container)  # fmt: skip
-    text = unit_text(*container_copy(service, container, "/spare"), "abc") + limits(1_000)
+    text = unit_text(*container_copy(service, container, "/spare"), "abc") + limits()
     [run] = [line for line in text.splitlines() if line.startswith("ExecStart=")]
     assert "--volume=/spare/srv/home:/config " in run
     assert "--volume=/media:/media:ro " in run

@@ -1,20 +1,21 @@
-"""Runs second copies of services that belong together, in a network of their own, judges them, and removes every trace."""
+"""Runs second copies of services that belong together, in a network of their own, and judges them."""
 
 from __future__ import annotations
 
 import base64
-import fcntl
+import math
 import os
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from picluster.core.model.containers import IMAGES
-from picluster.core.model.service_notes import end_note, note_path
+from picluster.core.model.containers import IMAGES, is_within
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.service_notes import exit_code
 from picluster.core.model.services import Check, Service
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.core.system.programs import run
@@ -24,13 +25,21 @@ from picluster.services.containers.container_mounts import option_values
 from picluster.services.containers.docker_defaults import SYSCTLS
 from picluster.services.containers.image import read_health_check
 from picluster.services.containers.install import unit_text
-from picluster.services.rehearsals.copy_units import NAME, container_copy, inner_check, limits, unit_copy
+from picluster.services.rehearsals.copy_units import (
+    GUARD,
+    NAME,
+    SLICE,
+    container_copy,
+    inner_check,
+    limits,
+    slice_text,
+    unit_copy,
+)
+from picluster.services.rehearsals.system.stage import RESERVE_BYTES, SCRATCH, UNITS, Stage, free_memory, has_hit_its_limit
 from picluster.services.system.health_checks import problem_of
 from picluster.services.updates.system.units import StartProgress, follow, journal_since, state_of, trials_of
+from picluster.services.updates.trial import Trial
 
-UNITS = Path("/run/systemd/system")
-LOCK = Path("/run/picluster-second-copy.lock")
-SCRATCH = Path("/run", NAME)
 ROOT = SCRATCH / "root"
 SCRATCH_BYTES = 256_000_000
 MEMORY_SHARE, LEAST_MEMORY_MB = 0.8, 64
@@ -38,85 +47,164 @@ MEMORY_SHARE, LEAST_MEMORY_MB = 0.8, 64
 GATEWAY, PREFIX = "10.88.0.1", 16
 """Of Podman's default network."""
 VANISHED_S = 5
+RESTARTS = 5
+"""As in a takeover, of a container that may have ended because another one was not ready. The pauses double."""
+ILLEGAL_INSTRUCTION = 132
+SHARE_S = 30.0
+KEPT_LINES = 60
+"""The cause may stand before a long trace."""
 Step = Mapping[str, Any]
 _run = partial(run, most_s=120.0, kind=BackupError)
+
+
+@dataclass(frozen=True, slots=True)
+class Ending:
+    reason: str = ""
+    """Why the copies have failed; empty if they work."""
+    part: str = ""
+    lines: tuple[str, ...] = ()
+    """The last ones of that part."""
+    code: int | None = None
+    answered: tuple[str, ...] = ()
+    """Other parts."""
+    ready_s: float = 0.0
+    """How long all of them took to answer."""
 
 
 class SecondCopy:
     """Of these services, in the order of their start. Their volumes are at their paths below `place`; `steps` are those that
     would put another version in place. Every method raises BackupError."""
 
-    def __init__(self, services: Sequence[Service], place: str, steps: Sequence[Step] = ()) -> None:
-        self._services, self._place, self._steps = services, place, steps
+    def __init__(
+        self, stage: Stage, inventory: Inventory, services: Sequence[Service], place: str, steps: Sequence[Step] = ()
+    ) -> None:
+        self._stage, self._services, self._place, self._steps = stage, services, place, steps
+        self._addresses = [str(floating.address) for floating in inventory.configuration.addresses]
         self._names = {service.name: f"{NAME}-{number}" if number else NAME for number, service in enumerate(services)}
+        self._layers: dict[str, str] = {}
         self._started_s: dict[str, float] = {}
-        self.ready_s = 0.0
-        """How long all of them took to answer."""
+        self._restarts: dict[str, tuple[int, float]] = {}
+        """By unit, how often it was restarted, and when it is next."""
 
-    def outcome(self, watch_s: float, say: Callable[[str], None], addresses: Sequence[str]) -> tuple[str, tuple[str, ...]]:
-        """Why they fail, and the last lines of the program; empty if they work. `addresses` are the floating ones."""
-        with ExitStack() as stack:
-            try:
-                fcntl.flock(stack.enter_context(LOCK.open("w")), fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError as error:
-                raise BackupError("another rehearsal is under way") from error
-            _clean_up()
-            spaces = stack.enter_context(networks(self._services, addresses))
-            stack.callback(_clean_up)
-            self._install(spaces)
+    @property
+    def has_covered_shares(self) -> bool:
+        return bool(self._layers)
+
+    def start_once(self, watch_s: float, say: Callable[[str], None]) -> Ending:
+        """For data and versions that are in doubt: a second start may skip the migration that has failed."""
+        with self._installed() as ask:
+            progress = StartProgress(say, self._paths())
+            trials = trials_of(self._copies(), progress, watch_s, restarts=False, ask=ask)
+            return self._follow(trials, trials, progress, lambda: None)
+
+    def take_over(
+        self, watch_s: float, sides: Collection[str], silent: Collection[str], guard: Callable[[], None]
+    ) -> Ending:
+        """As the executor would start them. `sides` are not judged, and the ports of the `silent` ones do not answer on the
+        holder either. `guard` is called at each look."""
+        for service in self._services:
+            if lacking := next((share for share in _shares(service) if not _answers(share)), ""):
+                return Ending(f"{lacking} is missing there, or its server does not answer", service.name)
+        with self._installed() as ask:
+            progress = StartProgress(lambda _text: None, self._paths())
+            copies = self._copies()
+            trials = trials_of(
+                copies, progress, watch_s, restarts=False, ask=ask, has_port=lambda one: one.name not in silent
+            )
+            for trial in trials.values():
+                trial.crashes_allowed = (RESTARTS if self._services[1:] else 1) * bool(trial.service.restart)
+            judged = {unit: trial for unit, trial in trials.items() if trial.service.name not in sides}
+            return self._follow(trials, judged, progress, guard)
+
+    def _copies(self) -> list[Service]:
+        return [replace(service, unit=f"{self._names[service.name]}.service") for service in self._services]
+
+    def _paths(self) -> list[str]:
+        return [f"{self._place}{volume.path}" for service in self._services for volume in service.volumes]
+
+    def _follow(
+        self, trials: Mapping[str, Trial], judged: Mapping[str, Trial], progress: StartProgress, guard: Callable[[], None]
+    ) -> Ending:
+        began_s, culprits = time.time(), list[str]()
+
+        def go_on() -> str:
+            guard()
+            self._stage.check()
+            for unit, trial in trials.items():
+                if unit not in judged and unit in self._started_s:
+                    trial.look(time.monotonic(), state_of(unit))
+                if reason := self._start(unit, trial):
+                    culprits.append(unit)
+                    if unit in judged:
+                        return reason
+            return ""
+
+        unit, reason = follow(judged, progress, go_on)
+        if not reason:
+            return Ending(ready_s=max(one.answers_s or 0.0 for one in judged.values()) - min(self._started_s.values()))
+        if has_hit_its_limit():
+            raise BackupError("a second copy needs more memory than is free")
+        if culprits:  # a database is a side part if nothing waits for it
+            unit, reason = culprits[0], self._start(culprits[0], trials[culprits[0]]) or reason
+        others = (one for key, one in trials.items() if key != unit and one.answers_s is not None and not one.is_down)
+        lines, answered = journal_since(unit, began_s, shown=KEPT_LINES), tuple(one.service.name for one in others)
+        return Ending(reason, trials[unit].service.name, lines, exit_code(trials[unit].ending), answered)
+
+    def _start(self, unit: str, trial: Trial) -> str:
+        """If its time has come. Returns why it is given up."""
+        now_s, is_patient = time.monotonic(), unit in self._restarts or trial.crashes_allowed > 0
+        if unit not in self._started_s:
+            if all(need.is_active if is_patient else need.ready_s <= now_s for need in trial.needs):
+                self._started_s[unit] = now_s
+                self._restarts |= {unit: (0, math.inf)} if is_patient else {}
+                _run("systemctl", "start", "--no-block", unit)
+        elif exit_code(trial.ending) == ILLEGAL_INSTRUCTION:
+            return f'{trial.service.name} ends with "Illegal instruction"'
+        elif is_patient and trial.is_down and state_of(unit).active in ("inactive", "failed"):
+            count, due_s = self._restarts[unit]
+            self._restarts[unit] = (count + 1, math.inf) if now_s >= due_s else (count, min(due_s, now_s + 2**count / 4))
+            if now_s >= due_s:
+                _run("systemctl", "start", "--no-block", unit)
+        # systemd forgets a unit that has ended without an error, maybe before the first look.
+        elif now_s > self._started_s[unit] + VANISHED_S and not (trial.has_begun or trial.is_down):
+            return "" if state_of(unit).invocation else f"{trial.service.name} ended by itself"
+        return ""
+
+    @contextmanager
+    def _installed(self) -> Iterator[Callable[[Service, Check], str]]:
+        """Gives the function that checks a copy."""
+        with networks(self._services, self._addresses) as spaces, self._stage.cleared():
 
             def ask(service: Service, check: Check) -> str:
                 with spaces[service.name].entered():
                     return problem_of(inner_check(check, service.ports, self._names[service.name]))
 
-            began_s = time.time()
-            progress = StartProgress(
-                say, [f"{self._place}{volume.path}" for service in self._services for volume in service.volumes]
-            )
-            copies = [replace(service, unit=f"{self._names[service.name]}.service") for service in self._services]
-            trials = trials_of(copies, progress, watch_s, restarts=False, ask=ask)
-
-            def start_next() -> str:
-                now_s = time.monotonic()
-                for unit, trial in trials.items():
-                    if unit not in self._started_s and all(need.ready_s <= now_s for need in trial.needs):
-                        self._started_s[unit] = now_s
-                        _run("systemctl", "start", "--no-block", unit)
-                    # systemd forgets a unit that has ended without an error, maybe before the first look.
-                    elif now_s > self._started_s.get(unit, now_s) + VANISHED_S and not trial.has_begun:
-                        return "" if state_of(unit).invocation else f"{trial.service.name} ended by itself"
-                return ""
-
-            unit, reason = follow(trials, progress, start_next)
-            self.ready_s = max(trial.answers_s or 0.0 for trial in trials.values()) - min(self._started_s.values())
-            return reason, journal_since(unit, began_s) if reason else ()
+            self._install(spaces)
+            yield ask
 
     def _install(self, spaces: Mapping[str, NetworkNamespace]) -> None:
         SCRATCH.mkdir(mode=0o755)
         _run("mount", "-t", "tmpfs", "-o", f"mode=755,size={SCRATCH_BYTES}", "tmpfs", str(SCRATCH))
-        for name in ("root", "upper", "work", "files"):
-            (SCRATCH / name).mkdir(mode=0o700 if name == "files" else 0o755)
-        if not all(service.container for service in self._services):  # a system that forgets what is written there
-            _run(
-                "mount",
-                "-t",
-                "overlay",
-                "-o",
-                f"lowerdir=/,upperdir={SCRATCH}/upper,workdir={SCRATCH}/work",
-                "overlay",
-                str(ROOT),
-            )
+        (SCRATCH / "files").mkdir(mode=0o700)
+        if not all(service.container for service in self._services):
+            _cover("/", ROOT)
+        for number, source in enumerate(dict.fromkeys(path for one in self._services for path in _written_shares(one))):
+            with suppress(BackupError, OSError):  # some file systems cannot be covered, so the share is read-only
+                self._layers[source] = _cover(source, SCRATCH / f"share-{number}")
         UNITS.mkdir(parents=True, exist_ok=True)
+        (UNITS / SLICE).write_text(slice_text(_spare_memory()), encoding="utf-8")
         for service in self._services:
             text = self._container_text(service) if service.container else self._unit_text(service)
-            text += limits(int(free_memory() * MEMORY_SHARE), _path_of(spaces[service.name]))
+            text = GUARD + text + limits(_path_of(spaces[service.name]))
             (UNITS / f"{self._names[service.name]}.service").write_text(text, encoding="utf-8")
-        _run("systemctl", "daemon-reload")
+        units = (SLICE, *(copy.unit for copy in self._copies()))
+        if "=yes" in _run("systemctl", "show", "--property=NeedDaemonReload", *units):
+            _run("systemctl", "daemon-reload")
 
     def _container_text(self, service: Service) -> str:
         assert service.container is not None
         written = self._write_below(SCRATCH / "files")
-        second, container = container_copy(service, service.container, self._place, self._names[service.name])
+        second, container = container_copy(service, service.container, self._place, self._names[service.name], self._layers)
         mounts = tuple(replace(mount, source=written.get(mount.source, mount.source)) for mount in container.mounts)
         seeds = (replace(seed, archive=written.get(seed.archive, seed.archive)) for seed in second.seeds)
         second = replace(second, seeds=tuple(seeds))
@@ -128,7 +216,6 @@ class SecondCopy:
         health: tuple[str, ...] = ()
         with suppress(OSError):  # Podman's store keeps an image's configuration under its digest, in base64
             health = read_health_check((image / f"={base64.b64encode(f'sha256:{number}'.encode()).decode()}").read_bytes())
-        Path(note_path(end_note(second.name))).unlink(missing_ok=True)
         return unit_text(second, replace(container, mounts=mounts), number, health=health)
 
     def _unit_text(self, service: Service) -> str:
@@ -157,6 +244,35 @@ class SecondCopy:
         return written
 
 
+def _shares(service: Service) -> tuple[str, ...]:
+    return service.container.shares if service.container else ()
+
+
+def _answers(share: str) -> bool:
+    with suppress(BackupError):
+        return bool(run("stat", "--file-system", share, most_s=SHARE_S, kind=BackupError))
+    return False
+
+
+def _written_shares(service: Service) -> Iterator[str]:
+    """Some programs do not start unless they can write to their library."""
+    for mount in service.container.mounts if service.container else ():
+        is_shared = not mount.read_only and any(is_within(mount.source, share) for share in _shares(service))
+        if is_shared and _answers(mount.source) and not os.statvfs(mount.source).f_flag & os.ST_RDONLY:
+            yield mount.source
+
+
+def _cover(folder: str, place: Path) -> str:
+    """Makes `place` look like the folder, and forget what is written there."""
+    upper, work, about = place.with_suffix(".upper"), place.with_suffix(".work"), Path(folder).stat()
+    for path in (place, upper, work):
+        path.mkdir()
+    os.chown(upper, about.st_uid, about.st_gid)
+    upper.chmod(about.st_mode)
+    _run("mount", "-t", "overlay", "-o", f"lowerdir={folder},upperdir={upper},workdir={work}", "overlay", str(place))
+    return str(place)
+
+
 @contextmanager
 def networks(services: Sequence[Service], addresses: Sequence[str]) -> Iterator[dict[str, NetworkNamespace]]:
     """By service. Containers find each other by their fixed IP addresses, so each of these gets a network behind a bridge.
@@ -172,11 +288,12 @@ def networks(services: Sequence[Service], addresses: Sequence[str]) -> Iterator[
             return space
 
         node, spaces = create(), dict[str, NetworkNamespace]()
-        if len(services) > 1:
+        is_bridged = len(services) > 1 or bool(services[0].app)
+        if is_bridged:
             _ip(node, "link add bridge0 up type bridge", f"address add {GATEWAY}/{PREFIX} dev bridge0")
             _ip(node, *(f"address add {address} dev lo" for address in addresses))
         for number, service in enumerate(services):
-            container = service.container if len(services) > 1 else None
+            container = service.container if is_bridged else None
             spaces[service.name] = spaces.get(container.network_of, node) if container else node
             for fixed in option_values(container.options, "--ip")[-1:] if container else ():
                 own = spaces[service.name] = create()
@@ -196,24 +313,6 @@ def _path_of(space: NetworkNamespace) -> str:
     return f"/proc/{os.getpid()}/fd/{space.fileno()}"
 
 
-def _clean_up() -> None:
-    """Remove what this rehearsal or an interrupted one has left."""
-    for file in (
-        files := sorted(UNITS.glob(f"{NAME}*.service"), key=lambda file: (len(file.name), file.name), reverse=True)
-    ):
-        for verb in ("stop", "reset-failed"):
-            with suppress(BackupError):
-                _run("systemctl", verb, file.name)
-        file.unlink()
-    if files:
-        _run("systemctl", "daemon-reload")
-    for place in (ROOT, SCRATCH):
-        while place.is_mount():
-            _run("umount", "--lazy", str(place))
-    with suppress(FileNotFoundError):
-        SCRATCH.rmdir()
-
-
 def image_number(service: str) -> str:
     """The ID of the image that the service's container has."""
     try:
@@ -222,14 +321,13 @@ def image_number(service: str) -> str:
         raise BackupError(f"{service} has no image on this node. Run picluster up") from error
 
 
-def free_memory() -> int:
-    """The bytes that programs can still get (man 5 proc, MemAvailable)."""
-    lines = Path("/proc/meminfo").read_text(encoding="ascii").splitlines()
-    return next(int(line.split()[1]) * 1_024 for line in lines if line.startswith("MemAvailable:"))
+def _spare_memory() -> int:
+    free = free_memory()
+    return max(0, min(int(free * MEMORY_SHARE), free - RESERVE_BYTES))
 
 
 def lack_of_memory(services: Sequence[Service]) -> str:
     """Empty if there is enough for their copies."""
     needed_mb = sum(max(service.memory_mb, LEAST_MEMORY_MB) for service in services)
-    free_mb = int(free_memory() * MEMORY_SHARE) // MEGABYTE
+    free_mb = _spare_memory() // MEGABYTE
     return f"a second copy needs {needed_mb} MB of memory, and would get {free_mb}" if free_mb < needed_mb else ""

@@ -15,7 +15,7 @@ from picluster.core.model.service_notes import end_note, note_path
 from picluster.core.model.services import Check, Service
 from picluster.core.system.programs import run
 from picluster.errors import ProvisionError
-from picluster.services.program_log import SEARCHED_LINES, program_lines
+from picluster.services.program_log import LINES, SEARCHED_LINES, program_lines
 from picluster.services.system.health_checks import problem_of
 from picluster.services.updates.system.data import written_since
 from picluster.services.updates.trial import Trial, UnitState
@@ -94,13 +94,14 @@ def trials_of(
     *,
     restarts: bool = True,
     ask: Callable[[Service, Check], str] = lambda _service, check: problem_of(check),
+    has_port: Callable[[Service], bool] | None = None,
 ) -> dict[str, Trial]:
     """By unit. `most_s` shortens the time for which each is watched. Without a check its port counts, if the version that
-    runs now answers there."""
+    runs now answers there: on this node, or as `has_port` says."""
     trials: dict[str, Trial] = {}
     for service in services:
         port = service.port_check
-        check = service.check or (port if port and not problem_of(port) else None)
+        check = service.check or (port if port and (has_port(service) if has_port else not problem_of(port)) else None)
 
         def listens(service: Service = service, port: Check | None = port) -> bool:
             return port is not None and not ask(service, port)
@@ -152,7 +153,9 @@ def is_at_work(unit: str, paths: Sequence[str], within_s: float) -> bool:
     return bool(recent - earlier) or any(written_since(path, since_s) for path in paths)
 
 
-def journal_since(unit: str, since_s: float, until_s: float = 0.0, *, is_final: bool = True) -> tuple[str, ...]:
+def journal_since(
+    unit: str, since_s: float, until_s: float = 0.0, *, is_final: bool = True, shown: int = LINES
+) -> tuple[str, ...]:
     """The last lines of its program. If it wrote none, only the final reading has those of systemd and Podman."""
     most = f"--lines={SEARCHED_LINES if is_final else 300}"
     options: tuple[str, ...] = (
@@ -171,4 +174,4 @@ def journal_since(unit: str, since_s: float, until_s: float = 0.0, *, is_final: 
     except ProvisionError as error:
         return (str(error),)
     lines = [plain_line(line) for line in journal.split("\n") if line]
-    return tuple(program_lines(lines, only_own=not is_final))
+    return tuple(program_lines(lines, only_own=not is_final, most=shown))

@@ -1,0 +1,62 @@
+"""`picluster services rehearse`: the successors try now whether they could start an app."""
+
+from __future__ import annotations
+
+import argparse
+import json
+
+from picluster.agent.clients.agents import Agents
+from picluster.agent.clients.cluster import Cluster
+from picluster.agent.requests import Rehearse
+from picluster.core.conditions.rehearsals import Proof
+from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.texts.services import takeover_json
+from picluster.errors import PiclusterError
+from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.console import watcher_for
+from picluster.provision.commands.ssh_session import session
+from picluster.services.commands.services import known
+from picluster.services.rehearsals.schedule import could_take_over, rehearsed
+from picluster.services.rehearsals.waiting import takeover_lines, takeovers, until_rehearsed
+
+SPREAD_S = 1.0
+"""Until all agents have heard of a request."""
+
+
+def rehearse_takeovers(arguments: argparse.Namespace) -> int:
+    path, inventory = opened(arguments)
+    services = known(inventory, arguments.service, path) if arguments.service else inventory.services
+    names = list(dict.fromkeys(service.title for service in services if service.is_rehearsed))
+    if not names:
+        section = f"[{'apps' if services[0].app else 'services'}.{services[0].title}]" if services else "its section"
+        raise PiclusterError(f"nothing is set to be rehearsed. Write rehearse = true in {section}, and run picluster up")
+    with session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
+        return rehearse_on(Cluster(there.pool, inventory), names, as_json=arguments.json)
+
+
+def rehearse_on(agents: Agents, names: list[str], *, as_json: bool) -> int:
+    """The exit code is 0 only if all have passed."""
+    shown = [""]
+
+    def report(text: str) -> None:
+        if text != shown[-1] and not as_json:
+            show_message(text)
+        shown.append(text)
+
+    for name, parts in rehearsed(agents.snapshot()).items():
+        for there in parts[0].nodes if name in names else ():
+            if could_take_over(parts, there.node):
+                agents.ask(there.node, Rehearse(name))
+    agents.pause(SPREAD_S)
+    results = {name: (view, found) for name, view, found in takeovers(until_rehearsed(agents, names, report))}
+    verdicts = {name: results[name][1].verdict if name in results else None for name in names}
+    late = [name for name, verdict in verdicts.items() if verdict and verdict.rehearsal and verdict.rehearsal.is_asked]
+    if as_json:
+        told = {name: takeover_json(found) for name, (_, found) in results.items() if name not in late}
+        print(json.dumps({name: told.get(name) for name in names}, indent=2))
+    for name in () if as_json else names:
+        if name in late:
+            show_lines(f"! {name}: its rehearsal has not begun, and follows when its successor is idle")
+        else:
+            show_lines(*(takeover_lines(name, *results[name]) if name in results else [f"! {name} does not run"]))
+    return int(bool(late) or not all(verdict and verdict.proof is Proof.TRIED for verdict in verdicts.values()))

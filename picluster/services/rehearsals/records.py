@@ -1,0 +1,101 @@
+"""What a node keeps of the last rehearsal of each takeover."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass, replace
+
+from picluster.core.model.services import Outcome, Rehearsal
+
+PLACE = "/var/lib/picluster-rehearsals"
+RECORDS = f"{PLACE}/records.json"
+REQUEST = "/run/picluster/rehearse"
+"""The companion writes the name of an app into it, which starts the rehearser. That removes it at its end."""
+UNIT = "picluster-rehearser.service"
+PAUSE_S = 600
+"""After a rehearsal that has not ended: it may have been too much for the power supply."""
+AMPLE_MB = 8_000
+SHOWN_LINES, LINE_BYTES = 3, 300
+"""A request to the agent has to hold them."""
+PRIVATE = re.compile(r"(?<=://)[^/\s]+(?=@)|(?<=\w\?)\S+=\S*|(?<![\w/.-])(?=[\w-]*\d)(?=[\w-]*[^\W\d])[\w+=-]{24,}")
+"""A login in a URL, its query, and what looks like a token."""
+
+
+@dataclass(frozen=True, slots=True)
+class Machine:
+    """What may decide whether a node can start an app."""
+
+    digest: str = ""
+    """Of its processor, memory, kernel, packages and mounts."""
+    free_mb: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Record:
+    """Times are those of the node's clock."""
+
+    rehearsal: Rehearsal
+    machine: Machine = Machine()
+    ended_s: float = 0.0
+    first_s: float = 0.0
+    """When the first of its `attempts` ended."""
+    begun_s: float = 0.0
+    """Of a later one that has not ended."""
+
+    def at(self, now_s: float, machine: Machine) -> Rehearsal:
+        """A clock that was set back makes it outdated."""
+        age_s, since_s = (max(0, round(now_s - time_s)) for time_s in (self.ended_s, self.first_s))
+        is_outdated = self._has_changed(machine) or now_s < self.ended_s - PAUSE_S
+        return replace(self.rehearsal, age_s=age_s, since_s=since_s, is_outdated=is_outdated)
+
+    def is_paused(self, now_s: float) -> bool:
+        return abs(now_s - self.begun_s) < PAUSE_S
+
+    def _has_changed(self, machine: Machine) -> bool:
+        before_mb, now_mb = (min(AMPLE_MB, one.free_mb) for one in (self.machine, machine))
+        has_other_room = 2 * now_mb < before_mb if self.rehearsal.outcome is Outcome.PASSED else now_mb > 2 * before_mb
+        return machine.digest != self.machine.digest or has_other_room
+
+
+@dataclass(frozen=True, slots=True)
+class Records:
+    records: tuple[Record, ...] = ()
+
+    def of(self, subject: str) -> Record | None:
+        return next((record for record in self.records if record.rehearsal.subject == subject), None)
+
+    def having(self, record: Record, subjects: Collection[str]) -> Records:
+        """Those of other `subjects` are dropped."""
+        kept = (old for old in self.records if record.rehearsal.subject != old.rehearsal.subject in subjects)
+        return Records((*kept, record))
+
+
+def after(last: Record | None, rehearsal: Rehearsal, machine: Machine, now_s: float, *, is_asked: bool) -> Record:
+    """The record of a rehearsal that has just ended. One with the same result as the last continues its series."""
+    if last is None or last.rehearsal.version != rehearsal.version:
+        return Record(rehearsal, machine, now_s, now_s)
+    is_alike = (last.rehearsal.outcome, last.rehearsal.part) == (rehearsal.outcome, rehearsal.part)
+    if not is_alike or is_asked or last.at(now_s, machine).is_outdated:
+        return Record(rehearsal, machine, now_s, now_s)
+    ran_here = rehearsal.ran_here or (last.rehearsal.ran_here and rehearsal.outcome is Outcome.FAILED)
+    return Record(replace(rehearsal, attempts=last.rehearsal.attempts + 1, ran_here=ran_here), machine, now_s, last.first_s)
+
+
+def screened(line: str, secrets: Iterable[str]) -> str:
+    """For other nodes, the status page and the owner's phone. `secrets` are the texts of the app's secret files."""
+    for secret in sorted(set(_values(secrets)), key=len, reverse=True):
+        line = line.replace(secret, "…")
+    line = "".join(filter(str.isprintable, PRIVATE.sub("…", line)))[:LINE_BYTES]
+    while len(json.dumps(json.dumps(line))) > LINE_BYTES:
+        line = line[:-10]
+    return line
+
+
+def _values(secrets: Iterable[str]) -> Iterator[str]:
+    """Files of variables also have whole URLs and words of commands, with the password as a part."""
+    for line in (line.strip() for text in secrets for line in text.splitlines()):
+        value = line.partition("=")[2].strip('"')
+        logins = re.findall(r":([^:@/\s]+)@|(?:pass\w*|token|secret)=([^&;\s]+)", value, re.IGNORECASE)
+        yield from (text for text in (line, value, *map("".join, logins)) if len(text) >= 4)

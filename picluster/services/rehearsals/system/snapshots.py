@@ -1,0 +1,62 @@
+"""The data for a rehearsal: writable snapshots of volumes, which are deleted afterwards."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from picluster.core.model.containers import Volume
+from picluster.core.system.programs import run
+from picluster.errors import VolumeError
+from picluster.inventory.groups import Group
+from picluster.services.updates.system.files import RUN
+from picluster.volumes.system.btrfs import PLACE, VolumeFiles
+
+SCRATCH = Path(RUN, "rehearsal")
+
+
+def obstacle_of(group: Group) -> str:
+    """Why no second copy of it can run anywhere; empty if one can."""
+    names = {service.name for service in group.services}
+    if not all(names.issuperset(service.after) for service in group.services):
+        return "it needs services that do not move with it"
+    if any(service.devices for service in group.services):
+        return "it needs a device"
+    if not all(volume.copy_s for volume in group.volumes):
+        return "that needs volumes that are copied by snapshots"
+    return ""
+
+
+@contextmanager
+def snapshots_of(volumes: Sequence[Volume]) -> Iterator[str]:
+    """A folder below which the paths of the volumes lead to the data that a start on this node would get. After a power
+    cut the replicator deletes them. Raises VolumeError or OSError."""
+    snapshots = {volume: PLACE / volume.name / "kept" / "rehearsal" for volume in volumes}
+
+    def clean_up() -> None:
+        shutil.rmtree(SCRATCH, ignore_errors=True)
+        for snapshot in snapshots.values():
+            if snapshot.exists():
+                run("btrfs", "subvolume", "delete", str(snapshot))
+
+    clean_up()
+    try:
+        for volume, snapshot in snapshots.items():
+            try:
+                run("btrfs", "subvolume", "snapshot", _newest(volume), str(snapshot))
+            except VolumeError:  # a newer copy has just replaced it
+                run("btrfs", "subvolume", "snapshot", _newest(volume), str(snapshot))
+            link = Path(f"{SCRATCH}{volume.path}")
+            link.parent.mkdir(parents=True, exist_ok=True)
+            link.symlink_to(snapshot)
+        yield str(SCRATCH)
+    finally:
+        clean_up()
+
+
+def _newest(volume: Volume) -> str:
+    files = VolumeFiles()
+    name = "" if files.is_mounted(volume) else files.position(volume)
+    return str(PLACE / volume.name / (name if name in files.snapshots(volume) else "live"))

@@ -1,0 +1,160 @@
+"""A node has room for one rehearsal, which ends as soon as its services need the node. Nothing of it stays."""
+
+from __future__ import annotations
+
+import fcntl
+import shutil
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from pathlib import Path
+
+from picluster.core.model.containers import health_file
+from picluster.core.model.service_notes import note_path
+from picluster.core.model.services import LEASES
+from picluster.core.system.programs import run
+from picluster.core.units import MEGABYTE
+from picluster.errors import BackupError, GaveWayError
+from picluster.services.rehearsals.copy_units import ALLOWED, NAME, SLICE
+from picluster.services.rehearsals.records import UNIT
+
+UNITS = Path("/run/systemd/system")
+LOCK = Path("/run/picluster-second-copy.lock")
+SCRATCH = Path("/run", NAME)
+PINS = Path("/run/picluster-mounts")
+RESERVE_BYTES = 100 * MEGABYTE
+"""Of memory, for the running services."""
+LOOK_S = 0.1
+SETTLING_S = 20.0
+"""How long Podman and systemd are left to a takeover, before the killed copies are removed."""
+_run = partial(run, most_s=120.0, kind=BackupError)
+
+
+class Stage:
+    def __init__(self) -> None:
+        self._leased, self._ended = _leased(), threading.Event()
+        self._error: BackupError | None = None
+
+    def check(self) -> None:
+        """Raises the reason why the copies were killed, if they were."""
+        if self._error:
+            raise self._error
+
+    def give_way(self, why: str) -> None:
+        self.end(GaveWayError(f"it has given way, since {why}"))
+
+    def end(self, error: BackupError) -> None:
+        self._error = self._error or error
+        _kill()
+
+    @contextmanager
+    def cleared(self) -> Iterator[None]:
+        """For one set of copies. If they were killed, that is raised in place of any result."""
+        _clean_up()
+        Path(ALLOWED).touch()
+        try:
+            self.check()
+            yield
+        finally:
+            _kill()
+            time.sleep(SETTLING_S if isinstance(self._error, GaveWayError) else 0)
+            _clean_up()
+            self.check()
+
+    @contextmanager
+    def watched(self) -> Iterator[None]:
+        watcher = threading.Thread(target=self._watch, daemon=True)
+        watcher.start()
+        try:
+            yield
+        finally:
+            self._ended.set()
+            watcher.join()
+
+    def _watch(self) -> None:
+        while not self._ended.wait(LOOK_S) and not self._error:
+            if new := _leased() - self._leased:
+                self.give_way(f"{min(new)} has come to this node")
+            elif free_memory() < RESERVE_BYTES:
+                self.end(BackupError("the running services need the memory"))
+
+
+@contextmanager
+def stage(*, is_awaited: bool = True) -> Iterator[Stage]:
+    """One that somebody waits for ends the rehearsal of a takeover. Raises BackupError."""
+    with LOCK.open("w") as lock:
+        for is_last in (False, False, True):
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | (fcntl.LOCK_NB if is_awaited else 0))
+                break
+            except BlockingIOError as error:
+                if is_last:
+                    raise BackupError("another rehearsal is under way") from error
+                with suppress(BackupError):  # this node has no such unit
+                    _run("systemctl", "stop", UNIT)
+        with (found := Stage()).watched():
+            yield found
+
+
+def free_memory() -> int:
+    """The bytes that programs can still get (man 5 proc, MemAvailable)."""
+    lines = Path("/proc/meminfo").read_text(encoding="ascii").splitlines()
+    return next(int(line.split()[1]) * 1_024 for line in lines if line.startswith("MemAvailable:"))
+
+
+def has_hit_its_limit() -> bool:
+    """Whether the copies have run out of the memory that they were given (admin-guide/cgroup-v2.rst)."""
+    group = _run("systemctl", "show", "--value", "--property=ControlGroup", SLICE).strip()
+    with suppress(OSError):
+        return "\noom 0\n" not in Path(f"/sys/fs/cgroup{group}/memory.events.local").read_text(encoding="ascii")
+    return False
+
+
+def _leased() -> set[str]:
+    """The services that may be started here."""
+    now, found = time.clock_gettime(time.CLOCK_BOOTTIME) * 100, set()
+    for file in Path(LEASES).glob("*"):
+        with suppress(OSError, ValueError, IndexError):
+            if "." not in file.name and int(file.read_text(encoding="ascii").split()[0]) > now:
+                found.add(file.name)
+    return found
+
+
+def _kill() -> None:
+    Path(ALLOWED).unlink(missing_ok=True)
+    with suppress(BackupError):  # it has no processes
+        _run("systemctl", "kill", "--signal=KILL", SLICE)
+
+
+def _clean_up() -> None:
+    """Also what an interrupted one has left. systemd reads new units when they are used, and forgets those that have
+    ended, so it is not made to reload all others: it could start nothing meanwhile."""
+    if files := [*UNITS.glob(f"{NAME}*.service"), *UNITS.glob(SLICE)]:
+        _kill()
+        for verb in ("stop", "reset-failed"):
+            with suppress(BackupError):
+                _run("systemctl", verb, *(file.name for file in files))
+    for file in files:
+        for path in (file, Path(health_file(file.stem)), Path(f"/run/picluster-container.{file.stem}")):
+            path.unlink(missing_ok=True)
+    for notes in Path(note_path(NAME)).parents[1].glob(f"{NAME}*"):
+        shutil.rmtree(notes)
+    _remove_containers()
+    for place in (*PINS.glob(f"{NAME}*/*"), SCRATCH):
+        with suppress(BackupError):  # it is no mount point
+            _run("mount", "--make-rprivate", str(place))
+            _run("umount", "--lazy", str(place))
+    with suppress(FileNotFoundError):
+        SCRATCH.rmdir()
+
+
+def _remove_containers() -> None:
+    """Podman's first attempt to remove a killed container fails, and corrects its state."""
+    listing = ("podman", "ps", "--all", "--quiet", f"--filter=name=^{NAME}")
+    for _ in range(2 if shutil.which("podman") else 0):
+        with suppress(BackupError):
+            if not (left := _run(*listing).split()):
+                return
+            _run("podman", "rm", "--force", "--ignore", "--volumes", "--time=0", *left)

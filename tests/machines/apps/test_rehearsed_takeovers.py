@@ -1,0 +1,137 @@
+"""Successors try the start of apps in advance. An overlay stands in for a NAS, and a file for a processor's features."""
+
+import json
+import time
+import urllib.request
+from contextlib import suppress
+
+import pytest
+
+from tests.docker_judge import images
+from tests.machines.apps.test_data_of_an_app import begin
+from tests.machines.cluster.test_worst_days import logs_after_a_failure
+from tests.machines.support.fresh import fresh
+from tests.machines.support.image_server import PORT, Images, serving
+
+APP = '[apps.{0}]\ncompose = "{0}"\naddress = "10.77.0.{1}"\nnodes = ["pi1", "pi2"]\nkeep = "4 s"\nsize = "150 MB"\n'
+SERVER = f"""services:
+  server:
+    image: 127.0.0.1:{PORT}/plain:1
+    restart: always
+    ports: ["8080:8080"]
+    environment: {{{{DB_PASSWORD: open-sesame}}}}
+    volumes: ["./state:/log"{{mounts}}]
+    command: [sh, -c, '{{first}} || exit 1; echo >>/log/starts; httpd -p 8080 -h /log; exec idle']
+"""
+DATABASE = f"""    depends_on: [db]
+  db:
+    image: 127.0.0.1:{PORT}/plain:1
+    restart: always
+    volumes: ["/usr/lib/processor:/processor:ro"]
+    command: [sh, -c, '[ -e /processor/atomics ] || sh -c "kill -ILL \\$$\\$$" || exit; serve 5432; exec idle']
+"""
+HAS_ROOM = '[ $$(df -m / | awk "END {print \\$$4}") -gt 500 ] || ! echo not enough free space for $$DB_PASSWORD'
+FSTAB = "overlay /mnt/nas overlay lowerdir=/run/nas/a,upperdir=/run/nas/b,workdir=/run/nas/c,nofail 0 0"
+NAS_IS_ON = "mkdir -p /run/nas/a/photos /run/nas/b /run/nas/c"
+BURNS = "{ ip route | grep -q default || { for n in 1 2 3 4; do while :; do :; done & done; sleep 40; }; }"
+
+
+def add(stage, **apps):
+    (owner, inventory, text), registry = begin(stage), Images()
+    registry.put("plain:1", images.layer(), images.configuration("plain"))
+    for number, (name, compose) in enumerate(apps.items(), 61):
+        (stage.desk / name).mkdir()
+        (stage.desk / name / "compose.yml").write_text(compose)
+        text += APP.format(name, number) + 'shares = ["/mnt/nas"]\n' * ("/mnt/nas" in compose)
+    inventory.write_text(text)
+    return owner, registry
+
+
+def proofs(stage):
+    listed = json.loads(stage.picluster("services", "--json", code=None).text)
+    return {one["app"]: one["takeover"]["proof"] for one in listed}
+
+
+def starts(stage, number):
+    with stage.world.controller.entered(), suppress(OSError):
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with opener.open(f"http://10.77.0.{number}:8080/starts", timeout=0.2) as answer:
+            return len(answer.read())
+    return 0
+
+
+def traces(pi):
+    places = "/run/systemd/system/*rehearsal* /run/picluster-rehearsal* /var/lib/picluster-volumes/*/kept/*"
+    return pi.run(
+        "sh", "-c", f"ls -d {places} 2>/dev/null; podman ps -a | grep rehears; findmnt | grep rehears", check=False
+    )
+
+
+@fresh(3, powered=False, prepared=True, most_s=900.0)
+def test_a_successor_that_could_not_start_an_app_is_named_until_it_is_mended(stage):
+    owner, registry = add(
+        stage,
+        photos=SERVER.format(mounts=', "/mnt/nas/photos:/library"', first="echo >>/library/starts"),
+        unifi=SERVER.format(mounts="", first="wget -q -O /dev/null db:5432/say") + DATABASE,
+        cinema=SERVER.format(mounts="", first=HAS_ROOM),
+        tunnel=SERVER.format(mounts="", first="ip route | grep default"),
+    )
+    first, second = stage.pi("pi1"), stage.pi("pi2")
+    for name in ("pi1", "pi2"):
+        stage.world.until_reached(name)
+        stage.pi(name).run(
+            "sh", "-ec", f"mkdir /mnt/nas /usr/lib/processor; echo '{FSTAB}' >>/etc/fstab; systemctl daemon-reload"
+        )
+    first.run("sh", "-ec", f"{NAS_IS_ON}; mount /mnt/nas; touch /usr/lib/processor/atomics")
+    with serving(registry, stage.world.controller), logs_after_a_failure(stage):
+        said = " ".join(owner.asks("up --yes", 1).split())
+        assert "✓ cinema: pi2 takes over: tried" in said
+        assert "! photos: no failover: pi2: the share /mnt/nas/photos is not mounted" in said
+        assert 'pi2 could not start it in a rehearsal: unifi-db ends with "Illegal instruction"' in said
+        assert "The processor of pi2 cannot run that image" in said
+        assert "! tunnel: pi2 takes over: not tried, since a copy without network also fails on pi1" in said
+        assert "AT RISK" in owner.asks("status")
+
+        second.run("sh", "-c", "fallocate -l $(($(df --output=avail -B1 / | tail -n 1) - 300000000)) /var/log/old")
+        said = owner.asks("services rehearse cinema", 1)
+        assert ("| not enough free space for …" in said, "Make room on pi2" in said) == (True, True)
+        assert "open-sesame" not in owner.asks("services --json") + owner.asks("doctor")
+        assert "/mnt/nas" in owner.read[-6_000:]
+
+        second.run("sh", "-ec", f"rm /var/log/old; {NAS_IS_ON}; touch /usr/lib/processor/atomics")
+        stage.until(lambda: proofs(stage)["photos"] == "tried", "the share is mounted, and the app is tried", 120.0)
+        owner.asks("services rehearse cinema", 0)
+        owner.asks("services rehearse unifi", 0)
+        assert proofs(stage) == {"photos": "tried", "unifi": "tried", "cinema": "tried", "tunnel": "not-tried"}
+        assert "the takeover of tunnel was not tried" in owner.asks("status")
+        assert (starts(stage, 61), second.run("ls", "/mnt/nas/photos")) == (1, ""), "no rehearsal has written to the data"
+        assert traces(first) + traces(second) == ""
+
+
+@pytest.mark.timed
+@fresh(3, powered=False, prepared=True, most_s=900.0)
+def test_a_rehearsal_gives_way_to_a_takeover(stage):
+    owner, registry = add(stage, notes=SERVER.format(mounts="", first=BURNS))
+
+    def takeover_s(holder, other, *, is_rehearsing):
+        stage.settled("notes-server", nodes=("pi1", "pi2", "pi3"), most_s=120.0)
+        pi, before = stage.pi(other), starts(stage, 61)
+        stage.until(lambda: pi.run("podman", "ps", "--quiet"), "a rehearsal runs", 120.0)
+        if not is_rehearsing:
+            pi.run("systemctl", "stop", "picluster-rehearser.path", "picluster-rehearser.service")
+        time.sleep(3)
+        stage.world.cut(holder)
+        began_s = time.monotonic()
+        stage.until(lambda: starts(stage, 61) == before + 1, "it answers", 60.0)
+        took_s = time.monotonic() - began_s
+        assert "sleep 40" not in pi.run("sh", "-c", "cat /proc/[0-9]*/cmdline | tr '\\0' ' ' | sed 's/sleep 40;//g'")
+        stage.until(lambda: not traces(pi), "nothing is left of the rehearsal", 60.0)
+        stage.world.plug(holder)
+        stage.world.until_reached(holder)
+        return took_s
+
+    with serving(registry, stage.world.controller), logs_after_a_failure(stage):
+        owner.asks("up --yes --no-rehearsal", 0)
+        busy_s, idle_s = takeover_s("pi1", "pi2", is_rehearsing=True), takeover_s("pi2", "pi1", is_rehearsing=False)
+        print(f"a takeover took {idle_s:.1f} s, and {busy_s:.1f} s during a rehearsal")
+        assert busy_s < idle_s + 1

@@ -1,0 +1,66 @@
+"""A node without a share is no successor, and mounts it when its server is back."""
+
+from dataclasses import replace
+
+import pytest
+
+from picluster.core.model.executor_messages import Guard
+from picluster.core.model.services import ServiceState
+from picluster.services.daemon.daemon import Executor
+from picluster.services.system.shares import Shares
+from tests.services.daemon.test_daemon import HOME, Board, S
+
+TASK, UNIT = replace(HOME, shares=("/nas",)), "nas.mount"
+LACKS = (ServiceState.MISSING, "the share /nas is not mounted")
+
+
+@pytest.fixture
+def board(tmp_path):
+    board = Board(tmp_path / "leases")
+    board.kind = ""
+    board.executor = Executor(replace(board.world, file_system=lambda _share: board.kind))
+    board.hears(Guard((TASK,)))
+    return board
+
+
+def mounts(board, seconds, **more):
+    attempts = 0
+    for _ in range(seconds):
+        board.now_ns += S
+        attempts += board.hears(Guard((TASK,), **more)).count(("start", UNIT))
+    return attempts
+
+
+def test_a_missing_share_is_named_and_tried_again_outside_maintenance(board):
+    assert (mounts(board, 30), mounts(board, 30, maintenance=True), board.report()) == (2, 0, LACKS)
+    board.kind = "nfs4"
+    assert (mounts(board, 30), board.report()) == (0, (ServiceState.STOPPED, ""))
+
+
+def test_starts_without_it_are_no_crashes_and_the_next_one_follows_at_once(board):
+    board.starts_end_in("failed")
+    board.holds(TASK, 120)
+    assert board.report() == LACKS
+    board.kind = "cifs"
+    board.starts_end_in("active")
+    assert (board.holds(TASK, 2), board.report()) == (1, (ServiceState.RUNNING, ""))
+
+
+def test_one_that_is_mounted_on_demand_lacks_from_a_failure_until_it_is_mounted(tmp_path):
+    board, seen = Board(tmp_path / "leases"), []
+    board.executor = Executor(replace(board.world, file_system=lambda _share: kind))
+    for kind, state in (("autofs", "activating"), ("autofs", "failed"), ("autofs", "activating"), ("nfs4", "active")):  # noqa: B007
+        board.systemd.states[UNIT] = state
+        mounts(board, 2)
+        seen.append(board.report() == LACKS)
+    assert seen == [False, True, True, False]
+
+
+def test_the_innermost_mount_counts_also_behind_a_link(tmp_path):
+    top = tmp_path.resolve()
+    points = {"/": "ext4", f"{top}/my\\040nas": "nfs4", f"{top}/run": "tmpfs", f"{top}/run/disk": "ext4"}
+    (top / "table").write_text("".join(f"1 1 0:1 / {point} rw - {kind} source rw\n" for point, kind in points.items()))
+    (top / "films").symlink_to("my nas/films")
+    (top / "loop").symlink_to("loop")
+    paths = {"my nas/a": "nfs4", "films/old": "nfs4", "run/disk": "ext4", "run/other": "", "card": "", "loop": ""}
+    assert {path: Shares(f"{top}/table").file_system(f"{top}/{path}") for path in paths} == paths

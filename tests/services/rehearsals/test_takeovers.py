@@ -1,0 +1,179 @@
+"""When takeovers are rehearsed, and what is said of them."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from picluster.agent.clients.agents import Agents
+from picluster.agent.requests import Rehearsed
+from picluster.core.model.events import Severity
+from picluster.core.requests import as_line
+from picluster.core.system.request_socket import LONGEST_REQUEST
+from picluster.core.texts.survival import outlook
+from picluster.monitoring.web.counters import MoveCounters
+from picluster.monitoring.web.metrics import families
+from picluster.notifications.rules.upkeep import rehearsals
+from picluster.services.commands.rehearse_takeovers import rehearse_on
+from picluster.services.commands.services import lines_of
+from picluster.services.rehearsals.records import Machine, screened
+from picluster.services.rehearsals.schedule import DAY_S, WEEK_S
+from tests.core.conditions.snapshots import NAMES
+from tests.services.rehearsals.home import CRASHES, FAILS, IS_FULL, IS_SKIPPED, PASSES, Home
+from tests.support.tables import cases
+
+
+@pytest.fixture
+def home(tmp_path):
+    return Home(tmp_path)
+
+
+@cases(
+    "holder, successor, proof, counts",
+    {
+        "it works": ([FAILS], [PASSES], "tried", (0, 1)),
+        "it fails on the successor alone": ([PASSES], [FAILS], "failed", (1, 2)),
+        "a failure that does not repeat": ([PASSES], [FAILS, PASSES], "tried", (1, 2)),
+        "it needs the network": ([FAILS], [FAILS], "not-tried", (1, 1)),
+        "it needs the network, and its database another processor": ([FAILS], [CRASHES], "failed", (1, 2)),
+        "it traps on purpose without a network": ([CRASHES], [CRASHES], "not-tried", (1, 1)),
+        "the holder cannot compare": ([IS_SKIPPED], [FAILS], "not-tried", (1, 1)),
+        "which another processor does not need": ([IS_SKIPPED], [CRASHES], "failed", (1, 1)),
+        "both volumes are too full": ([IS_FULL], [IS_FULL], "failed", (1, 1)),
+        "the successor lacks memory": ([PASSES], [IS_SKIPPED], "not-tried", (0, 1)),
+    },
+)
+def test_the_first_verdict_is_the_last(home, holder, successor, proof, counts):
+    home.pis["pi1"].results, home.pis["pi2"].results = holder, successor
+    assert (home.run(300), home.counts, home.seen) == (proof, counts, {"pending", proof})
+
+
+def test_it_waits_for_a_copy_from_after_the_start(home):
+    for home.copy_age_s in (None, 200):
+        assert home.run(60) == "pending"
+    home.copy_age_s = 3
+    assert home.run(30) == "tried"
+
+
+@cases(
+    "change, again",
+    {
+        "six days": (lambda home: home.skip(6 * DAY_S), 0),
+        "a reboot": (lambda home: home.pis["pi2"].boot(), 0),
+        "a little less room": (lambda home: setattr(home.pis["pi2"], "machine", Machine("one", 5_000)), 0),
+        "a week": (lambda home: home.skip(WEEK_S), 1),
+        "a version": (lambda home: setattr(home, "version", "two"), 1),
+        "another kernel": (lambda home: setattr(home.pis["pi2"], "machine", Machine("two", 9_000)), 1),
+        "half of the room": (lambda home: setattr(home.pis["pi2"], "machine", Machine("one", 3_000)), 1),
+        "a request": (Home.ask, 1),
+    },
+)
+def test_what_makes_it_rehearse_again(home, change, again):
+    home.run(60)
+    change(home)
+    assert (home.run(600), home.counts) == ("tried", (0, 1 + again))
+
+
+def test_a_failure_is_tried_ever_more_rarely_and_ends_by_itself(home):
+    home.pis["pi2"].results = [FAILS]
+    home.run(120)
+    home.seen.clear()
+    for _ in range(72):
+        home.skip(3_600)
+    assert (home.seen, home.counts) == ({"failed"}, (1, 10))
+    home.pis["pi2"].results = [PASSES]
+    assert home.skip(DAY_S) == "tried"
+
+
+def test_a_control_from_before_the_failure_proves_nothing(home):
+    home.pis["pi2"].results = [FAILS, PASSES]
+    assert home.run(300) == "tried"
+    home.pis["pi1"].results = home.pis["pi2"].results = [FAILS]
+    assert (home.skip(WEEK_S), "failed" in home.seen) == ("not-tried", False)
+
+
+def test_a_real_takeover_that_works_refutes_a_failure(home):
+    home.pis["pi2"].results = [FAILS]
+    assert home.run(300) == "failed"
+    home.holder = "pi2"
+    home.run(300)
+    home.holder = "pi1"
+    assert (home.run(300), home.skip(WEEK_S)) == ("not-tried", "not-tried")
+
+
+def test_a_rehearser_that_leaves_no_record_is_started_ever_more_rarely(home):
+    home.pis["pi2"].results = [None]
+    assert (home.run(3_600), home.counts[1] < 20) == ("pending", True)
+
+
+@pytest.mark.parametrize(("third", "left"), [(PASSES, ("wiki",)), (FAILS, ())])
+def test_a_pi_that_has_failed_stands_back_only_for_a_better_one(tmp_path, third, left):
+    home = Home(tmp_path, NAMES)
+    home.pis["pi2"].results, home.pis["pi3"].results = [FAILS], [third]
+    home.run(300)
+    assert [pi.agent.left_to_others(home.now_ns) for pi in home.pis.values()] == [(), left, ()]
+
+
+@cases(
+    "result, word, line, proof, severity",
+    {
+        "tried": (
+            PASSES,
+            "SAFE",
+            "if this Pi fails, pi2 takes over: tried 111 s ago, it answered after 7 s",
+            "tried",
+            Severity.INFO,
+        ),
+        "not tried": (IS_SKIPPED, "READY", "pi2 takes over: not tried, since it lacks memory", "not-tried", None),
+        "failed": (
+            FAILS,
+            "AT RISK",
+            "| no\nmend that on pi2. Then: picluster services rehearse wiki",
+            "failed",
+            Severity.WARNING,
+        ),
+    },
+)
+def test_all_say_the_same(home, result, word, line, proof, severity):
+    home.pis["pi2"].results = [result]
+    home.run(120)
+    snapshot = home.snapshot()
+    assert outlook(snapshot).word == word
+    assert line in "\n".join(map(str.strip, lines_of(snapshot)))
+    [family] = (one for one in families(snapshot, MoveCounters()) if one.name == "picluster_takeover_proof")
+    assert [dict(labels)["proof"] for labels, value in family.samples if value] == [proof]
+    assert next((alert.severity for alert in rehearsals(snapshot)), None) is severity
+
+
+@pytest.mark.parametrize(("result", "code", "proof"), [(PASSES, 0, "tried"), (FAILS, 1, "failed")])
+def test_the_verb_waits_for_a_new_result(home, capsys, result, code, proof):
+    class Asked(Agents):
+        def snapshot(self, _node=None):
+            return home.snapshot()
+
+    home.pis["pi2"].results = [FAILS, FAILS, PASSES] if result is PASSES else [PASSES, FAILS]
+    home.run(120)
+    agents = Asked(lambda node, said: home.pis[node].agent.receive(home.now_ns, said), home.run, lambda: home.now_s)
+    assert rehearse_on(agents, ["wiki"], as_json=True) == code
+    assert json.loads(capsys.readouterr().out)["wiki"]["proof"] == proof
+
+
+@cases(
+    "line, shown",
+    {
+        "a variable": ("wrong password hunter2!", "wrong password …!"),
+        "the password of a URL": ("login as app with s3cret failed", "login as app with … failed"),
+        "a login": ("no postgres://app:other@db/app", "no postgres://…@db/app"),
+        "a link": ("open http://wiki/login?key=abc now", "open http://wiki/login?… now"),
+        "a token": ("token 9f86d081884c7d659a2feaa0c55ad015", "token …"),
+        "a path and a long name": ("/var/lib/mysql/ib_buffer_pool: InvalidOperationExceptionHandler",) * 2,
+    },
+)
+def test_secrets_are_taken_out_of_lines(line, shown):
+    assert screened(line, ['PASSWORD=hunter2\nURL="postgres://app:s3cret@db/app"\nON=1\n']) == shown
+
+
+def test_the_longest_report_fits_into_a_request():
+    text = screened('"\U0001f600\\' * 300, ())
+    longest = replace(FAILS, cause=text, lines=(text,) * 3, cure="c" * 300, answered=("n" * 32,) * 20)
+    assert len(as_line(dict(Rehearsed(longest)))) < LONGEST_REQUEST
