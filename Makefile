@@ -10,6 +10,7 @@
 #   make machines  the same on Pis that really boot (systemd-nspawn), with the agent as a service; needs root
 #   make emulated  cards and a kernel for arm64; minutes; needs root
 #   make cuts      a mirrored volume whose writer loses its power or network, or freezes, 100 times: 35 minutes; needs root
+#   make zoo       ten real apps are added, lose their Pi, are updated and restored: 20 minutes; needs root
 #   make household Home Assistant and other real programs under seeded faults, judged from outside: 20 minutes; needs root
 #   make release-check          every test, on the last commit; it goes on where it stopped; hours; needs root
 #   make check     format, lint, types; those of the controller also for macOS and Windows
@@ -56,7 +57,7 @@ WITHOUT_ENSUREPIP := $(PYTHON) -m venv --without-pip $(VENV) && cd $(VENV) && ap
 # Programs are started here by the hundred: Python is to keep what it has compiled, whatever this shell says.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: release-check bench-planned-work bench-app-edit programs cuts household data-safety help demo quick test scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
+.PHONY: release-check bench-planned-work bench-app-edit programs cuts zoo household data-safety help demo quick test scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
 help:
 	@sed -n 's/^#   //p' Makefile
 
@@ -114,6 +115,10 @@ cuts: $(VENV)/dev
 household: $(VENV)/dev
 	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd
 	@$(BIN)/python -m tests.household $(ARGS)
+
+zoo: $(VENV)/dev
+	@$(PROGRAMS) --if-root all
+	@$(BIN)/python -m tests.zoo $(LABS) $(ARGS)
 
 check: $(VENV)/dev
 	@$(BIN)/ruff format --check . && $(BIN)/ruff check . && $(BIN)/mypy && $(BIN)/python -m tests.portable.check_types

@@ -4,6 +4,7 @@ MACHINES = "tests/machines/"
 FIXED = (
     "tests/scenarios/",
     f"{MACHINES}apps/test_life_of_an_app.py",
+    f"{MACHINES}apps/test_zoo.py::test_ntfy",
     f"{MACHINES}cluster/test_boards.py::test_one_fault_of_a_whole_pi_after_the_other",
     f"{MACHINES}cluster/test_service.py",
     f"{MACHINES}portable/test_readme.py",
@@ -16,8 +17,10 @@ COVERED = {
     "apps/test_as_under_docker": "services/compose services/containers services/system services/rules",
     "apps/test_data_of_an_app": "controller/edits controller/recovery provision/remote/edits services/commands",
     "apps/test_life_of_an_app": "services volumes inventory",
+    "apps/test_rehearsed_takeovers": "services/rehearsals services/daemon core/conditions",
     "apps/test_updates_of_an_app": "services/updates services/compose backup",
     "apps/test_versions_of_an_app": "services/updates services/commands agent/hosting",
+    "apps/test_zoo": "services/compose services/containers services/rehearsals",
     "cluster/test_boards": "agent failover core/system",
     "cluster/test_control_groups": "lab/booted",
     "cluster/test_doctor": "monitoring/doctor",
