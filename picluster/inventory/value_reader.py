@@ -81,6 +81,8 @@ class Findings:
     def _placed(self, path: KeyPath, wrong: str, mend: str) -> Mistake:
         if length := next((length for length in (3, 2) if path[:length] in self._origins), 0):
             path = (*self._origins[path[:length]], *path[length:])
+        for made, origin in self._origins.items() if "[" in mend else ():
+            mend = mend.replace(f"[{'.'.join(made)}]", f"[{'.'.join(origin)}]")
         return Mistake(self.source, self._lines.line_of(path), spelled_out(path), wrong, mend)
 
     @property

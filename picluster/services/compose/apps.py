@@ -4,9 +4,10 @@ these whenever the controller reads the inventory. The result depends on nothing
 from __future__ import annotations
 
 import ipaddress
+import posixpath
 import re
 import zlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import product
 from typing import Any
@@ -77,6 +78,7 @@ def expand_apps(root: Table, content: Mapping[str, Any], text: str) -> Expansion
     apps: list[AppSource] = []
     for draft in drafts:
         _meet_neighbours(draft, drafts, root.findings.source)
+        _warn_of_idle_shares(draft)
         data = _place_data(draft)
         sections = _sections(draft, data, _usual_nodes(draft, content))
         for path in sections:
@@ -98,7 +100,8 @@ def _read_app(
 ) -> _Draft | None:
     path = table.text("compose", f'"{name}/compose.yml"', required=True)
     address = table.text("address", '"192.168.1.60"', required=True)
-    shares = table.words("shares", '["/mnt/nas"]', is_path) if "shares" in table else ()
+    shares = tuple(map(_plain_path, table.words("shares", '["/mnt/nas"]', is_path))) if keys.get("shares", []) != [] else ()
+    _check_own_keys(table, keys)
     if path is None or address is None:
         return None
     ip_address = _written_address(address, content)
@@ -120,6 +123,29 @@ def _read_app(
             table.add("main", wrong, suggestion(target.main, imported.names))
         return _Draft(name, table, keys, project, target, imported, name if address_keys(keys) else address, ip_address)
     return None
+
+
+def _plain_path(path: str) -> str:
+    return posixpath.normpath(f"/{path.lstrip('/')}")
+
+
+def _check_own_keys(table: Table, keys: Mapping[str, Any]) -> None:
+    """Before they go into other sections, in which one mistake would cause others."""
+    if not isinstance(keys.get("keep", ""), str):
+        table.text("keep", quoted(KEEP))
+    if isinstance(keys.get("address"), str) and address_keys(keys):
+        try:
+            ipaddress.ip_address(keys["address"])
+        except ValueError:
+            table.add("address", f"{quoted(keys['address'])} is not an IP address", 'Write one such as "192.168.1.60"')
+
+
+def _warn_of_idle_shares(draft: _Draft) -> None:
+    used = [path for service in draft.imported.services for path in service.shares]
+    for share in (share for share in draft.target.shares if not any(is_within(path, share) for path in used)):
+        folders = [volume.origin for volume in draft.imported.volumes if volume.origin.startswith("/")]
+        mend = f"So {folders[0]} goes into its volume. Correct the path" if folders else "Delete it"
+        draft.table.warn("shares", f"the Compose file mounts nothing in {share}", mend)
 
 
 def _site_ports(app: str, content: Mapping[str, Any]) -> Iterator[int]:
@@ -144,11 +170,22 @@ def _meet_neighbours(draft: _Draft, drafts: Sequence[_Draft], source: str) -> No
             names |= other.imported.hosts
         elif other.imported.published_hosts and ":" not in other.ip_address:
             names = dict.fromkeys(other.imported.published_hosts, other.ip_address) | names
-        else:
+        elif names_one_of(draft.imported, {alias for _, alias in other.imported.hosts}):
             wrong = f"{draft.name} is in its network, but has another address and so cannot reach it by name"
             other.table.warn("address", wrong, f'Write address = "{draft.address}", or publish a port as in "8080:8080"')
     if names:
         draft.imported = draft.project.converted(replace(draft.target, neighbours=names), source)
+
+
+def names_one_of(imported: Imported, hosts: Collection[str]) -> bool:
+    """Whether a variable or a command has one of these host names, other than those of its own containers."""
+    texts = (
+        str(text)
+        for keys in imported.services
+        for text in (*keys.environment.values(), *keys.passwords.values(), keys.others.get("command", ""))
+    )
+    words = {word for text in texts for word in re.findall(r"[\w.-]+", text)}
+    return not words.difference(alias for _, alias in imported.hosts).isdisjoint(hosts)
 
 
 def _warn_of_split_folders(draft: _Draft, app: AppSource, earlier: Sequence[AppSource]) -> None:
@@ -187,7 +224,9 @@ def _place_data(draft: _Draft) -> dict[str, DataFolder]:
     known = [volume.folder for volume in draft.imported.volumes]
     for key, named in (("folders", renamed), ("volumes", apart)):
         for folder, place in named.items():
-            if folder not in known:
+            if folder not in known and not (
+                key == "folders" and any(folder == one.origin for one in draft.imported.volumes)
+            ):
                 mend = suggestion(folder, known) if known else "Delete it"
                 table.add(key, f"the Compose file mounts no folder {quoted(folder)}", mend)
             elif not is_path(f"/{place}") or {"", "."} & set(place.split("/")):
@@ -196,7 +235,8 @@ def _place_data(draft: _Draft) -> dict[str, DataFolder]:
                 )
     data: dict[str, DataFolder] = {}
     for volume in draft.imported.volumes:
-        name, _, path = apart.get(volume.folder, f"{own}/{renamed.get(volume.folder, volume.folder)}").partition("/")
+        folder = renamed.get(volume.origin) or renamed.get(volume.folder, volume.folder)
+        name, _, path = apart.get(volume.folder, f"{own}/{folder}").partition("/")
         data[volume.name] = DataFolder(volume.origin, name, path)
     _check_apart(table, draft.imported.volumes, data)
     return data
@@ -206,8 +246,9 @@ def _check_apart(table: Table, volumes: Sequence[Volume], data: Mapping[str, Dat
     places = {volume: f"{data[volume.name].volume}/{data[volume.name].path}" for volume in volumes}
     for volume, place in places.items():
         for other in (other for other in volumes if other is not volume and is_within(place, places[other])):
+            example = quoted(volume.origin or other.origin)
             wrong = f"two mounts of the Compose file would share the folder {quoted(places[other])}"
-            table.add("folders", wrong, "Rename one of them in the Compose file, or give it another folder here")
+            table.add("folders", wrong, f'Give the new one another, as in folders = {{ {example} = "other" }}')
             return
 
 

@@ -6,6 +6,7 @@ number to the base 60, drop the nought of the version `3.10`, and turn the answe
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -19,6 +20,7 @@ LARGEST = 1 << 18
 KEPT = ("tag:yaml.org,2002:null", "tag:yaml.org,2002:merge")
 """What plain values may mean besides their letters."""
 TAGS = ("!reset", "!override")
+END_OF_LINE = re.compile(r"[ \t]*[#\r\n\0]")
 MEND = "Look at this line and the one above: spaces before the keys, never tabs, and a blank after each colon"
 
 
@@ -27,6 +29,29 @@ class _Loader(yaml.SafeLoader):
         first: [(tag, pattern) for tag, pattern in resolvers if tag in KEPT]
         for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()
     }
+    _hides_question_marks = False
+
+    def peek(self, index: int = 0) -> str:
+        letter: str = super().peek(index)
+        return "x" if letter == "?" and self._hides_question_marks else letter
+
+    def scan_plain(self) -> yaml.Token:
+        """Compose takes a question mark within `[…]` for a letter."""
+        self._hides_question_marks = True
+        try:
+            return super().scan_plain()  # type: ignore[no-untyped-call, no-any-return]
+        finally:
+            self._hides_question_marks = False
+
+    def scan_to_next_token(self) -> None:
+        """Compose takes tabs wherever they do not indent."""
+        super().scan_to_next_token()  # type: ignore[no-untyped-call]
+        while self.peek() == "\t":
+            before = self.buffer[self.pointer - self.column : self.pointer]
+            if not (before.strip() or self.flow_level or END_OF_LINE.match(self.buffer, self.pointer)):
+                return
+            self.forward()
+            super().scan_to_next_token()  # type: ignore[no-untyped-call]
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +71,10 @@ def _replacement(loader: yaml.SafeLoader, node: yaml.Node) -> Replacement:
 
 for _tag in TAGS:
     _Loader.add_constructor(_tag, _replacement)
+for _tag in ("bool", "int", "float", "timestamp"):
+    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _Loader.construct_scalar)
+_Loader.add_implicit_resolver("!switch", re.compile(r"(?:True|TRUE|False|FALSE)\Z"), "TF")  # type: ignore[no-untyped-call]
+_Loader.add_constructor("!switch", lambda loader, node: loader.construct_scalar(node).lower())
 
 
 @dataclass(frozen=True, slots=True)

@@ -104,12 +104,16 @@ def _sort(section: Section, keys: Keys, stack: Stack, found: Mapping[str, str | 
             stack.notes.leave(path, "Compose takes its value from your shell", mend)
         elif not VARIABLE.fullmatch(name):
             stack.notes.leave(path, "this is not a variable name", "Use letters, digits and underscores")
-        elif set(value) & set("\n\r\0"):
-            stack.notes.mistake(path, "its value has several lines", "Put it into a file, if the program can read one")
-        elif is_secret(name, value) or (stack.target.is_app and has_secret(value, stack.notes.variables)):
-            secrets[name] = value
-        else:
+        elif set(value) & set("\r\0"):
+            stack.notes.mistake(path, "its value has control characters", "Put it into a file, if the program can read one")
+        elif not (is_secret(name, value) or (stack.target.is_app and has_secret(value, stack.notes.variables))):
             keys.environment[name] = with_new_addresses(value, stack.replaced)
+        elif "\n" in value.removesuffix("\n"):
+            stack.notes.mistake(path, "this secret has several lines", "Put it into a file, if the program can read one")
+        else:
+            secrets[name] = value.removesuffix("\n")
+            if secrets[name] != value:
+                stack.notes.change(path, "this secret loses the line end after it", "Write >- for a value without one")
     keys.passwords = secrets
     if secrets:
         file = f"{keys.name}.env"

@@ -18,6 +18,8 @@ REPLACED = ("command", "entrypoint", "test")
 BY_NAME = ("environment", "labels", "sysctls", "annotations", "depends_on", "networks")
 """Written as a mapping or as a list."""
 BY_TARGET = ("volumes", "devices", "configs", "secrets")
+JOINED = ("env_file", "dns", "dns_search", "tmpfs", "label_file")
+"""One value stands for a list."""
 RESOURCES = ("services", "volumes", "networks", "configs", "secrets")
 VARIABLE = re.compile(r"\$\{[^{}]*\}")
 DEEPEST, MOST_FILES, MOST_VALUES = 20, 200, 100_000
@@ -60,7 +62,7 @@ class _Merger:
             if depth:
                 own = _rebased(self._filled(own, document, variables), folder)
             self._include(own, document, folder, variables, depth)
-            content = _merged(content, own, ())
+            content = _merged(content, self._counted(own, document) if content else own, ())
         for document in self.read:
             if document.has_tags:
                 return self._mapped(content, document, lambda text: text)  # type: ignore[no-any-return]
@@ -90,7 +92,8 @@ class _Merger:
         base = self._extended(source, posixpath.join(folder, inner), other, variables, depth + 1)
         if inner:
             base = _rebased_service(self._filled(base, source, variables), inner)
-        return _merged(base, {key: value for key, value in service.items() if key != "extends"}, place[:2])
+        own = {key: value for key, value in service.items() if key != "extends"}
+        return _merged(base, self._counted(own, document), place[:2])
 
     def _include(self, content: Content, document: Document, folder: str, variables: Mapping[str, str], depth: int) -> None:
         for item in _listed(self._filled(content.pop("include", None), document, variables)):
@@ -107,7 +110,11 @@ class _Merger:
             for kind in RESOURCES:
                 if isinstance(theirs := included.get(kind), dict):
                     ours = content[kind] if isinstance(content.get(kind), dict) else {}
-                    content[kind] = _merged(theirs, ours, (kind,))
+                    content[kind] = _merged(theirs, self._counted(ours, document), (kind,))
+
+    def _counted(self, value: object, document: Document) -> Any:
+        """Anchors can multiply what is merged."""
+        return self._mapped(value, document, str, keeps_tags=True)
 
     def _filled(self, value: object, document: Document, variables: Mapping[str, str]) -> Any:
         """With the values of the variables, spelled so that they stay. A mistake is left for the reader of its key."""
@@ -155,7 +162,7 @@ def _merged(base: Any, over: Any, path: KeyPath) -> Any:
             else:
                 whole[name] = _merged(base.get(name), value, (*path, str(name)))
         return whole
-    if not isinstance(base, list) and not isinstance(over, list):
+    if not isinstance(base, list) and not isinstance(over, list) and (key not in JOINED or len(path) > 3):
         return over
     items = [*_listed(base), *_listed(over)]
     return list({_identity(item, by_target=key in BY_TARGET): item for item in items}.values())

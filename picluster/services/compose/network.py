@@ -25,23 +25,7 @@ OWN_ADDRESSES = ("macvlan", "ipvlan")
 
 def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -> None:
     """Choose the addresses of all containers that have a network of their own."""
-    named = {"default": f"{stack.project}_default"}
-    for key, network in top.sections("networks").items():
-        is_external = network.is_section("external") or network.flag("external")
-        old_form = network.section("external").text("name") if network.is_section("external") else ""
-        named[key] = network.text("name") or old_form or (key if is_external else f"{stack.project}_{key}")
-        stack.networks.add(named[key])
-        if is_external and not stack.target.neighbours:
-            mend = "Give both the same floating address, or write the other's address and a port instead"
-            stack.notes.leave(network.path, "containers of other compose files have no names here", mend)
-        if network.text("driver") in OWN_ADDRESSES:
-            wrong = "containers get no addresses of their own in your home"
-            stack.notes.leave(network.at("driver"), wrong, "Use the floating address")
-        if network.flag("internal") and stack.target.is_app:
-            stack.internal.add(named[key])
-        elif network.flag("internal"):
-            stack.notes.leave(network.at("internal"), "the containers can reach the internet", "Delete it if that is well")
-        network.skip(*network.keys)
+    named, in_home = _read_declared(top, stack)
     apart = [
         name
         for name, section in services.items()
@@ -56,11 +40,13 @@ def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -
         joined[name] = {named.get(key, key) for key in networks or ["default"]}
         # What is imported is not kept apart.
         stack.joins[name] = frozenset(joined[name] if stack.target.is_app else named.values())
-        for network in networks.values():
+        for key, network in networks.items():
             aliases += network.texts("aliases")
             if "ipv6_address" in network:
                 stack.notes.leave(network.at("ipv6_address"), "containers have IPv4 only", "Use the floating address")
-            if old := network.text("ipv4_address"):
+            if (old := network.text("ipv4_address")) and key in in_home:
+                stack.notes.change(network.at("ipv4_address"), f"it was at {old}", "Take that as its floating address")
+            elif old:
                 stack.replaced[old] = address
             network.skip(*network.keys)
         stack.aliases[name] = tuple(dict.fromkeys(aliases))
@@ -70,6 +56,29 @@ def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -
     if separate := next(((first, other) for first, other in pairs if not joined[first] & joined[other]), None):
         wrong = f"{' and '.join(separate)} were in separate networks, but all containers of a node can reach each other"
         stack.notes.change(("networks",), wrong, "Protect them with passwords")
+
+
+def _read_declared(top: Section, stack: Stack) -> tuple[dict[str, str], set[str]]:
+    """By key, Docker's names of the networks; and the keys of those with addresses of the home."""
+    named, in_home = {"default": f"{stack.project}_default"}, set[str]()
+    for key, network in top.sections("networks").items():
+        is_external = network.is_section("external") or network.flag("external")
+        old_form = network.section("external").text("name") if network.is_section("external") else ""
+        named[key] = network.text("name") or old_form or (key if is_external else f"{stack.project}_{key}")
+        stack.networks.add(named[key])
+        if is_external and not stack.target.neighbours:
+            mend = "Give both the same floating address, or write the other's address and a port instead"
+            note = stack.notes.change if stack.target.is_app else stack.notes.leave
+            note(network.path, "containers of other compose files have no names here", mend)
+        if network.text("driver") in OWN_ADDRESSES:
+            wrong, in_home = "containers get no addresses of their own in your home", {*in_home, key}
+            stack.notes.leave(network.at("driver"), wrong, "Use the floating address")
+        if network.flag("internal") and stack.target.is_app:
+            stack.internal.add(named[key])
+        elif network.flag("internal"):
+            stack.notes.leave(network.at("internal"), "the containers can reach the internet", "Delete it if that is well")
+        network.skip(*network.keys)
+    return named, in_home
 
 
 def host_names(stack: Stack) -> dict[tuple[str, str], str]:

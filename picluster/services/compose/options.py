@@ -33,6 +33,7 @@ LISTS = {
 }
 PAIRS = {"sysctls": "sysctl", "labels": "label", "annotations": "annotation"}
 FLAGS = {"privileged": "privileged", "init": "init", "read_only": "read-only", "tty": "tty", "stdin_open": "interactive"}
+DOCKER_GATEWAY = "172.17.0.1"
 PI = re.compile(r"linux/(?:arm.*|aarch64)")
 OTHER_CONTAINER = re.compile(r"(?:service|container):.*")
 
@@ -70,6 +71,10 @@ def _note_differences(section: Section, stack: Stack) -> None:
         stack.notes.differ(section.at("read_only"), Difference.WRITABLE_TMP)
     if any(re.search(r"[:,][ug]id=[1-9]", text) for text in section.texts("tmpfs")) and stack.target.is_app:
         stack.notes.differ(section.at("tmpfs"), Difference.TMPFS_OWNER)
+    elif any(re.search(r"[:,][ug]id=", text) for text in section.texts("tmpfs")) and not stack.target.is_app:
+        stack.notes.change(
+            section.at("tmpfs"), "Podman 4.3 knows no uid and gid for a tmpfs", "Write U instead in its options"
+        )
 
 
 def _add(section: Section, key: str, keys: Keys, option: str) -> None:
@@ -82,7 +87,7 @@ def _add(section: Section, key: str, keys: Keys, option: str) -> None:
 def _read_hosts(section: Section, keys: Keys) -> None:
     for name, address in section.pairs("extra_hosts", "=:").items():
         plain = (address or "").strip().strip("[]")
-        if plain == "host-gateway":
+        if plain in ("host-gateway", DOCKER_GATEWAY):
             plain = "127.0.0.1" if keys.host_network else GATEWAY
         _add(section, "extra_hosts", keys, f"add-host={name}:{plain}")
 

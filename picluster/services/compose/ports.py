@@ -34,7 +34,7 @@ def read_ports(section: Section, keys: Keys, stack: Stack) -> None:
 
 
 def _read_port(stack: Stack, keys: Keys, path: KeyPath, words: tuple[str, str, str, str]) -> None:
-    host, published, inside, protocol = words
+    host, published, inside, protocol = *words[:3], words[3].lower()
     outer, inner = _numbers(published or inside), _numbers(inside)
     if not inner or not outer or (len(outer) != len(inner) and len(inner) != 1):
         stack.notes.mistake(path, "this is not a port", EXAMPLE)

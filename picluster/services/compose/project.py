@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import stat
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -23,9 +23,9 @@ from picluster.services.compose.section import HOME_FOLDERS
 from picluster.services.compose.stack import Imported, convert
 from picluster.services.compose.variables import parse_environment_file
 
-NAMES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
+NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 """Where `docker compose` looks, in its order."""
-OVERRIDES = ("compose.override.yaml", "compose.override.yml", "docker-compose.override.yaml", "docker-compose.override.yml")
+OVERRIDES = ("compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml")
 
 
 class Folder:
@@ -110,9 +110,8 @@ class ComposeProject:
 
     def _merged_files(self) -> list[str]:
         """Those of a plain `docker compose`, if this file is among them; else this one alone, as with --file."""
-        named = self.variables.get("COMPOSE_FILE", "").split(self.variables.get("COMPOSE_PATH_SEPARATOR") or ":")
-        if any(named):
-            return [name for name in named if name] if self.path.name in map(os.path.normpath, named) else [self.path.name]
+        if named := _named_files(self.variables):
+            return named if self.path.name in map(os.path.normpath, named) else [self.path.name]
         overrides = [name for name in OVERRIDES if self.files.is_file(name)][:1]
         return [self.path.name, *(overrides if self.path.name in NAMES else ())]
 
@@ -127,6 +126,11 @@ class ComposeProject:
         target = replace(target, project=self.folder.name, folder=folder, place=self.folder.as_posix())
         imported = convert(self.whole, self.variables, self.files, target)
         return replace(imported, changed=(*self._unset, *imported.changed))
+
+
+def _named_files(variables: Mapping[str, str | None]) -> list[str]:
+    names = (variables.get("COMPOSE_FILE") or "").split(variables.get("COMPOSE_PATH_SEPARATOR") or ":")
+    return [name for name in names if name]
 
 
 def images_beside(inventory: str) -> dict[str, str]:
@@ -147,7 +151,12 @@ def compose_file(path: Path) -> Path:
     """The file, or the one that `docker compose` would read in that folder. Raises PiclusterError."""
     if not path.is_dir():
         return path
-    found = next((path / name for name in NAMES if (path / name).is_file()), None)
+    named: list[str] = []
+    with suppress(ValueError):  # the project reports it
+        named = _named_files(parse_environment_file(Folder(path).text(".env") or "", {}))[:1]
+    found = next(
+        (path / name for name in (*named, *NAMES) if (path / name).is_file() and (path / name).parent == path), None
+    )
     if found is None:
         raise PiclusterError(f"there is no compose file in {path.resolve()}. Name the file instead of its folder")
     return found

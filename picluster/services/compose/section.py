@@ -6,6 +6,7 @@ is missing or of the wrong kind; then a mistake was noted.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
@@ -76,10 +77,18 @@ class Notes:
             self.mistake(path, "its variables cannot be read", str(error))
             return ""
         self.count(path, len(filled))
+        if path[2:3] in (("environment",), ("command",), ("working_dir",)) and (name := self._own_folder(text)):
+            self.change(
+                path, f"{name} is a folder of the machine that runs Compose", f"Write the path, or {name}=… into .env"
+            )
         for name in missing:
             self._note_unset(path, f"{name} has no value, so it is empty", self._how_to_set(name))
             self._unset.setdefault(spelled_out(path), name)
         return filled
+
+    def _own_folder(self, text: str) -> str:
+        names = re.findall(r"\$\{?(PWD|HOME)\b", text.replace("$$", ""))
+        return next((name for name in names if self.variables[name] == HOME_FOLDERS[name]), "")
 
     def count(self, path: KeyPath, characters: int, values: int = 1) -> None:
         """Anchors, variables and shared files can multiply a short file. Raises InventoryError at the limits."""

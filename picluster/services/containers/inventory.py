@@ -22,7 +22,7 @@ IMAGE = re.compile(
 HUB = "docker.io"
 """The registry of images whose name begins with none."""
 PORT = re.compile(r"(?:(\d{1,5}):)?(\d{1,5})(?:/(tcp|udp))?")
-VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_.]*")
+VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_.:\[\]-]*")
 RESTART = re.compile(r"always|no|on-failure(?::[0-9]{1,6})?")
 IMAGE_CHECK = ("HEALTHCHECK",)
 """As `ready`, it stands for the health check of the image."""
@@ -94,8 +94,10 @@ def _read_environment(section: Table) -> tuple[tuple[str, str], ...]:
     for name, value in found.items():
         if not VARIABLE.fullmatch(name):
             section.add("environment", f"{quoted(name)} is not a variable name", "Use letters, digits and underscores")
-        if set(value) & set("\n\r\0"):
-            section.add("environment", f"the value of {name} has several lines", "Put it into a file, with the key files")
+        if set(value) & set("\r\0"):
+            section.add(
+                "environment", f"the value of {name} has control characters", "Put it into a file, with the key files"
+            )
     return tuple(found.items())
 
 

@@ -269,6 +269,8 @@ def test_apps_at_different_addresses_know_each_other_by_their_published_ports(de
     services = desk.keys('[apps.proxy]\ncompose = "proxy"\naddress = "192.168.1.61"').services()
     assert "--add-host=web:192.168.1.60" in services["proxy-nginx"].container.options
     assert not [option for option in services["news-web"].container.options if "nginx" in option]
+    assert desk.warnings() == ""
+    desk.write({"news/compose.yml": file.replace("image: a", "image: a, command: [--to=nginx]") % ("web", "'8080:8080'")})
     assert "apps.proxy.address: news is in its network, but" in desk.warnings()
 
 

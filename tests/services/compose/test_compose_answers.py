@@ -20,8 +20,8 @@ def imported(files, place):
 
 
 def expected(answer):
-    """Variables with several lines are refused."""
-    return None if answer is None or any(set(value) & set("\r\n") for value in answer["environment"].values()) else answer
+    """Variables with a carriage return are refused."""
+    return None if answer is None or any("\r" in value for value in answer["environment"].values()) else answer
 
 
 def test_generated_files_mean_the_same(tmp_path):

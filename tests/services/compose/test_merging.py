@@ -98,7 +98,8 @@ def test_what_is_refused(text, said):
             "COMPOSE_PATH_SEPARATOR=,\nCOMPOSE_FILE=mine.yml,compose.yml",
             ["mine.yml", "compose.yml"],
         ),
-        "a list without this file": (".", "COMPOSE_FILE=mine.yml", ["compose.yml"]),
+        "a list without this file": ("compose.yml", "COMPOSE_FILE=mine.yml", ["compose.yml"]),
+        "a folder with a list": (".", "COMPOSE_FILE=mine.yml", ["mine.yml"]),
     },
 )
 def test_which_files_are_read(tmp_path, named, variables, read):
