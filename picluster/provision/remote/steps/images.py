@@ -23,7 +23,7 @@ from picluster.provision.remote.manifest import Entry, private
 from picluster.provision.remote.step_context import Work
 from picluster.provision.remote.steps.files import put_link
 
-LINKS = "images"
+LINKS, REHEARSAL = "images", "picluster-rehearsal"
 LOADING_S = 1_800.0
 """A large image on a slow card."""
 VERSION = b"Directory Transport Version: 1.1\n"
@@ -75,12 +75,15 @@ def remove_images(work: Work, step: dict[str, Any]) -> bool:
 
 
 def forget_image(work: Work, entry: Entry) -> bool:
-    """An image that a container still uses stays."""
+    """An image that a container still uses stays, unless that is the copy of a rehearsal."""
     number = str(entry["name"])
     if not _has(work, number):
         return False
-    users = work.node.commands.ask("podman", "ps", "--all", "--quiet", "--filter", f"ancestor={number}")
-    if users is None or users.strip():
+    users = ("podman", "ps", "--all", "--quiet", "--filter", f"ancestor={number}")
+    for copy in (work.node.commands.ask(*users, "--filter", f"name=^{REHEARSAL}") or "").split():
+        for _ in range(2):  # for one that was killed, the first attempt only corrects its state
+            work.node.commands.ask("podman", "rm", "--force", "--ignore", "--time=0", copy)
+    if (left := work.node.commands.ask(*users)) is None or left.strip():
         work.emit(f"the image {number[:12]} stays: a container uses it")
         return False
     for verb in ("untag", "rm"):
