@@ -2,20 +2,37 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit
 
 from picluster.core.model.backup import Backup
+from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.inventory.section import Section
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.volumes.inventory import is_path
 
-KINDS = ("rest", "sftp", "s3", "b2", "azure", "gs", "swift", "rclone")
-"""The repositories of restic that are no directories (man 1 restic, --repo)."""
+FORMS = {
+    kind: (re.compile(pattern), example)
+    for kind, pattern, example in (
+        ("rest", r"(?:https?://[^/]|http\+unix://).*", "https://nas.lan/home"),
+        ("sftp", r"//[^/]+/.+|(?!//)[^:]+:.*", "me@nas.lan:/backup"),
+        ("s3", r"(?:https?:)?//[^/]+/[^/].*|(?!https?:|//)[^/]+/[^/].*", "s3.example.org/bucket"),
+        ("b2", r"[a-zA-Z0-9-]{6,50}(?::.*)?", "my-bucket:home"),
+        ("azure", r"[^:]+:.*", "container:/home"),
+        ("gs", r"[^:]+:.*", "bucket:/home"),
+        ("swift", r"[^:]+:/.*", "container:/home"),
+        ("rclone", r".+", "remote:home"),
+    )
+}
+"""The repositories of restic that are no directories, as its backends parse them, each with an example."""
+KINDS = tuple(FORMS)
+UNESCAPED_LOGIN = re.compile(r"https?://[^/:\[]+:(?!\d+/)[^@]*@")
+"""A password may have a slash, which ends the host of a URL."""
 CLOCK = re.compile(r"([01]\d|2[0-3]):[0-5]\d")
 MOST_VERSIONS = 1_000
 USUAL = Backup("")
@@ -36,6 +53,7 @@ def read_backup(section: Table | None, nodes: Sequence[str], services: Sequence[
         section.add("also", f"{quoted(also)} is {'the first place too' if also == to else 'not a disk or a server'}", mend)
     elif also:
         _check_target(section, "also", also, nodes)
+    _warn_of_places(section, {"to": to or "", "also": also}, services)
     at = section.text("at", quoted(USUAL.at)) or USUAL.at
     if not CLOCK.fullmatch(at):
         section.add("at", f"{quoted(at)} is not a time of day", f"Write one such as {quoted(USUAL.at)}")
@@ -67,9 +85,22 @@ def _check_target(section: Table, key: str, to: str, nodes: Sequence[str]) -> No
         section.add(key, f"{quoted(to)} is not a place for backups", mend)
     elif (host := _host(rest)) is None:
         section.add(key, f"{quoted(to)} has no valid host", "Write an IPv6 address in brackets, such as [fd00::1]")
-    elif ":" in host.rpartition("@")[0]:
+    elif ":" in host.rpartition("@")[0] or (kind == "rest" and UNESCAPED_LOGIN.match(rest)):
         mend = "Leave it out here, and write RESTIC_REPOSITORY=… with it into backup/environment in the directory of secrets"
         section.add(key, "it contains a password, and every node has a copy of this file", mend)
+    elif not FORMS[kind][0].fullmatch(rest):
+        section.warn(key, "restic cannot read this place", f"Write one such as {quoted(f'{kind}:{FORMS[kind][1]}')}")
+
+
+def _warn_of_places(section: Table, places: Mapping[str, str], services: Sequence[Service]) -> None:
+    plain = {key: posixpath.normpath(re.sub("/+", "/", place)) for key, place in places.items() if place}
+    if len(plain) > len({*plain.values()}) and places["to"] != places["also"]:
+        section.warn("also", "this is the first place too", "Name another disk or server")
+    for key, place in plain.items():
+        for volume in {volume for service in services for volume in service.volumes if is_within(place, volume.path)}:
+            section.warn(
+                key, f"it lies within the volume {volume.name}, and is lost with that", "Name another disk or server"
+            )
 
 
 def _host(url: str) -> str | None:

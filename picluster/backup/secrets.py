@@ -52,7 +52,7 @@ def backup_material(inventory: Inventory, path: Path, secrets: Secrets, makers: 
     place = secrets.directory / "backup"
     try:
         _make_missing(place, inventory.cluster, makers)
-        words = _read(place / "password").split()
+        words = text_in(place / "password").split()
         if len(words) != 2:
             raise PiclusterError(f"{place / 'password'} has {len(words)} words, expected the two that picluster wrote there")
         environment = _environment(place / "environment") if (place / "environment").exists() else ""
@@ -64,8 +64,8 @@ def backup_material(inventory: Inventory, path: Path, secrets: Secrets, makers: 
             raise PiclusterError(f"{wrong}, and {most}. Move large files elsewhere, such as {largest}")
         return BackupMaterial(
             password=f"{words[0]}\n".encode(),
-            key=_read(place / "key").encode(),
-            public_key=_read(Path(f"{place / 'key'}.pub")).strip(),
+            key=text_in(place / "key").encode(),
+            public_key=text_in(Path(f"{place / 'key'}.pub")).strip(),
             environment=environment.encode(),
             cluster=cluster,
             host_keys=lambda node: _host_keys(secrets, node),
@@ -87,14 +87,18 @@ def _make_missing(place: Path, cluster: str, makers: Makers) -> None:
         makers.create_file(place / "key", private_text, PRIVATE)
 
 
-def _read(path: Path) -> str:
+def text_in(path: Path) -> str:
     require_private(path)
     return decode(path.read_bytes(), str(path), lenient=True).text
 
 
 def _environment(path: Path) -> str:
-    """Without quotes and comments, as nodes read it."""
     require_private(path)
+    return environment_in(path)
+
+
+def environment_in(path: Path) -> str:
+    """Without quotes and comments, as nodes read it."""
     variables = variables_in(path.read_bytes(), str(path), "AWS_ACCESS_KEY_ID=…")
     return "".join(f"{name}={value}\n" for name, value in variables.items())
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-from picluster.backup.repository import variables
+from picluster.backup.secrets import environment_in, text_in
 from picluster.core.model.inventory import DEFAULT_SSH_PORT
 from picluster.errors import BackupError
 from picluster.inventory.files import read_inventory
@@ -20,12 +20,10 @@ def sheet(path: Path) -> Iterator[str]:
         raise BackupError('there are no backups yet. Add the lines [backup] and to = "pi3", then run picluster up')
     yield f"picluster: how to get the cluster {inventory.cluster} back"
     yield "Keep this sheet away from the Pis. Whoever has it and the backups can read all data and control the cluster."
-    yield from ("", "Password, both words:", f"    {(folder / 'password').read_text(encoding='utf-8').strip()}")
+    yield from ("", "Password, both words:", f"    {text_in(folder / 'password').strip()}")
     if (folder / "environment").exists():
         yield from ("", "Set these in the environment:")
-        yield from (
-            f"    {name}={value}" for name, value in variables((folder / "environment").read_text(encoding="utf-8")).items()
-        )
+        yield from (f"    {line}" for line in environment_in(folder / "environment").splitlines())
     yield from ("", "If Pis are dead and you still have this computer:", "    picluster recover")
     yield from ("", "On a new computer, install picluster and restic, and run one of these in an empty folder:")
     for place in backup.places:

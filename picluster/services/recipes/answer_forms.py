@@ -32,6 +32,7 @@ FORMS: Mapping[str, Callable[[str, bytes], str]] = {
     "semicolons": lambda answer, _: ";".join(answer.replace(",", " ").split()),
     "quoted": lambda answer, _: json.dumps(answer),
     "neighbours": lambda answer, _: neighbours(answer),
+    "host": lambda answer, _: f"[{answer}]" if ":" in answer else answer,
     "version": lambda answer, _: "6" if ":" in answer else "4",
     "mosquitto": mosquitto_hash,
     "wireguard": lambda answer, _: base64.b64encode(hashlib.sha256(answer.encode()).digest()).decode(),

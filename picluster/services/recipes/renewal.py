@@ -21,7 +21,7 @@ from picluster.inventory.toml.syntax import plain
 from picluster.services.recipes.question import ADDRESSES, NODES, PASSWORD
 from picluster.services.recipes.recipe import NAME, Filled, ServiceRecipe
 
-READABLE_FORMS = ("", "list", "commas", "semicolons", "quoted")
+READABLE_FORMS = ("", "list", "commas", "semicolons", "quoted", "host")
 OWNERS_KEYS = ("image", "nodes", "size_mb", "size", "path")
 """A renewal never changes them: images have `services update`, and the others decide where data is."""
 
@@ -93,7 +93,7 @@ def _answers_in(template: str, text: str, name: str) -> list[str]:
     if len(places) != 1 or places[0][1] != name or (places[0][2] or "") not in READABLE_FORMS or template.startswith("#"):
         return []
     before, after = (re.escape(part) for part in (template[: places[0].start()], template[places[0].end() :]))
-    return [found.strip('"') for found in re.findall(f"(?m)^{before}(.+){after}$", text)]
+    return [found.strip("[]" if places[0][2] == "host" else '"') for found in re.findall(f"(?m)^{before}(.+){after}$", text)]
 
 
 def renewed(recipe: ServiceRecipe, filled: Filled, inventory: str, files: Mapping[str, str], address: str) -> Renewal:

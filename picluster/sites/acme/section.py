@@ -73,6 +73,7 @@ TEXTS = {
     "server": (r"https://[!-~]+", LETS_ENCRYPT, "is no HTTPS address of an ACME directory"),
 }
 """By key: its shape, an example, and what is wrong otherwise."""
+RESOLVER = re.compile(r"(?:[\w.-]+|\[[\da-fA-F:]+\])(?::\d{1,5})?|[\da-fA-F:]+")
 
 
 def read_domains(root: Table, sites: Sequence[str]) -> tuple[Domain, ...]:
@@ -100,9 +101,16 @@ def _read_domain(name: str, section: Table, sites: Sequence[str]) -> Domain:
         _text(section, "provider", None),
         _text(section, "email", f"hostmaster@{name}"),
         _text(section, "server", LETS_ENCRYPT),
-        section.words("resolvers", json.dumps(RESOLVERS)) if "resolvers" in section else RESOLVERS,
+        _resolvers(section) if "resolvers" in section else RESOLVERS,
         _options(section) if "options" in section else (),
     )
+
+
+def _resolvers(section: Table) -> tuple[str, ...]:
+    found = section.words("resolvers", json.dumps(RESOLVERS))
+    for word in (word for word in found if not RESOLVER.fullmatch(word)):
+        section.warn("resolvers", f"{quoted(word)} is not one name server", f"Write each by itself: {json.dumps(RESOLVERS)}")
+    return found
 
 
 def _options(section: Table) -> tuple[str, ...]:

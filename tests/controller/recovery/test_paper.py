@@ -9,7 +9,7 @@ from picluster.backup.commands.sheet import sheet
 from picluster.backup.places import CLUSTER_FILES
 from picluster.backup.system.password import decrypted
 from picluster.controller.commands.up import note_data
-from picluster.controller.recovery.commands.lost_controller import fetched_archive
+from picluster.controller.recovery.commands.lost_controller import fetched_archive, host_in
 from picluster.controller.recovery.system.controller_files import unpack
 from picluster.errors import BackupError
 from picluster.provision.secrets import open_secrets
@@ -105,3 +105,30 @@ def test_the_archive_has_secrets_behind_a_link_to_a_folder(path, tmp_path_factor
     (path.parent / "home.secrets/services").symlink_to(vault)
     unpack(decrypted(material(path).cluster, line_of(path)), desk)
     assert (desk / "home.secrets/services/token").read_text() == "secret"
+
+
+def test_the_sheet_reads_credentials_as_up_does(path):
+    material(path)
+    (path.parent / "home.secrets/backup/environment").write_bytes('AWS_ACCESS_KEY_ID="me"\r\n'.encode("utf-16"))
+    assert "    AWS_ACCESS_KEY_ID=me" in list(sheet(path))
+
+
+@pytest.mark.parametrize(
+    ("place", "host"),
+    [
+        ("pi3.local", ("pi3.local", 22)),
+        ("me@192.168.1.23:2222", ("192.168.1.23", 2222)),
+        ("fd00::23", ("fd00::23", 22)),
+        ("[fd00::23]:2222", ("fd00::23", 2222)),
+        ("sftp:me@nas:/backup", None),
+        (".", None),
+    ],
+)
+def test_the_forms_of_a_place(place, host):
+    assert host_in(place) == host
+
+
+@pytest.mark.parametrize("place", ["me@nas:/backup", "./gone"])
+def test_what_is_no_place_is_refused_with_the_forms(place):
+    with pytest.raises(BackupError, match="sftp:me@nas:/backup"):
+        host_in(place)

@@ -18,9 +18,20 @@ from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import session
 from picluster.provision.nodes.shell import Shell
 
+HOST = re.compile(
+    r"""(?:[\w.-]+@)?
+    (?: (?: (?P<name>[\w.-]+) | \[(?P<bracketed>[\da-fA-F:]+)\] ) (?::(?P<port>\d{1,5}))?
+    | (?P<bare>[\da-fA-F]*:[\da-fA-F:]+) )""",
+    re.VERBOSE,
+)
+"""A login before it is of no use: the password opens that of the backups."""
+MADE_UP = re.compile(r"[a-z0-9]{5}(?:-[a-z0-9]{5})+")
+"""A word of a password that picluster has made, which has no capitals and no long dashes."""
+
 
 def unpacked(place: str) -> Path:
     """Write the controller's files into this folder; returns the inventory. Raises PiclusterError."""
+    host_in(place)  # before the password is typed
     line = asked_line()
     archive = fetched_archive(place, line)
     try:
@@ -51,21 +62,32 @@ def archives_of_nodes(path: Path) -> set[bytes]:
 
 def asked_line() -> str:
     """Raises PiclusterError."""
-    words = typed("The password on your sheet, both words: ", secret=True).split()
+    line = typed("The password on your sheet, both words: ", secret=True)
+    plain = re.sub("[\u2010-\u2015\u2212]", "-", line).lower()
+    words = (plain if all(map(MADE_UP.fullmatch, plain.split())) else line).split()
     if len(words) != 2:
         raise BackupError(f"the password has two words with a blank between them, and this has {len(words)}. Try again")
     return " ".join(words)
 
 
+def host_in(place: str) -> tuple[str, int] | None:
+    """The Pi and its port; None for a repository or a folder. Raises BackupError if it is none of these."""
+    if place.partition(":")[0] in KINDS or Path(place).is_dir():
+        return None
+    if found := HOST.fullmatch(place):
+        return found["name"] or found["bracketed"] or found["bare"], int(found["port"] or DEFAULT_SSH_PORT)
+    mend = "Name the address of the Pi, a folder that exists, or a repository of restic such as sftp:me@nas:/backup"
+    raise BackupError(f"--from {place} is no place of backups. {mend}")
+
+
 def fetched_archive(place: str, line: str) -> bytes:
     """Decrypted, from a repository, a folder, or the Pi with the repository. Raises BackupError."""
-    host = re.fullmatch(r"([\w.-]+)(?::(\d{1,5}))?", place)
-    if place.partition(":")[0] in KINDS or Path(place).is_dir() or host is None:
+    if (host := host_in(place)) is None:
         return _decrypted(archive_in_repository(place, line.partition(" ")[0]), line)
     from picluster.backup.paper_key import paper_key  # noqa: PLC0415  its library is slow to load
     from picluster.controller.recovery.ssh.paper_login import archive_on_node  # noqa: PLC0415  paramiko is slow to load
 
-    return _decrypted(archive_on_node(host[1], int(host[2] or DEFAULT_SSH_PORT), paper_key(line)[0]), line)
+    return _decrypted(archive_on_node(*host, paper_key(line)[0]), line)
 
 
 def _decrypted(sealed: bytes, line: str) -> bytes:
