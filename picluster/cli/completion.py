@@ -15,8 +15,9 @@ import shlex
 from collections.abc import Iterator
 
 from picluster.cli.docs import pages
-from picluster.cli.main import parser_of
-from picluster.cli.verbs import VERBS
+from picluster.cli.main import parser_of, parts_of
+from picluster.cli.verbs import COMPOSE_WORDS, VERBS
+from picluster.core.console import parts
 from picluster.inventory.commands.inventory_option import named
 
 FILES = "find . inventory -maxdepth 1 -name '[!.]*.toml' -exec grep -ls '^[^!-~]*\\[cluster\\]' '{}' + 2>/dev/null"
@@ -99,6 +100,11 @@ def run(arguments: argparse.Namespace) -> int:
 # ── what there is to complete ───────────────────────────────────────────────────────────────────────────────────────────
 
 
+def first_words() -> dict[str, str]:
+    """With their help lines."""
+    return {**VERBS, **{word: parts_of("services")[word].summary for word in COMPOSE_WORDS}}
+
+
 def actions_of(parser: argparse.ArgumentParser) -> Iterator[argparse.Action]:
     """All that a parser and those within it take."""
     for action in parser._actions:
@@ -110,11 +116,18 @@ def actions_of(parser: argparse.ArgumentParser) -> Iterator[argparse.Action]:
 
 def options_of(verb: str) -> dict[str, str]:
     """Every option of a verb and its help."""
-    return {option: action.help or "" for action in actions_of(parser_of(verb)) for option in action.option_strings}
+    actions = (
+        parts.options_of(parser_of("services"), parts_of("services")[verb])
+        if verb in COMPOSE_WORDS
+        else actions_of(parser_of(verb))
+    )
+    return {option: action.help or "" for action in actions for option in action.option_strings}
 
 
 def choices_of(verb: str) -> dict[str, str]:
     """What may stand after an option, one space between two."""
+    if verb in COMPOSE_WORDS:
+        return dict.fromkeys(("-i", "--inventory"), NAMES)
     choices: dict[str, str] = {}
     for action in actions_of(parser_of(verb)):
         for option in action.option_strings:
@@ -131,6 +144,9 @@ def choices_of(verb: str) -> dict[str, str]:
 
 def positions(verb: str) -> Iterator[tuple[int, str]]:
     """Where a choice stands for itself, counted from 0 after the verb, and its words."""
+    if verb in COMPOSE_WORDS:
+        yield 0, SERVICE_NAMES
+        return
     words = [action for action in parser_of(verb)._actions if not action.option_strings]
     yield from ((number, " ".join(map(str, action.choices))) for number, action in enumerate(words) if action.choices)
     if verb == "docs":
@@ -140,8 +156,8 @@ def positions(verb: str) -> Iterator[tuple[int, str]]:
 
 IMPORT = "services import"
 """A file follows it, and no service."""
-EITHER = "drill"
-"""Its word is an inventory or a service."""
+EITHER = ("drill", "up")
+"""Their word is an inventory or a service."""
 
 
 def takers() -> list[str]:
@@ -149,7 +165,7 @@ def takers() -> list[str]:
     return [
         verb
         for verb in VERBS
-        if verb == EITHER
+        if verb in EITHER
         or any(action.type is named and not action.option_strings for action in actions_of(parser_of(verb)))
     ]
 
@@ -179,7 +195,7 @@ def shared() -> dict[str, str]:
 
 def values() -> list[tuple[str, str]]:
     """For bash and zsh: the verb and the word before, in quotes, and what to offer after these; nothing: files."""
-    found = [(f'"{verb} {option}"', words) for verb in VERBS for option, words in choices_of(verb).items()]
+    found = [(f'"{verb} {option}"', words) for verb in first_words() for option, words in choices_of(verb).items()]
     return [(f'"{IMPORT}"', ""), *found]
 
 
@@ -190,12 +206,14 @@ def bash() -> str:
     offers = [f"        {before}) COMPREPLY=({bash_offer(words)}); return ;;" for before, words in values()]
     places = [
         f'        "{2 + number} {verb}") COMPREPLY=({bash_offer(words)}); return ;;'
-        for verb in VERBS
+        for verb in first_words()
         for number, words in positions(verb)
     ]
-    cases = [f'        {verb}) COMPREPLY=($(compgen -W "{" ".join(options_of(verb))}" -- "$word")) ;;' for verb in VERBS]
+    cases = [
+        f'        {verb}) COMPREPLY=($(compgen -W "{" ".join(options_of(verb))}" -- "$word")) ;;' for verb in first_words()
+    ]
     return BASH.format(
-        verbs=" ".join(VERBS),
+        verbs=" ".join(first_words()),
         values="\n".join(offers),
         positions="\n".join(places),
         cases="\n".join(cases),
@@ -214,7 +232,7 @@ def bash_offer(words: str) -> str:
 
 
 def zsh() -> str:
-    verbs = " ".join(shlex.quote(f"{verb}:{text.replace(':', ' -')}") for verb, text in VERBS.items())
+    verbs = " ".join(shlex.quote(f"{verb}:{text.replace(':', ' -')}") for verb, text in first_words().items())
     before_words, after_words = {NODE_NAMES: "compset -P '*,'; "}, {NAMES: " _files;"}
     offers = [
         f"    {before}) {before_words.get(words, '')}compadd -- {words};{after_words.get(words, '')} return ;;"
@@ -223,9 +241,11 @@ def zsh() -> str:
         for before, words in values()
     ]
     places = [
-        f'    "{3 + number} {verb}") compadd -- {words}; return ;;' for verb in VERBS for number, words in positions(verb)
+        f'    "{3 + number} {verb}") compadd -- {words}; return ;;'
+        for verb in first_words()
+        for number, words in positions(verb)
     ]
-    cases = [f"    {verb}) compadd -- {' '.join(options_of(verb))} ;;" for verb in VERBS]
+    cases = [f"    {verb}) compadd -- {' '.join(options_of(verb))} ;;" for verb in first_words()]
     return ZSH.format(
         verbs=verbs,
         values="\n".join(offers),
@@ -238,10 +258,11 @@ def zsh() -> str:
 def fish() -> str:
     lines = [f"function {name}; {command}; end" for name, command in FUNCTIONS.items()]
     lines += [
-        f"complete -c picluster -n __fish_use_subcommand -f -a {verb} -d {fish_quoted(text)}" for verb, text in VERBS.items()
+        f"complete -c picluster -n __fish_use_subcommand -f -a {verb} -d {fish_quoted(text)}"
+        for verb, text in first_words().items()
     ]
     taking, taking_nodes, taking_addresses = takers(), takers_of("node", "nodes"), takers_of("address")
-    for verb in VERBS:
+    for verb in first_words():
         seen = f"complete -c picluster -n '__fish_seen_subcommand_from {verb}'"
         choices = choices_of(verb)
         for number, words in positions(verb):

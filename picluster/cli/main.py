@@ -21,7 +21,7 @@ from itertools import takewhile
 from typing import Protocol
 
 from picluster import __version__
-from picluster.cli.verbs import ANOTHER_WORD, EVERYDAY, GROUPS, VERBS, module_of, only_looks
+from picluster.cli.verbs import ANOTHER_WORD, COMPOSE_WORDS, EVERYDAY, GROUPS, VERBS, module_of, only_looks
 from picluster.core.console.parts import Part, described, part_help
 from picluster.core.portable.console import prepare_output
 from picluster.core.portable.host import NAME, WINDOWS, drop_closed_folders
@@ -98,7 +98,7 @@ def parser_of(verb: str) -> argparse.ArgumentParser:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     words = list(sys.argv[1:] if arguments is None else arguments)
-    program = " ".join(["picluster", *[word for word in words[:1] if word in VERBS]])
+    program = " ".join(["picluster", *[word for word in words[:1] if word in (*VERBS, *COMPOSE_WORDS)]])
     if arguments is None:
         atexit.register(gc.freeze)  # or Python would search all objects for garbage, several times, before it ends
     prepare_output()
@@ -153,6 +153,7 @@ def dispatch(words: Sequence[str]) -> int:
     if words[0] in ("--version", "version"):
         print(f"picluster {__version__}")
         return 0
+    words = ["services", *words] if words[0] in COMPOSE_WORDS else words
     verb = words[0]
     if verb not in VERBS:
         print(f"picluster: there is no verb {verb!r}. {meant(verb)}", file=sys.stderr)
@@ -160,6 +161,8 @@ def dispatch(words: Sequence[str]) -> int:
     if (why_not := refusal(verb)) and not {"-h", "--help"} & set(words):
         raise PiclusterError(why_not)
     parser, parts = parser_of(verb), parts_of(verb)
+    if respelled := getattr(load(verb), "respelled", None) if not why_not else None:
+        words = [verb, *respelled(words[1:])]
     own = list(takewhile("--".__ne__, words[1:]))
     if parts and {"-h", "--help"} & set(own):
         name = next((word for word in own if word in parts), "")
@@ -202,6 +205,7 @@ def overview() -> str:
             "Keeps containers and Docker Compose apps running when a Raspberry Pi dies.",
             "",
             *(f"  {verb:<{width}}  {text}" for verb, text in EVERYDAY.items()),
+            f"  As in Docker Compose: {', '.join(COMPOSE_WORDS)}",
             "",
             f"All {len(VERBS)} verbs: picluster help all      The manual: picluster docs",
         ]
@@ -215,14 +219,15 @@ def all_verbs() -> str:
         if verb in GROUPS:
             lines += ["", f"{GROUPS[verb]}:"]
         lines.append(f"  {verb:<{width}}  {text}")
-    return "\n".join(lines)
+    return "\n".join([*lines, "", f"Parts of services that work without that word: {', '.join(COMPOSE_WORDS)}"])
 
 
 def meant(word: str) -> str:
     """A sentence with verbs that resemble this word; with all verbs if none does."""
     import difflib  # noqa: PLC0415  only for unknown verbs
 
-    near = [ANOTHER_WORD[word]] if word in ANOTHER_WORD else difflib.get_close_matches(word, VERBS, 3)
+    for_apps = [verb for verb in difflib.get_close_matches(word, [*VERBS, *COMPOSE_WORDS], 1, 0.8) if verb not in VERBS]
+    near = [ANOTHER_WORD[word]] if word in ANOTHER_WORD else for_apps or difflib.get_close_matches(word, VERBS, 3)
     near = near or [verb for verb in VERBS if len(word) > 1 and verb.startswith(word)]
     if near:
         return f"Did you mean {' or '.join(f'picluster {verb}' for verb in near)}? All verbs: picluster help all"

@@ -60,6 +60,8 @@ VERBS = {
     "simulate": "test the failover rules under seeded faults",
 }
 """The verbs with their help lines."""
+COMPOSE_WORDS = ("ps", "start", "stop", "restart", "exec", "update", "rollback")
+"""Parts of `services` that work without that word."""
 EVERYDAY = {
     "demo": "try it on virtual Pis: pull a plug, and watch",
     "new": "create a cluster",
@@ -128,15 +130,21 @@ ANOTHER_WORD = {
     "uptime": "availability",
     "top": "watch",
     "dashboard": "watch",
-    "restart": "reboot",
     "poweroff": "shutdown",
     "halt": "shutdown",
-    "exec": "run",
     "login": "ssh",
-    "update": "system-update",
     "apt": "system-update",
-    "add": "node",
-    "remove": "node",
+    "add": "services add or picluster node add",
+    **dict.fromkeys(("remove", "rm"), "services remove"),
+    **dict.fromkeys(("down", "kill", "pause"), "stop"),
+    **dict.fromkeys(("unpause", "resume"), "start"),
+    **dict.fromkeys(("pull", "images"), "update"),
+    **dict.fromkeys(("attach", "shell", "sh", "bash"), "exec"),
+    **dict.fromkeys(("port", "inspect", "apps", "compose", "docker"), "ps"),
+    **dict.fromkeys(("build", "push", "scale", "wait"), "docs compose"),
+    "config": "check --expand",
+    "cp": "services copy or picluster edit",
+    "stats": "watch",
     "failover": "move",
     "validate": "check",
     "uninstall": "reset",
@@ -147,7 +155,9 @@ ANOTHER_WORD = {
 
 
 def only_looks(verb: str, arguments: Mapping[str, object]) -> bool:
-    """Whether the command only shows a running cluster, so that a mistake in the inventory must not stop it."""
+    """Whether the command installs no inventory, so that a mistake in that must not stop it."""
+    if verb == "services" and arguments.get("do") in COMPOSE_WORDS:
+        return True
     if verb in ("services", "notify", "vpn", "volumes"):
         return arguments.get("do") in (None, "logs", "show")
     looking = ("status", "watch", "logs", "events", "availability", "discover", "ssh")

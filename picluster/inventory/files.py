@@ -20,7 +20,7 @@ _WARN: ContextVar[Callable[[InventoryError], None] | None] = ContextVar("warn", 
 
 @contextmanager
 def tolerating_mistakes(warn: Callable[[InventoryError], None]) -> Iterator[None]:
-    """Within the block, inventories are read without their wrong lines. Only for verbs that change nothing."""
+    """Within the block, inventories are read without their wrong lines. Only for verbs that install none."""
     token = _WARN.set(warn)
     try:
         yield

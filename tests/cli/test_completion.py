@@ -54,7 +54,7 @@ def completed(*words: str, where: Path = ROOT) -> list[str]:
 
 @pytest.mark.needs("bash")
 def test_bash_completes_verbs_options_and_files() -> None:
-    assert completed("st") == ["status", "standby"]
+    assert completed("st") == ["status", "standby", "start", "stop"]
     assert completed("status", "--j") == ["--json"]
     assert completed("check", "inventory/three") == ["inventory/three-pis.toml"]
     assert completed("demo", "--mode", "") == ["auto", "namespaces", "loopback"]

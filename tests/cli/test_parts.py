@@ -21,7 +21,7 @@ def test_the_help_of_a_part_shows_its_own_options(verb, name, capsys):
     shown, part = capsys.readouterr().out, parts_of(verb)[name]
     assert shown.startswith(f"usage: picluster {verb} {name}")
     assert part.summary[1:] in shown
-    listed = re.findall(r"^  (?:-\w(?: \w+)?, )?(--[a-z-]+)", shown.partition("\noptions:\n")[2], re.MULTILINE)
+    listed = re.findall(r"^  (?:-[\w-]+(?: [\w=]+)?, )*(--[a-z-]+)", shown.partition("\noptions:\n")[2], re.MULTILINE)
     assert set(listed) == {*COMMON_OPTIONS, *part.options.split()}
 
 

@@ -1,4 +1,4 @@
-"""The inventory for verbs that change nodes and not services: `recover`, and `node` for a new card.
+"""The inventory for verbs that change nodes and not services: `recover`, `node` for a new card, and `up NAME`.
 
 The owner's file may be an old copy, or have edits that nobody has seen in a plan. So these verbs take the nodes, the votes
 and the logins from that file, and all that is about services from the Pis.
@@ -16,7 +16,8 @@ from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import COMPOSE_LINE, apps_of
-from picluster.inventory.toml.positions import Statement, statements
+from picluster.inventory.toml.positions import KeyPath, Statement, statements
+from picluster.sites.settings import Sites
 
 OF_SERVICES = ("addresses", "services", "volumes", "backup", "sites", "certificates")
 WITH_EDITS = "Use the computer with the newest inventory, or add --with-edits to install this one"
@@ -30,19 +31,24 @@ class Installed:
     """Empty: the owner's file counts."""
     differences: tuple[str, ...] = ()
     """The sections in which the file differs, such as `services.notes`."""
+    edited: frozenset[KeyPath] = frozenset()
+    """Sections that come from the owner's file nevertheless."""
 
     def merged(self, inventory: Inventory, content: bytes) -> tuple[Inventory, bytes]:
         """The owner's inventory, as nodes get it, with the services of the Pis. Raises PiclusterError."""
         if not self.text:
             return inventory, content
         own = COMPOSE_LINE.sub("", content.decode(errors="surrogateescape"))
-        [(own_top, own_rest), (top, rest)] = (_only(text, services=text is self.text) for text in (own, self.text))
+        [(own_top, own_rest), (top, rest)] = (
+            _only(text, self.edited, services=text is self.text) for text in (own, self.text)
+        )
         text = "\n".join((own_top, top, own_rest, rest))
         try:
             text = self.text if tomllib.loads(text) == tomllib.loads(self.text) else text
             found = load(text, "the inventory of the Pis")
         except (InventoryError, tomllib.TOMLDecodeError) as error:
-            raise PiclusterError(f"the services of the Pis do not fit this inventory:\n{error}\n{WITH_EDITS}") from error
+            mend = "Run picluster up without a name" if self.edited else WITH_EDITS
+            raise PiclusterError(f"the services of the Pis do not fit this inventory:\n{error}\n{mend}") from error
         return replace(found, settings=(*found.settings, *apps_of(inventory).values())), text.encode(
             errors="surrogateescape"
         )
@@ -64,6 +70,20 @@ def installed_on(nodes: Iterable[Holdings], content: bytes) -> Installed:
     own, theirs = (_sections(tomllib.loads(text)) for text in (content.decode(errors="replace"), running))
     differences = tuple(name for name in {**own, **theirs} if own.get(name) != theirs.get(name))
     return Installed(f"{running}\n", differences) if differences else Installed()
+
+
+def installed_but(names: Collection[str], nodes: Iterable[Holdings], inventory: Inventory, content: bytes) -> Installed:
+    """For `up NAME`: as `installed_on`, but these apps or services are the owner's, with their volumes and sites."""
+    installed = installed_on(nodes, content)
+    edited: set[KeyPath] = {("sites",), ("sites", "address")}
+    for one in filter(None, (inventory, read_installed(installed.text))):
+        own = [service for service in one.services if {service.title, service.name} & {*names}]
+        edited |= {("services", service.name) for service in own} | {("addresses", service.address or "") for service in own}
+        edited |= {("volumes", volume.name) for service in own for volume in service.volumes}
+        for sites in (sites for sites in one.settings if isinstance(sites, Sites)):
+            edited |= {("sites", site.name) for site in sites.sites if ("services", site.service) in edited}
+            edited.add(("addresses", sites.address))
+    return replace(installed, edited=frozenset(edited))
 
 
 def undone_sections(nodes: Iterable[Holdings], services: Collection[str], text: str) -> dict[str, list[str]]:
@@ -103,8 +123,8 @@ def _sections(content: Mapping[str, object]) -> dict[str, object]:
     return found
 
 
-def _only(text: str, *, services: bool) -> tuple[str, str]:
+def _only(text: str, others: Collection[KeyPath], *, services: bool) -> tuple[str, str]:
     """The statements that are about services, or all others: those above the first header, and the rest."""
-    chosen = [one for one in statements(text) if (one.path[0] in OF_SERVICES) is services]
+    chosen = [one for one in statements(text) if (one.path[0] in OF_SERVICES and one.path[:2] not in others) is services]
     top, rest = ([text[one.begin : one.end] for one in chosen if (one.header == ()) is is_top] for is_top in (True, False))
     return "\n".join(top), "\n".join([*rest, *(line[0] for line in COMPOSE_LINE.finditer(text)), ""])

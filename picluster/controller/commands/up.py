@@ -2,6 +2,7 @@
 cluster.
 
     picluster up                        all nodes, including new Pis
+    picluster up immich                 only the edits of this app; other apps and services stay as they run
     picluster up --dry-run --diff       only show the plan and the changes to files
     picluster up --limit pi1,pi2        only these nodes
     picluster up --only agent,ssh       only these parts
@@ -34,8 +35,8 @@ from picluster.backup.commands.over_ssh import relist_backups
 from picluster.backup.install import PAPER_FILES
 from picluster.backup.places import CLUSTER_FILES
 from picluster.backup.secrets import Makers, backup_material
-from picluster.controller.cluster.installed_inventory import Installed
-from picluster.controller.edits.guard import EditGuard
+from picluster.controller.cluster.installed_inventory import Installed, installed_but
+from picluster.controller.edits.guard import EditGuard, ask_holdings
 from picluster.controller.plan import report as report_text
 from picluster.controller.plan.desired_state import PARTS
 from picluster.controller.plan.new_apps import new_apps, told_new_apps
@@ -51,8 +52,8 @@ from picluster.core.system.files import create_file, renew_file
 from picluster.core.system.network.tcp_check import answers
 from picluster.errors import Mistake, PiclusterError
 from picluster.inventory import load
-from picluster.inventory.apps import apps_of
-from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
+from picluster.inventory.apps import apps_of, services_named
+from picluster.inventory.commands.inventory_option import add_inventory_option, inventory_and_names
 from picluster.inventory.commands.region_warnings import doubtful_places
 from picluster.inventory.files import read_document, read_for_nodes
 from picluster.inventory.loader import warnings_of
@@ -75,6 +76,7 @@ from picluster.provision.steps import Blob, MakeEnvironment
 from picluster.services.commands.app_sizes import SizeOffers
 from picluster.services.commands.container_images import container_images
 from picluster.services.commands.rollback import new_update_id
+from picluster.services.commands.services import known
 from picluster.services.install.service_files import read_service_files
 from picluster.services.updates.of_plan import PlanUpdates
 from picluster.services.updates.rollout import Rollout
@@ -83,6 +85,7 @@ from picluster.sites.names import names_to_enter
 from picluster.volumes.commands.disk_erasure import Erasure, add_erase
 from picluster.volumes.install.replicator import copied_volumes
 
+ASK_S = 60.0
 REACH_S = 8.0
 """A front door that has just stopped keeps new connections waiting for 4 s, and TCP may not ask again before the seventh."""
 HAD_DATA = "had-data"
@@ -120,7 +123,9 @@ def offer_to_end_password(path: Path, inventory: Inventory, asking: Collection[s
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_inventory(parser)
+    parser.add_argument("names", nargs="*", metavar="NAME", help="the inventory, or apps and services (default: all)")
+    add_inventory_option(parser)
+    parser.add_argument("-d", "--detach", action="store_true", help="no effect; for fingers that know Docker Compose")
     add_limit(parser)
     parser.add_argument("--only", type=parts, default=(), metavar="PARTS", help=f"only these parts: {', '.join(PARTS)}")
     parser.add_argument("--dry-run", action="store_true", help="only show what would be done")
@@ -164,15 +169,20 @@ def duration(word: str) -> float:
 def run(arguments: argparse.Namespace) -> int:
     if arguments.wait and arguments.dry_run:
         raise PiclusterError("--wait and --dry-run exclude each other: a missing node has no plan; leave one out")
+    path, arguments.names = inventory_and_names(arguments.inventory, arguments.names)
+    if arguments.names and (arguments.no_undo or arguments.wait):
+        raise PiclusterError("--no-undo and --wait are for all apps and services; leave out the name")
     if arguments.json and not (arguments.yes or arguments.dry_run):
         raise PiclusterError("--json asks no questions; add --yes to apply the plan, or --dry-run to see it")
-    return set_up(find_inventory(arguments.inventory), arguments)
+    return set_up(path, arguments)
 
 
 def set_up(path: Path, arguments: argparse.Namespace) -> int:
     """With a session of its own."""
     inventory = read(path)[0]
     nodes = chosen(inventory, arguments.limit)
+    for name in vars(arguments).get("names", ()):
+        known(inventory, name, path)
     awaited = {} if arguments.wait is None else expected(nodes)
     with (
         nullcontext() if arguments.dry_run else alone(path, "up"),
@@ -253,6 +263,7 @@ class UpRun:
         """`offers`: whether it may offer to end the sudo password, which edits the inventory."""
         self._session, self._arguments, self._offers = opened, arguments, offers
         self._options = arguments if isinstance(arguments, UpOptions) else UpOptions()
+        self._names: Sequence[str] = vars(arguments).get("names", ())
         self._expects_data = self._options.expects_data or (opened.path.with_suffix(".secrets") / HAD_DATA).exists()
         self._images = container_images(opened.path, self._say)
         self._erasure = Erasure(arguments, opened.path)
@@ -272,6 +283,8 @@ class UpRun:
     def once(self, limit: Sequence[str]) -> Round:
         """Survey, plan, ask, apply. Plans again if the inventory was edited meanwhile, so that only confirmed changes are
         applied."""
+        if self._names:
+            self._options = replace(self._options, installed=self._installed_but_named(), keeps_versions=True)
         for _ in range(REDRAFTS):
             inventory, content = self._read()
             up = self._up(inventory, content)
@@ -335,6 +348,15 @@ class UpRun:
         relist_backups(self._session.path, inventory, [plan.node for plan in own])
         return [f"{node.node} needs picluster up: {node.text}" for node in failed]
 
+    def _installed_but_named(self) -> Installed:
+        inventory, content = read(self._session.path)
+        seen = self._session.pool.each(inventory.nodes, lambda _, shell: ask_holdings(shell), ASK_S, "asking").values()
+        names = [one.title for name in self._names for one in services_named(inventory, name)]
+        installed = installed_but(names, (outcome.value for outcome in seen if outcome.value), inventory, content)
+        if not any(outcome.value and outcome.value.inventory for outcome in seen):
+            raise PiclusterError("no Pi that answers has been set up yet. Run picluster up without a name")
+        return installed
+
     def _read(self) -> tuple[Inventory, bytes]:
         return self._options.installed.merged(*read(self._session.path))
 
@@ -390,7 +412,8 @@ class UpRun:
         updates = PlanUpdates(
             rollout, inventory, content.decode(), new_update_id(), who(), rehearses, self._images.return_to
         )
-        return replace(updates, are_left_out=self._options.keeps_versions)
+        wanted = [one.name for name in self._names for one in services_named(inventory, name)]
+        return replace(updates, are_left_out=self._options.keeps_versions, wanted=wanted)
 
     def _confirmed(self, question: str) -> bool:
         self._session.watcher.leave()

@@ -51,7 +51,7 @@ def _found(word: str, now: datetime) -> datetime | None:
         word = f"0{word}" if CLOCK.fullmatch(word) else word
         clock = time.fromisoformat(word) if ":" in word[:3] else None
         if clock is None:
-            return _local(datetime.fromisoformat(word))
+            return _local(datetime.fromisoformat(word.upper()))
     except ValueError:
         return None
     today = _local(datetime.combine(now.date(), clock))
@@ -87,3 +87,16 @@ def count(word: str) -> int:
     if value < 0:
         raise ValueError(word)
     return value
+
+
+def add_log_options(parser: argparse.ArgumentParser) -> None:
+    """With the spellings of Docker."""
+
+    def count_or_all(word: str) -> int | str:
+        return word if word == "all" else count(word)
+
+    parser.add_argument("-f", "--follow", action="store_true", help="also show new lines")
+    lines = "lines for each node, or all (default: 50, or all --since)"
+    parser.add_argument("-n", "--tail", "--lines", dest="lines", type=count_or_all, metavar="N", help=lines)
+    parser.add_argument("--since", type=moment, metavar="TIME", help=f"all since then: {FORMS}")
+    parser.add_argument("--all", action="store_true", help="for a container, also the lines of systemd and Podman")

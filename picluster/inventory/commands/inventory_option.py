@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import argparse
 import os
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -82,6 +83,21 @@ def find_inventory(given: Path | None) -> Path:
     if candidates:
         raise PiclusterError(f"which inventory? There are {', '.join(map(str, candidates))}; name one")
     raise PiclusterError("no inventory is here or in inventory/; make one with `picluster new NAME`, or name its file")
+
+
+def inventory_and_names(given: Path | None, words: Sequence[str]) -> tuple[Path, list[str]]:
+    """For a verb whose first word may be the inventory, and whose others are services. Raises PiclusterError."""
+    if not words:
+        return find_inventory(given), []
+    try:
+        first = named(words[0])
+    except PiclusterError:
+        if words[0].endswith(".toml") or not (given or inventories() or os.environ.get(ENVIRONMENT)):
+            raise
+        return find_inventory(given), list(words)
+    if given not in (None, first):
+        raise PiclusterError("two inventories are named; name one")
+    return first, list(words[1:])
 
 
 def inventories() -> list[Path]:

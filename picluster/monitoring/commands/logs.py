@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import argparse
 import shlex
+from collections.abc import Sequence
 
-from picluster.core.console.time_arguments import count
+from picluster.core.console.time_arguments import add_log_options
 from picluster.inventory.commands.inventory_option import add_inventory_option
 from picluster.provision.commands.chosen_nodes import chosen, opened
 from picluster.provision.commands.console import JournalLines
@@ -13,23 +14,26 @@ from picluster.provision.commands.ssh_session import session
 from picluster.provision.nodes.privileges import READS_JOURNAL
 from picluster.provision.nodes.run_command import run_everywhere, worst
 
+USUAL_LINES = 50
+
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("nodes", nargs="*", metavar="NAME", help="an app or service, or nodes (default: all nodes)")
     add_inventory_option(parser)
-    parser.add_argument("-f", "--follow", action="store_true", help="also show new lines")
-    parser.add_argument("-n", "--lines", type=count, default=50, metavar="N", help="lines for each node (default: 50)")
+    add_log_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
     path, inventory = opened(arguments)
     nodes = chosen(inventory, arguments.nodes)
     with session(path, inventory, JournalLines(nodes)) as opened_session:
-        command = journal(arguments.lines, follow=arguments.follow)
+        command = journal(arguments, ["--unit=picluster"])
         return worst(run_everywhere(opened_session.pool, nodes, command, enough=READS_JOURNAL).values())
 
 
-def journal(lines: int, *, follow: bool, unit: str = "picluster") -> str:
+def journal(arguments: argparse.Namespace, matches: Sequence[str]) -> str:
     """The command that prints the journal. Without host names: each line is already prefixed by its node."""
-    options = f"--unit={shlex.quote(unit)} --no-pager --no-hostname --quiet --all --output=short-precise"
-    return f"journalctl {options} --lines={lines}{' --follow' if follow else ''}"
+    lines = ("all" if arguments.since else USUAL_LINES) if arguments.lines is None else arguments.lines
+    words = ["journalctl", "--no-pager", "--no-hostname", "--quiet", "--all", "--output=short-precise", f"--lines={lines}"]
+    words += [f"--since=@{arguments.since.timestamp():.0f}"] if arguments.since else []
+    return shlex.join([*words, *["--follow"] * arguments.follow, *matches])

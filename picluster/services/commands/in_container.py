@@ -25,6 +25,8 @@ AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec "$@"; fi; exec sudo "$@"'
 def run_in_container(arguments: argparse.Namespace) -> int:
     path, inventory = opened(arguments)
     name = arguments.service
+    if bare := [pair for pair in arguments.env if "=" not in pair]:
+        raise PiclusterError(f"-e {bare[0]} has no value. Write -e {bare[0]}=VALUE")
     parts = known(inventory, name, path)
     service = next((part for part in parts if len(parts) == 1 or part.name == name), None)
     if service is None and len(used := [part for part in parts if part.is_used_by_clients]) == 1:
@@ -39,15 +41,10 @@ def run_in_container(arguments: argparse.Namespace) -> int:
     node = next((node for node in inventory.nodes if node.name in places), None)
     if node is None:
         raise PiclusterError(f"{service.name} runs nowhere; see the reason with picluster services")
-    at_terminal = sys.stdin.isatty() and sys.stdout.isatty()
-    command = [
-        "podman",
-        "exec",
-        "--interactive",
-        *(["--tty"] if at_terminal else []),
-        service.name,
-        *(arguments.command or ["sh"]),
-    ]
+    at_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not arguments.no_tty
+    command = ["podman", "exec", "--interactive", *["--tty"] * at_terminal, *(f"--env={pair}" for pair in arguments.env)]
+    command += [f"--{name}={value}" for name in ("user", "workdir") if (value := vars(arguments)[name])]
+    command += [service.name, *(arguments.command or ["sh"])]
     program, *options = ssh_words(inventory, open_secrets(path), node)
     terminal = ["-t", "-o", "LogLevel=ERROR"] if at_terminal else []
     become([program, *terminal, *options, shlex.join(["sh", "-c", AS_ROOT, "-", *command])])

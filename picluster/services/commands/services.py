@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import shlex
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -29,7 +28,7 @@ from picluster.core.conditions.services import severity_of
 from picluster.core.conditions.successors import succession
 from picluster.core.console.dialogue import show_lines
 from picluster.core.console.parts import Part
-from picluster.core.console.time_arguments import count
+from picluster.core.console.time_arguments import add_log_options
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import plain
@@ -47,10 +46,12 @@ from picluster.inventory.value_reader import suggestion
 
 if TYPE_CHECKING:
     from picluster.agent.clients.agents import Agents
-    from picluster.agent.clients.cluster import Cluster
 
 VERB_PARTS = {
     "": Part("", "list all services", "--watch --json --wait --host --key-file --run-dir", "services.list_services"),
+    "ps": Part(
+        "[NAME]", "the same, or only one", "--watch --json --wait --host --key-file --run-dir", "services.list_services"
+    ),
     "add": Part(
         "[RECIPE|FOLDER]",
         "add a recipe, or an app from the folder with its Compose file",
@@ -122,8 +123,14 @@ VERB_PARTS = {
             ("restart", "restart a service, one node at a time if it runs on several"),
         )
     },
-    "logs": Part("NAME", "show the log of a service", "--follow --lines", "services.show_logs"),
-    "exec": Part("NAME [-- COMMAND]", "run a command (default: sh) in a container", "", "in_container.run_in_container"),
+    "logs": Part("NAME", "show the log of a service", "--follow --lines --since --all", "logs.show_logs"),
+    "exec": Part(
+        "NAME [COMMAND]",
+        "run a command (default: sh) in a container",
+        "--user --workdir --env --no-tty",
+        "in_container.run_in_container",
+        "As with Docker, -w is --workdir, and options stand before the name. -it is understood, and not needed.",
+    ),
 }
 """A new part is one entry here. Its options are declared in `add_arguments`."""
 SIGNS = {Severity.INFO: "✓", Severity.WARNING: "!", Severity.BAD: "✗"}
@@ -140,8 +147,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_run_dir(parser)
     parser.add_argument("--wait", type=seconds, default=3.0, metavar="S", help="how long to listen at most (default: 3)")
     parser.add_argument("-w", "--watch", action="store_true", help="refresh every second until Ctrl-C")
-    parser.add_argument("-f", "--follow", action="store_true", help="follow new lines")
-    parser.add_argument("-n", "--lines", type=count, default=50, metavar="N", help="number of lines (default: 50)")
+    add_log_options(parser)
+    parser.add_argument("-u", "--user", help="as this user of the container, also UID:GID")
+    parser.add_argument("--workdir", metavar="FOLDER", help="in this folder of the container")
+    parser.add_argument("-e", "--env", action="append", default=[], metavar="NAME=VALUE", help="with this variable")
+    parser.add_argument("-T", "--no-tty", action="store_true", help="without a terminal")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=ANSWER", help="answer a question")
     parser.add_argument("--dry-run", action="store_true", help="only show what would be changed")
     parser.add_argument("--from", dest="source", metavar="FOLDER", help="where its Compose file was, also USER@HOST:FOLDER")
@@ -158,9 +168,18 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--json", action="store_true", help="print everything as JSON")
 
 
+def respelled(words: Sequence[str]) -> Sequence[str]:
+    """A line of `exec` as Docker takes it, for the parser."""
+    if words[:1] != ["exec"]:
+        return words
+    from picluster.services.commands.exec_words import with_command_apart  # noqa: PLC0415  only for this part
+
+    return with_command_apart(words[1:])
+
+
 def run(arguments: argparse.Namespace) -> int:
     part = VERB_PARTS[arguments.do or ""]
-    if arguments.command and arguments.do != "exec":
+    if arguments.command and arguments.do not in ("exec", "start", "stop", "restart"):
         raise PiclusterError(f"one at a time: {arguments.service}, or {arguments.command[0]}?")
     if arguments.service is None and part.words.startswith(("NAME", "APP")):
         raise _no_name(arguments)
@@ -188,7 +207,16 @@ def remove(arguments: argparse.Namespace) -> int:
 
 
 def list_services(arguments: argparse.Namespace) -> int:
-    return watch(arguments) if arguments.watch else show(look(arguments), as_json=arguments.json)
+    return watch(arguments) if arguments.watch else show(look(arguments), as_json=arguments.json, name=arguments.service)
+
+
+def _named(snapshot: ClusterSnapshot, name: str | None) -> Sequence[ServiceView]:
+    """All, without a name. Raises PiclusterError."""
+    views = [view for view in snapshot.services if not name or name.replace("/", "-") in (view.app, view.name)]
+    if name and not views:
+        names = list(dict.fromkeys(view.app or view.name for view in snapshot.services))
+        raise PiclusterError(f"the Pis have no service {name}. {suggestion(name, names) if names else 'Run picluster up'}")
+    return views
 
 
 def look(arguments: argparse.Namespace) -> ClusterSnapshot:
@@ -207,22 +235,23 @@ def inventory_at_hand(arguments: argparse.Namespace) -> Inventory | None:
         return None
 
 
-def show(snapshot: ClusterSnapshot, *, as_json: bool) -> int:
+def show(snapshot: ClusterSnapshot, *, as_json: bool, name: str | None = None) -> int:
+    views = _named(snapshot, name)
     if as_json:
-        found = [{**words_of(snapshot, view), "app": view.app or None} for view in snapshot.services]
+        found = [{**words_of(snapshot, view), "app": view.app or None} for view in views]
         print(json.dumps(found, indent=2))
     else:
-        show_lines(*lines_of(snapshot))
-    return 0 if all(map(is_well, snapshot.services)) else 1
+        show_lines(*lines_of(snapshot, name))
+    return 0 if all(map(is_well, views)) else 1
 
 
-def lines_of(snapshot: ClusterSnapshot) -> Iterator[str]:
+def lines_of(snapshot: ClusterSnapshot, only: str | None = None) -> Iterator[str]:
     """Some for each service: how it is, why there, and what then."""
     if not snapshot.services:
         yield "the inventory has no services; docs/guides/services.md shows how to write one"
     if maintenance := told_maintenance(snapshot.nodes):
         yield f"! {maintenance}"
-    entries = list(entries_of(snapshot.services))
+    entries = list(entries_of(_named(snapshot, only)))
     width = max((len(name) for name, _ in entries), default=0)
     for number, (name, service) in enumerate(entries):
         yield f"{SIGNS[severity_of(service, snapshot)]} {name:<{width}}  {told_place(service)}"
@@ -274,20 +303,20 @@ def words_of(snapshot: ClusterSnapshot, service: ServiceView) -> dict[str, objec
 def watch(arguments: argparse.Namespace) -> int:
     """Where there is no terminal, what has changed comes below."""
     if asks_here(arguments):
-        return draw(lambda: told(arguments)[0], as_json=arguments.json)
+        return draw(lambda: told(arguments)[0], arguments)
     feed = joined(arguments)
     try:
-        return draw(feed.latest, as_json=arguments.json)
+        return draw(feed.latest, arguments)
     finally:
         feed.close()
 
 
-def draw(latest: Callable[[], ClusterSnapshot], *, as_json: bool) -> int:
+def draw(latest: Callable[[], ClusterSnapshot], arguments: argparse.Namespace) -> int:
     while True:
         snapshot = latest()
-        if sys.stdout.isatty() and not as_json:
+        if sys.stdout.isatty() and not arguments.json:
             print("\x1b[H\x1b[2J", end="")
-        show(snapshot, as_json=as_json)
+        show(snapshot, as_json=arguments.json, name=arguments.service)
         time.sleep(WATCH_S)
 
 
@@ -309,12 +338,14 @@ def act(arguments: argparse.Namespace) -> int:
 
 
 def act_on(cluster: Agents, inventory: Inventory | None, arguments: argparse.Namespace) -> int:
-    names = [service.name for service in services_named(inventory, arguments.service)] if inventory else []
-    if arguments.dry_run:
-        show_lines(f"this would {arguments.do} {', '.join(names or [arguments.service])}")
-        return 0
-    views = change_all(cluster, arguments.do, names or [arguments.service])
-    return finish_all(views, arguments.do, arguments.service)
+    code = 0
+    for word in (arguments.service, *vars(arguments).get("command", ())):
+        names = [service.name for service in (services_named(inventory, word) if inventory else ())] or [word]
+        if arguments.dry_run:
+            show_lines(f"this would {arguments.do} {', '.join(names)}")
+        else:
+            code = max(code, finish_all(change_all(cluster, arguments.do, names), arguments.do, word))
+    return code
 
 
 def change_all(cluster: Agents, do: str, names: Sequence[str]) -> list[ServiceView]:
@@ -352,31 +383,3 @@ def finish(service: ServiceView, do: str, name: str = "") -> int:
     more = f", until picluster services start {name or service.name}" if do == "stop" else ""
     show_lines(f"{'✓' if done else '✗'} {service.name} {told_place(service)}{more}")
     return 0 if done else 1
-
-
-def show_logs(arguments: argparse.Namespace) -> int:
-    from picluster.agent.clients.cluster import Cluster  # noqa: PLC0415  as above
-    from picluster.provision.commands.chosen_nodes import opened  # noqa: PLC0415  as above
-    from picluster.provision.commands.console import JournalLines  # noqa: PLC0415  as above
-    from picluster.provision.commands.ssh_session import session  # noqa: PLC0415  as above
-
-    path, inventory = opened(arguments)
-    names = [service.name for service in known(inventory, arguments.service, path)]
-    with session(path, inventory, JournalLines(inventory.nodes)) as there:
-        return print_logs(Cluster(there.pool, inventory), arguments, names)
-
-
-def print_logs(cluster: Cluster, arguments: argparse.Namespace, parts: Sequence[str] = ()) -> int:
-    """Of the nodes on which it runs; where it runs on none, of those on which it could."""
-    from picluster.monitoring.commands.logs import journal  # noqa: PLC0415  as above
-    from picluster.provision.nodes.privileges import READS_JOURNAL  # noqa: PLC0415  as above
-    from picluster.provision.nodes.run_command import run_everywhere, worst  # noqa: PLC0415  as above
-    from picluster.services.control import places, view_of  # noqa: PLC0415  as above
-
-    snapshot = cluster.snapshot()
-    first, *others = views = [view_of(snapshot, name) for name in parts or [arguments.service]]
-    names = [node for view in views for node in places(view)] or [report.node for report in first.nodes]
-    command = journal(arguments.lines, follow=arguments.follow, unit=first.unit)
-    command += "".join(f" --unit={shlex.quote(view.unit)}" for view in others)
-    chosen = [node for node in cluster.inventory.nodes if node.name in names]
-    return worst(run_everywhere(cluster.pool, chosen, command, enough=READS_JOURNAL).values())

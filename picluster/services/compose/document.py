@@ -35,23 +35,23 @@ class _Loader(yaml.SafeLoader):
         letter: str = super().peek(index)
         return "x" if letter == "?" and self._hides_question_marks else letter
 
-    def scan_plain(self) -> yaml.Token:
+    def scan_plain(self) -> yaml.ScalarToken:
         """Compose takes a question mark within `[…]` for a letter."""
         self._hides_question_marks = True
         try:
-            return super().scan_plain()  # type: ignore[no-untyped-call, no-any-return]
+            return super().scan_plain()
         finally:
             self._hides_question_marks = False
 
     def scan_to_next_token(self) -> None:
         """Compose takes tabs wherever they do not indent."""
-        super().scan_to_next_token()  # type: ignore[no-untyped-call]
+        super().scan_to_next_token()
         while self.peek() == "\t":
             before = self.buffer[self.pointer - self.column : self.pointer]
             if not (before.strip() or self.flow_level or END_OF_LINE.match(self.buffer, self.pointer)):
                 return
             self.forward()
-            super().scan_to_next_token()  # type: ignore[no-untyped-call]
+            super().scan_to_next_token()
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,9 +72,9 @@ def _replacement(loader: yaml.SafeLoader, node: yaml.Node) -> Replacement:
 for _tag in TAGS:
     _Loader.add_constructor(_tag, _replacement)
 for _tag in ("bool", "int", "float", "timestamp"):
-    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _Loader.construct_scalar)
-_Loader.add_implicit_resolver("!switch", re.compile(r"(?:True|TRUE|False|FALSE)\Z"), "TF")  # type: ignore[no-untyped-call]
-_Loader.add_constructor("!switch", lambda loader, node: loader.construct_scalar(node).lower())
+    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", lambda _, node: node.value)
+_Loader.add_implicit_resolver("!switch", re.compile(r"(?:True|TRUE|False|FALSE)\Z"), "TF")
+_Loader.add_constructor("!switch", lambda _, node: node.value.lower())
 
 
 @dataclass(frozen=True, slots=True)

@@ -118,7 +118,8 @@ class PlanUpdates:
     keep_image: Callable[[str, str, Facts], bool] = lambda _reference, _manifest, _facts: False
     """Makes later runs choose the image with this manifest again; returns whether they will."""
     are_left_out: bool = False
-    """Whether installed services keep their versions."""
+    """Whether installed services keep their versions, other than those in `wanted`."""
+    wanted: Collection[str] = ()
     left_out: dict[str, list[Change]] = field(default_factory=dict)
     """By node with updates, the changes that it has not got, since their update has failed."""
     _updates: Sequence[GroupUpdate] = ()
@@ -147,7 +148,8 @@ class PlanUpdates:
     def with_notes(self, plan: Plan) -> Plan:
         """The plan, which also tells what else an update affects, and what an undo would not put back."""
         if self.are_left_out:
-            return Plan(tuple(_as_installed(node, list(updates_of(self.inventory, plan))) for node in plan.nodes))
+            others = [update for update in updates_of(self.inventory, plan) if {*update.changed}.isdisjoint(self.wanted)]
+            plan = Plan(tuple(_as_installed(node, others) for node in plan.nodes))
         updates = [update for update in updates_of(self.inventory, plan) if not update.reloads]
         notes = (
             (note for update in updates if node.node in update.changes for note in update.notes()) for node in plan.nodes

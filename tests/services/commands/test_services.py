@@ -21,7 +21,8 @@ from picluster.core.model.snapshot import ServiceNodeView, ServiceView
 from picluster.provision.commands.console import Prefixed
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.prompts import Prompts
-from picluster.services.commands.services import finish, lines_of, print_logs, show
+from picluster.services.commands.logs import print_logs
+from picluster.services.commands.services import finish, lines_of, show
 from tests.agent.support.workbench import Bench
 from tests.controller.shells import Answering, inventory_of, nodes_of
 from tests.dashboard.example import HEALTHY, SCENES
@@ -138,7 +139,8 @@ def test_its_log_is_read_where_it_runs(capsys, service, unit, places):
     with NodePool(enter, Prompts(Prefixed(nodes))) as pool:
         assert (
             print_logs(
-                Cluster(pool, replace(inventory_of("pi1"), nodes=nodes)), Namespace(service=service, lines=7, follow=False)
+                Cluster(pool, replace(inventory_of("pi1"), nodes=nodes)),
+                Namespace(service=service, lines=7, follow=False, since=None, all=False),
             )
             == 0
         )
