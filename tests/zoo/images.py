@@ -92,6 +92,9 @@ LoadModule mime_module ${modules}/mod_mime.so
 LoadModule php_module ${modules}/libphp8.4.so
 TypesConfig /etc/mime.types
 DocumentRoot /var/www/html
+<Directory /var/www/html>
+AllowOverride None
+</Directory>
 DirectoryIndex index.php
 AddHandler application/x-httpd-php .php
 """
