@@ -18,6 +18,8 @@ from picluster.inventory.groups import group_of
 LONGEST_NAME = 32
 COMPOSE_LINE = re.compile(r"^# picluster: the app (\S+) is made from (\".*\")$", re.MULTILINE)
 """In the inventory that nodes get. It is a comment, so that earlier releases can read that."""
+ORIGIN = re.compile(r"((?:[\w.][\w.-]*@)?\w[\w.-]+)(?::([^:]+))?")
+"""A machine as for ssh, and the name of a project there."""
 
 
 class Weight(enum.IntEnum):
@@ -66,6 +68,16 @@ class AppSource:
     """The container that has the app's own name."""
     heaviest: tuple[Weight, str] | None = None
     """Of its differences from Docker, with cause and cure."""
+    parts: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """The names of its services, by those in the Compose file."""
+    origin: str = ""
+    """The Docker that still runs it, as `ORIGIN`."""
+    without: tuple[str, ...] = ()
+    """Services of the file whose data stays there."""
+    compose_files: tuple[str, ...] = ()
+    """From its folder, in their order."""
+    hosts: tuple[tuple[str, str], ...] = ()
+    """The networks and host names of its containers."""
 
     def place_of(self, data: DataFolder) -> str:
         """Where Docker has this data."""

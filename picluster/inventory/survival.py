@@ -76,7 +76,7 @@ def _objection(inventory: Inventory, name: str, services: Sequence[Service]) -> 
         return f"does not work on these Pis: {cause}"
     if cause := note if weight is Weight.LOSES_DATA else _obstacle(inventory, services):
         return f"does not survive a dead Pi: {cause}"
-    if app and not _is_reached(inventory, services):
+    if app and not is_reached(inventory, services):
         return "has no port and no site, so nobody can reach it. If it should answer, publish a port or add a site"
     return ""
 
@@ -92,7 +92,7 @@ def _lack_of_room(services: Sequence[Service]) -> str:
     return ""
 
 
-def _is_reached(inventory: Inventory, parts: Sequence[Service]) -> bool:
+def is_reached(inventory: Inventory, parts: Sequence[Service]) -> bool:
     """From outside, or by a container that is, such as the owner's own proxy."""
 
     def options(some: Iterable[Service]) -> list[str]:

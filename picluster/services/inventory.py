@@ -18,7 +18,15 @@ from picluster.inventory.failover import SHORTEST_LEASE_MS
 from picluster.inventory.section import Expansion, Section
 from picluster.inventory.system import PACKAGE
 from picluster.inventory.value_reader import Table, quoted, suggestion
-from picluster.services.containers.inventory import RESTART, is_argument, read_container, read_data, read_ports, read_seeds
+from picluster.services.containers.inventory import (
+    RESTART,
+    is_argument,
+    read_container,
+    read_data,
+    read_door_ports,
+    read_ports,
+    read_seeds,
+)
 from picluster.services.containers.option_checks import doubts_of
 from picluster.services.dhcp import with_dhcp
 from picluster.services.name_records import with_node_names
@@ -41,7 +49,8 @@ READ_HEALTH = (
 )
 """Checks run without privileges, so they cannot enter a container. Its unit `$0` does that, and notes the result in a file.
 A new check reaches a node before the unit that runs it, and stays if that update is undone. It passes meanwhile."""
-SSH = 22
+SSH, DNS = 22, 53
+DNS_PRIORITY = 90
 
 
 def warn_of_services(
@@ -180,6 +189,8 @@ def _read_service(
     held = floating[address].address if address and run is Run.ONCE else None
     mapped = container is not None and not container.host_network
     ports = read_ports(section, mapped=mapped, address=str(held) if held and held.version == 4 else "")
+    if container and (private := read_door_ports(section, name, str(held) if mapped and held and held.version == 4 else "")):
+        ports, container = (*ports, *private), replace(container, door_ports=tuple(port.number for port in private))
     after = section.names("after", '["database"]') or ()
     service = Service(
         name,
@@ -203,6 +214,8 @@ def _read_service(
         app=section.text("app", '"immich"') or "",
         essential=section.flag("essential", default=True) if "essential" in section else None,
         seeds=tuple(read_seeds(section, name, used)),
+        priority=section.whole("priority", 0, 100, DNS_PRIORITY * any(port.number == DNS for port in ports)),
+        is_held=section.flag("held", default=False),
     )
     is_rehearsed = section.flag("rehearse", default=bool(service.app))
     if is_rehearsed and run is not Run.ONCE and "rehearse" in section:
@@ -432,13 +445,16 @@ PART = Section(
             "volumes",
             "main",
             "rehearse",
+            "from",
+            "without",
+            "priority",
             "services",
         ),
         "services.*": (
             *("unit", "run", "address", "packages", "files", "secrets", "after", "devices", "check"),
             *("node_files", "local_domain", "dhcp_range", "memory_mb", "start_s", "stop_s", "watch_s"),
             *("image", "command", "network", "ports", "environment", "volumes", "options", "ready", "oneshot", "dump"),
-            *("ports_at", "shares", "app", "restart", "essential", "seeds", "rehearse"),
+            *("ports_at", "shares", "app", "restart", "essential", "seeds", "rehearse", "door_ports", "held", "priority"),
         ),
         "services.*.check": ("tcp", "http", "dns", "command", "inside", "every_s", "timeout_s", "failures"),
     },

@@ -154,7 +154,9 @@ def configuration(
     text += "".join(f"    use_backend {site.name} if {{ var(txn.site) -m str {site.name} }}\n" for site in by_name)
     text += "".join(f"{line}\n" for line in _first_page(address, handed_out or {}))
     for site in sites.sites:
-        lines = list(_site(site, behind[site.name], _bind(inventory, address, site.listen or 0)))
+        own = (one.container for one in inventory.services if one.name == site.service and one.container)
+        source = next((container.door for container in own if site.port in container.door_ports), "")
+        lines = list(_site(site, behind[site.name], _bind(inventory, address, site.listen or 0), source))
         if site.service in piholes and site.listen is None:
             lines.append(TO_PIHOLE_PAGE)
         text += "\n" + "".join(f"{line}\n" for line in lines)
@@ -187,7 +189,8 @@ def _first_page(address: IPAddress, handed_out: Mapping[str, str]) -> Iterator[s
     yield f"    {RETURN.format(status=404, kind=HTML, how='lf-file', file=OVERVIEW)}"
 
 
-def _site(site: Site, found: Sequence[Server], bind: str) -> Iterator[str]:
+def _site(site: Site, found: Sequence[Server], bind: str, source: str = "") -> Iterator[str]:
+    """`source` is the address that the server lets in. Only its holder could check the server, so none does."""
     if site.listen is not None:
         yield from (
             f"frontend port-{site.listen}",
@@ -209,7 +212,7 @@ def _site(site: Site, found: Sequence[Server], bind: str) -> Iterator[str]:
         yield from STICKY_TCP if site.listen else STICKY_HTTP
     if site.service and len(found) == 1:
         yield from MOVING.splitlines()
-    yield f"    default-server {PATIENT_CHECKS if len(found) == 1 else CHECKS}"
+    yield f"    source {source}" if source else f"    default-server {PATIENT_CHECKS if len(found) == 1 else CHECKS}"
     if any(server.agent_port for server in found):
         yield f'    default-server agent-check agent-inter 500ms agent-send "{site.service}\\n"'
     for server in found:

@@ -45,9 +45,11 @@ def _with_sites(root: Table, inventory: Inventory) -> Inventory:
     if floating is None:
         return inventory
     sites = Sites(floating.name, tuple(found.values()), public_domains=domains)
+    if floating.address.version == 6 and any(one.container and one.container.door_ports for one in inventory.services):
+        own.warn("address", "with IPv6, the front door reaches only published ports", "Publish them in the Compose files")
     _check_service(own, inventory)
     _check_ports(own, sections, sites, inventory, floating)
-    inventory = replace(inventory, services=tuple(_behind_door(service, sites) for service in inventory.services))
+    inventory = replace(inventory, services=tuple(_behind_door(service, sites, floating) for service in inventory.services))
     inventory, names_known = with_names(inventory, tuple(found), floating.address, [domain.name for domain in domains])
     sites = replace(sites, names_known=names_known)
     door = _door(inventory, sites, floating)
@@ -61,9 +63,11 @@ def _with_door(configuration: Configuration, floating: FloatingAddress) -> Confi
     return replace(configuration, addresses=tuple(addresses))
 
 
-def _behind_door(service: Service, sites: Sites) -> Service:
+def _behind_door(service: Service, sites: Sites, door: FloatingAddress) -> Service:
     """The service with its sites. It lets requests end before it stops, if others go on answering."""
     own = [site for site in sites.sites if site.service == service.name]
+    if service.container and service.container.door_ports and door.address.version == 4:
+        service = replace(service, container=replace(service.container, door=str(door.address)))
     ports = {site.port for site in own if service.run is Run.EVERYWHERE and not site.holder}
     return replace(service, drained_ports=tuple(sorted(ports)), sites=tuple(site.url for site in own))
 
@@ -123,7 +127,10 @@ def _read_site(name: str, section: Table, inventory: Inventory) -> Site | None:
     elif (known := _service_for(service, section, inventory)) is None:
         names = [service.name for service in inventory.services]
         mend = suggestion(service, names) if names else f"Add a section [services.{service}]"
-        section.add("service", f"{quoted(service)} names no service", mend)
+        if parts := [f"{service}/{part.name.removeprefix(f'{service}-')}" for part in services_named(inventory, service)]:
+            section.add("service", "it is not clear which container has the port", f"Write one of {', '.join(parts)}")
+        else:
+            section.add("service", f"{quoted(service)} names no service", mend)
     elif port := _read_port(section, known):
         return Site(name, port, known.name, None, sticky, listen, visitor_address, https, _read_holder(section, known, port))
     return None
@@ -142,6 +149,7 @@ def _service_for(name: str, section: Table, inventory: Inventory) -> Service | N
     parts = services_named(inventory, name)
     wanted = section.whole("port", 1, HIGHEST_PORT, 8080) if "port" in section else 0
     serving = [part for part in parts if part.tcp_port and (not wanted or any(port.number == wanted for port in part.ports))]
+    serving = serving or [part for part in parts if part.app and any(port.inside == wanted for port in part.ports)]
     return serving[0] if len(serving) == 1 else next((part for part in parts if len(parts) == 1 or part.name == name), None)
 
 
@@ -157,6 +165,8 @@ def _read_port(section: Table, service: Service) -> int:
     ports = [port.number for port in service.ports if port.protocol == "tcp"]
     if "port" in section:
         number = section.whole("port", 1, HIGHEST_PORT, 8080)
+        if service.app and number not in ports:
+            number = next((port.number for port in service.ports if (port.inside, port.protocol) == (number, "tcp")), number)
         if service.container and not service.container.host_network and number not in ports:
             _check_published(section, service.name, service.container, number)
         return number

@@ -123,6 +123,10 @@ class Container:
     """The service whose container's network it uses."""
     shares: tuple[str, ...] = ()
     """Paths of the node that must be on a mounted file system, such as a share of a NAS, before it starts."""
+    door_ports: tuple[int, ...] = ()
+    """The numbers of those of its service's ports that only the front door may reach."""
+    door: str = ""
+    """The front door's IP address, if it has any such port."""
 
 
 def is_within(path: str, folder: str) -> bool:

@@ -39,6 +39,12 @@ class Task:
     """Whether clients use it."""
     shares: tuple[str, ...] = ()
     """Paths that have to be on a mounted file system."""
+    priority: int | None = None
+    """Only apps have one, and wait for their turn (`picluster.services.rules.start_queue`)."""
+    start_ms: int = 0
+    """How long its app took in a rehearsal here."""
+    used_mb: int = 0
+    """The memory that it used on the node that ran it last."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -196,6 +196,8 @@ class DataReport:
     """Of the sender's last attempt, if that failed."""
     memory_mb: int | None = None
     """What the service uses on the sender."""
+    written_mb_a_day: int | None = None
+    """To its volumes on the sender's card."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -106,6 +106,10 @@ class Service:
     seeds: tuple[Seed, ...] = ()
     is_rehearsed: bool = False
     """Whether its successors try its start in advance."""
+    is_held: bool = False
+    """Whether it counts as stopped, since its data is still elsewhere."""
+    priority: int = 0
+    """Apps with a higher one start first."""
 
     @property
     def title(self) -> str:

@@ -177,6 +177,8 @@ class DataView:
     backup_age_s: int | None = None
     absent_repository: str = ""
     """The node that has the only repository, while it is down."""
+    written_mb_a_day: int | None = None
+    """To the card of the node that runs it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ from typing import Any
 
 from picluster.core.model.containers import is_within
 from picluster.errors import InventoryError, PiclusterError
-from picluster.inventory.apps import AppSource, DataFolder, Weight, compose_line
+from picluster.inventory.apps import ORIGIN, AppSource, DataFolder, Weight, compose_line
 from picluster.inventory.section import Expansion
 from picluster.inventory.survival import program_of
 from picluster.inventory.toml.positions import KeyPath, statements
@@ -22,7 +22,9 @@ from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.services.compose.draft import FIXED_ADDRESS, Keys, Target, Volume
 from picluster.services.compose.inventory_text import section_text, service_keys
 from picluster.services.compose.project import ComposeProject, images_beside, project_beside
+from picluster.services.compose.site_ports import door_ports
 from picluster.services.compose.stack import Imported
+from picluster.services.containers.inventory import IMAGE
 from picluster.volumes.inventory import is_path
 
 KEEP, LEASE_MS = "10 s", 3_000
@@ -81,6 +83,7 @@ def expand_apps(root: Table, content: Mapping[str, Any], text: str) -> Expansion
         _warn_of_idle_shares(draft)
         data = _place_data(draft)
         sections = _sections(draft, data, _usual_nodes(draft, content))
+        _open_to_the_door(draft, sections, list(_sites(content)))
         for path in sections:
             if path in written or path in origins:
                 mend = "Delete that section, or rename one of the two"
@@ -107,8 +110,9 @@ def _read_app(
     ip_address = _written_address(address, content)
     own_ports = ":" not in ip_address
     target = Target(name, "", is_app=True, own_ports=own_ports, shares=shares, container_address=addresses)
-    target = replace(target, main=table.text("main", '"server"') or "", site_ports=tuple(_site_ports(name, content)))
-    target = replace(target, images=images_beside(table.findings.source))
+    site_ports = tuple(port for service, port in _sites(content) if service.partition("/")[0] == name)
+    target = replace(target, main=table.text("main", '"server"') or "", site_ports=site_ports)
+    target = replace(target, images=images_beside(table.findings.source), part_images=_part_images(keys))
     try:
         project = project_beside(table.findings.source, path)
         imported = project.converted(target, table.findings.source)
@@ -125,12 +129,22 @@ def _read_app(
     return None
 
 
+def _part_images(app: Mapping[str, Any]) -> dict[str, str]:
+    parts = app["services"].items() if isinstance(app.get("services"), dict) else ()
+    images = {name: keys.get("image") for name, keys in parts if isinstance(keys, dict)}
+    return {name: image for name, image in images.items() if isinstance(image, str) and IMAGE.fullmatch(image)}
+
+
 def _plain_path(path: str) -> str:
     return posixpath.normpath(f"/{path.lstrip('/')}")
 
 
 def _check_own_keys(table: Table, keys: Mapping[str, Any]) -> None:
     """Before they go into other sections, in which one mistake would cause others."""
+    if (origin := table.text("from", '"me@oldpi:immich"')) is not None and not ORIGIN.fullmatch(origin):
+        table.add("from", f"{quoted(origin)} names no machine with Docker", 'Write one with its project, "me@oldpi:immich"')
+    if "without" in keys:
+        table.names("without", '["database"]')
     if not isinstance(keys.get("keep", ""), str):
         table.text("keep", quoted(KEEP))
     if isinstance(keys.get("address"), str) and address_keys(keys):
@@ -148,11 +162,12 @@ def _warn_of_idle_shares(draft: _Draft) -> None:
         draft.table.warn("shares", f"the Compose file mounts nothing in {share}", mend)
 
 
-def _site_ports(app: str, content: Mapping[str, Any]) -> Iterator[int]:
+def _sites(content: Mapping[str, Any]) -> Iterator[tuple[str, int]]:
+    """The service and the port of each."""
     sites = content.get("sites")
     for site in sites.values() if isinstance(sites, dict) else ():
-        if isinstance(site, dict) and str(site.get("service")).partition("/")[0] == app and "port" in site:
-            yield site["port"]
+        if isinstance(site, dict) and type(site.get("port")) is int:
+            yield str(site.get("service")), site["port"]
 
 
 def _written_address(address: str, content: Mapping[str, Any]) -> str:
@@ -291,6 +306,8 @@ def _sections(draft: _Draft, data: Mapping[str, DataFolder], usual_nodes: list[s
     for name, service in zip(draft.imported.names, draft.imported.services, strict=True):
         found = {**service_keys(_in_folders(service, data), draft.address), "app": draft.name}
         found |= {"seeds": seeds} if (seeds := _seeds(draft, service, data)) else {}
+        found |= {"priority": draft.table.whole("priority", 0, 100, 0)} if "priority" in keys else {}
+        found |= {"held": True} if "from" in keys else {}
         found |= {} if is_rehearsed else {"rehearse": False}
         for key, value in changes.get(name, {}).items():
             before = found.get(key)
@@ -304,6 +321,18 @@ def _sections(draft: _Draft, data: Mapping[str, DataFolder], usual_nodes: list[s
             found.pop("restart", None)
         sections["services", service.name] = found
     return sections
+
+
+def _open_to_the_door(draft: _Draft, sections: Sections, sites: Sequence[tuple[str, int]]) -> None:
+    """A site names a container; or the app, if that has only one, or one with its name."""
+    services = draft.imported.services
+    published = {port for keys in services for port in keys.published.values()}
+    for part, keys in zip(draft.imported.names, services, strict=True):
+        wanted = [port for service, port in sites if service == f"{draft.name}/{part}" or service == keys.name != draft.name]
+        is_meant = len(services) == 1 or keys.name == draft.name
+        wanted += [port for service, port in sites if service == draft.name and is_meant and port not in published]
+        if (ports := [str(port) for port in door_ports(keys, wanted)]) and draft.target.own_ports:
+            sections["services", keys.name]["door_ports"] = ports
 
 
 def _read_changes(draft: _Draft) -> Mapping[str, Mapping[str, Any]]:
@@ -352,6 +381,11 @@ def _app(draft: _Draft, sections: Sections, data: tuple[DataFolder, ...]) -> App
         next((path[1] for path in sections if path[0] == "volumes"), ""),
         draft.target.main,
         max(_weighed(draft, sections), key=lambda note: note[0], default=None),
+        dict(zip(imported.names, (keys.name for keys in imported.services), strict=True)),
+        draft.keys.get("from", ""),
+        tuple(draft.keys.get("without", ())),
+        tuple(project.names),
+        tuple(imported.hosts),
     )
 
 

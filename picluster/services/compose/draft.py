@@ -75,6 +75,8 @@ class Target:
     """Ports to which the front door forwards. It runs on other nodes too, so the loopback is not enough for them."""
     images: Mapping[str, str] = field(default_factory=dict)
     """The list of images, with what they declare."""
+    part_images: Mapping[str, str] = field(default_factory=dict)
+    """By service of the file, the image that the inventory gives it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import posixpath
 import stat
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -26,6 +27,8 @@ from picluster.services.compose.variables import parse_environment_file
 NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 """Where `docker compose` looks, in its order."""
 OVERRIDES = ("compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml")
+OUTSIDE = ".outside"
+"""In a folder that came from another machine: what its Compose file names elsewhere on that."""
 
 
 class Folder:
@@ -64,21 +67,25 @@ class Folder:
         self.used[str(file.parent.resolve() / file.name)] = None
 
     def place(self, path: str) -> Path:
+        plain = posixpath.normpath(path)
+        if plain.startswith(("/", "~", "..")) and (self.path / OUTSIDE).is_dir():
+            return self.path.joinpath(OUTSIDE, *("_up" if part == ".." else part for part in plain.split("/")))
         return self.path / os.path.expanduser(path)  # noqa: PTH111  it accepts unknown users
 
 
 class ComposeProject:
     """The compose files as one, with the values of their variables."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, files: Folder | None = None) -> None:
         """Raises PiclusterError where one cannot be read, or is none."""
         self.path = path
         self.folder = path.parent.resolve()
-        self.files = Folder(path.parent)
+        self.files = files or Folder(path.parent)
         self._unset: list[Mistake] = []
         self._has_first = False
         self.variables = self.variables_in([".env"], required=False)
-        self.whole = whole_document(self._merged_files(), self, {**HOME_FOLDERS, **self.variables})
+        self.names = self._merged_files()
+        self.whole = whole_document(self.names, self, {**HOME_FOLDERS, **self.variables})
 
     def document(self, path: str) -> Document:
         file, is_first, self._has_first = self.files.place(path), not self._has_first, True
@@ -117,7 +124,7 @@ class ComposeProject:
 
     def seen_from(self, inventory: str, path: str) -> str:
         """A path beside the compose file, from the inventory's folder; empty if it has the inventory and its secrets."""
-        place, home = Path(os.path.normpath(self.folder / path)), Path(inventory).resolve().parent
+        place, home = Path(os.path.normpath(Folder(self.folder).place(path))), Path(inventory).resolve().parent
         return "" if home.is_relative_to(place) else Path(relative_place(place, home)).as_posix()
 
     def converted(self, target: Target, inventory: Path | str) -> Imported:
@@ -145,6 +152,17 @@ def project_beside(inventory: str, path: str) -> ComposeProject:
     """The project at a path that an inventory names. Raises PiclusterError."""
     file = Path(inventory)
     return ComposeProject(compose_file(Folder(file.resolve().parent if file.is_symlink() else file.parent).place(path)))
+
+
+def stacks_in(folder: Path) -> list[Path]:
+    """The folders in it that have a Compose file; none if it has one itself."""
+
+    def has_file(place: Path) -> bool:
+        with suppress(PiclusterError, OSError):
+            return place.is_dir() and bool(compose_file(place))
+        return False
+
+    return [] if not folder.is_dir() or has_file(folder) else sorted(filter(has_file, folder.iterdir()))
 
 
 def compose_file(path: Path) -> Path:

@@ -1,65 +1,119 @@
-"""Traefik's labels (doc.traefik.io/traefik/reference/routing-configuration/other-providers/docker): the names by which
-a container was reached become sites of the front door."""
+"""The names by which a proxy that reads Docker's labels has reached a container. They can become sites of the front door.
+
+doc.traefik.io/traefik/reference/routing-configuration/other-providers/docker, and the READMEs of
+lucaslorentz/caddy-docker-proxy and nginx-proxy/nginx-proxy. A site is open to everybody at home, so whatever is not known to
+be harmless counts as a login.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
 
 from picluster.inventory.value_reader import DOMAIN
-from picluster.services.compose.draft import Keys, Stack
-from picluster.services.containers.install import WORDS_FILE
 
-RULE = re.compile(r"--label=traefik\.http\.routers\.[^.=]+\.rule=(.*)", re.IGNORECASE)
-HOST = re.compile(r"Host\(`([^`]+)`\)")
-PORT = re.compile(
-    r"--label=traefik\.http\.services\.[^.=]+\.loadbalancer\.server\.port=([1-9][0-9]{0,3}|[1-5][0-9]{4})", re.I
-)
-SPECIAL = re.compile(r"--label=traefik\.http\.[^=]*(?:middlewares|server\.scheme)", re.IGNORECASE)
-"""A middleware may ask for a password, so its container must not be opened without it."""
+Labels = Mapping[str, str]
+HOSTS = re.compile(r"Host\(([^()]*)\)")
+WHOLE_SITE = re.compile(r"&&\s*PathPrefix\(\s*[`\"]/[`\"]\s*\)")
+HARMLESS_KINDS = ("redirectscheme", "redirectregex", "compress", "headers", "buffering", "retry")
+REDIRECTS = re.compile(r"(?:redirect[-_]?(?:to[-_]?)?(?:https|ssl|scheme)|(?:https|ssl)[-_]?(?:redirect|only)|to[-_]?https)")
+"""The usual names of a middleware that another file defines."""
+OF_CADDY = re.compile(r"(?:\d+_)?(?:reverse_proxy|tls|encode|log|header|redir|request_body)(?:_\d+)?(?:\..*)?")
+UPSTREAMS = re.compile(r"\{\{\s*upstreams(?:\s+(https?))?(?:\s+(\d{1,5}))?\s*\}\}")
+HIDDEN_LOGINS = "nginx-proxy may have a login for it in its own files"
 
 
 @dataclass(frozen=True, slots=True)
-class ProxiedName:
+class Route:
     name: str
-    service: str
-    port: int
+    part: str
+    """Its service in the Compose file."""
+    port: int = 0
+    """In the container; 0 if the labels leave it to the image."""
+    https: bool = False
+    guard: str = ""
+    """Why it must not become an open site."""
+    proxy: str = "Traefik"
 
 
-def read_proxy_labels(services: Mapping[str, Keys], stack: Stack) -> list[ProxiedName]:
-    """Publishes the ports that the names need. `services` are by their names in the file."""
-    found: list[ProxiedName] = []
-    for name, keys in services.items():
-        rules = [rule[1] for rule in map(RULE.fullmatch, keys.options) if rule]
-        if not rules or "--label=traefik.enable=false" in keys.options:
-            continue
-        hosts = list(dict.fromkeys(host.lower() for rule in rules for host in HOST.findall(rule)))
-        is_plain = WORDS_FILE not in keys.secrets  # a label may be hidden there
-        is_plain &= not any(HOST.sub("", rule).strip("| ") for rule in rules) and not any(map(SPECIAL.match, keys.options))
-        ports = {int(port[1]) for port in map(PORT.fullmatch, keys.options) if port}
-        is_clear = is_plain and len(ports) == 1 and hosts and all(map(DOMAIN.fullmatch, hosts))
-        place = ("services", name, "labels")
-        if is_clear and (number := _published(min(ports), keys, services)):
-            found += [ProxiedName(host, keys.name, number) for host in hosts]
-            mend = f'The front door does that, with [sites."{hosts[0]}"], service = "{keys.name}" and port = {number}'
-            stack.notes.change(place, f"Traefik does not forward {hosts[0]} to it", mend)
-        else:
-            mend = "Publish its port, and add a site for it. Sites have no middlewares, and no rules for paths"
-            stack.notes.leave(place, "no proxy reads its labels for Traefik", mend)
-    return found
+def routes_of(labels: Mapping[str, Labels], variables: Mapping[str, Labels]) -> list[Route]:
+    """Both are by service. A name has one route, which is guarded if any of its ways is."""
+    defined: dict[str, dict[str, str]] = {}
+    for key, value in (pair for some in labels.values() for pair in some.items()):
+        if found := re.fullmatch(r"traefik\.http\.middlewares\.([^.]+)\.([^.]+).*", key.lower()):
+            kinds = defined.setdefault(found[1], {})
+            kinds[found[2]] = value
+    routes: dict[str, Route] = {}
+    for part, own in labels.items():
+        lower = {key.lower(): value for key, value in own.items()}
+        for route in (*_of_traefik(part, lower, defined), *_of_caddy(part, lower), *_of_nginx(part, variables[part])):
+            first = routes.setdefault(route.name, route)
+            is_split = (first.part, first.port) != (route.part, route.port)
+            guard = first.guard or route.guard or "it leads to several places" * is_split
+            routes[route.name] = replace(first, guard=guard)
+    return [route for route in routes.values() if DOMAIN.fullmatch(route.name)]
 
 
-def _published(inside: int, keys: Keys, services: Mapping[str, Keys]) -> int:
-    """The port of the node; 0 if there can be none."""
-    if keys.host_network:
-        return inside
-    number = keys.published.get((inside, "tcp"))
-    if number is not None:
-        return number if any(port.partition(":")[0] == str(number) for port in keys.ports) else 0
-    taken = {22, *(port for other in services.values() for port in other.published.values())}
-    if inside in taken or "network" in keys.others or "oneshot" in keys.others:
-        return 0
-    keys.published[inside, "tcp"] = inside
-    keys.ports.append(str(inside))
-    return inside
+def _port(text: str) -> int:
+    return int(text) if re.fullmatch(r"\d{1,5}", text.strip(), re.ASCII) and int(text) < 65_536 else 0
+
+
+def _of_traefik(part: str, labels: Labels, defined: Mapping[str, Labels]) -> Iterator[Route]:
+    if labels.get("traefik.enable", "").lower() == "false":
+        return
+    services = {key.split(".")[3] for key in labels if key.startswith("traefik.http.services.")}
+    routes, general = [], ""
+    for router in dict.fromkeys(key.split(".")[3] for key in labels if key.startswith("traefik.http.routers.")):
+        rule, named, middlewares, tls = (
+            labels.get(f"traefik.http.routers.{router}.{key}", "")
+            for key in ("rule", "service", "middlewares", "tls.options")
+        )
+        named = named.lower().removesuffix("@docker")
+        service = named or (min(services) if len(services) == 1 else "")
+        server = f"traefik.http.services.{service}.loadbalancer.server"
+        unknown = [name for name in re.findall(r"[^,\s]+", middlewares) if not _is_harmless(name, defined)]
+        guards = (
+            f"the middleware {unknown[0]} may be a login or a list of allowed addresses" if unknown else "",
+            f"the TLS options {tls} may ask for a certificate" if re.search("mtls|client|auth", tls, re.IGNORECASE) else "",
+            "its rule has more than names" if HOSTS.sub("", WHOLE_SITE.sub("", rule)).strip("|() \n") else "",
+        )
+        general = general or ("" if HOSTS.search(rule) else guards[0])  # a rule for all names
+        for host in re.findall(r"[`\"']([^`\"']+)[`\"']", " ".join(HOSTS.findall(rule))) if "@" not in named else ():
+            is_https = labels.get(f"{server}.scheme", "").lower() == "https"
+            port = _port(labels.get(f"{server}.port", ""))
+            routes.append(Route(host.lower(), part, port, is_https, next(filter(None, guards), "")))
+    yield from (replace(route, guard=route.guard or general) for route in routes)
+
+
+def _is_harmless(middleware: str, defined: Mapping[str, Labels], depth: int = 0) -> bool:
+    name = middleware.lower().removesuffix("@docker")
+    if (kinds := defined.get(name)) is None:
+        return bool(REDIRECTS.fullmatch(name.partition("@")[0]))
+    chained = re.findall(r"[^,\s]+", kinds.get("chain", ""))
+    is_plain = all(kind in (*HARMLESS_KINDS, "chain") for kind in kinds)
+    return is_plain and depth < 9 and all(_is_harmless(inner, defined, depth + 1) for inner in chained[:9])
+
+
+def _of_caddy(part: str, labels: Labels) -> Iterator[Route]:
+    for block in (key for key in labels if re.fullmatch(r"caddy(?:_\d+)?", key)):
+        directives = {key.removeprefix(f"{block}."): value for key, value in labels.items() if key.startswith(f"{block}.")}
+        unknown = [name for name in directives if not OF_CADDY.fullmatch(name) or "auth" in name]
+        upstream = UPSTREAMS.fullmatch(directives.get("reverse_proxy", "").strip())
+        guard = f"its directive {unknown[0]} may be a login" if unknown else "" if upstream else "it has rules for paths"
+        is_https = bool(upstream and upstream[1] == "https")
+        port = _port(upstream[2] or ("443" if is_https else "80")) if upstream else 0
+        for host in re.findall(r"[^,\s]+", labels[block].lower()):
+            yield Route(re.sub(r"^https?://|:\d+$", "", host), part, port, is_https, guard, "Caddy")
+
+
+def _of_nginx(part: str, variables: Labels) -> Iterator[Route]:
+    protocol = variables.get("VIRTUAL_PROTO", "http")
+    guards = (
+        "it is for internal addresses only" if variables.get("NETWORK_ACCESS") == "internal" else "",
+        "it has a rule for a path" if variables.get("VIRTUAL_PATH", "/") != "/" else "",
+        "" if protocol in ("http", "https") else f"it speaks {protocol}",
+    )
+    for host in re.findall(r"[^,\s]+", variables.get("VIRTUAL_HOST", "").lower()):
+        port, guard = _port(variables.get("VIRTUAL_PORT", "")), next(filter(None, guards), HIDDEN_LOGINS)
+        yield Route(host, part, port, protocol == "https", guard, "nginx-proxy")

@@ -81,6 +81,9 @@ def _unescaped(text: str) -> str:
 
 def read_service(name: str, section: Section, keys: Keys, stack: Stack) -> None:
     keys.image = section.text("image") or ""
+    keys.image = stack.target.part_images.get(name, keys.image)
+    if name in stack.target.part_images:
+        section.own("build")
     if not IMAGE.fullmatch(keys.image):
         section.notes.mistake(section.at("image"), f"{quoted(keys.image)} is not an image", 'Write one such as "redis:8"')
     if section.text("network_mode") == "host":

@@ -23,9 +23,10 @@ from picluster.services.compose.network import (
     read_networks,
 )
 from picluster.services.compose.order import read_conditions
-from picluster.services.compose.proxy_labels import ProxiedName, read_proxy_labels
+from picluster.services.compose.proxy_labels import Route
 from picluster.services.compose.section import Notes, Section
 from picluster.services.compose.service import read_service
+from picluster.services.compose.site_ports import exposed_ports, read_routes
 from picluster.services.containers.name_server import GATEWAY
 
 MOST_SERVICES = 100
@@ -54,7 +55,9 @@ class Imported:
     hosts: Mapping[tuple[str, str], str]
     """The addresses of the containers, by network and host name."""
     networks: frozenset[str]
-    sites: tuple[ProxiedName, ...]
+    routes: tuple[Route, ...]
+    exposed: Mapping[str, tuple[int, ...]]
+    """By the names in the file, the ports that it names for each container."""
     published_hosts: tuple[tuple[str, str], ...]
     """The networks and host names of containers that publish a port under its own number."""
     without_socket: tuple[str, ...]
@@ -74,7 +77,7 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
     if len(everything) > MOST_SERVICES:
         notes.mistake(("services",), f"the file has more than {MOST_SERVICES} services", "Split it into several files")
         notes.raise_if_any()
-    services = {name: section for name, section in everything.items() if _is_carried(name, section, notes)}
+    services = {name: section for name, section in everything.items() if _is_carried(name, section, stack)}
     stack.joined = _joined_networks(services, notes)
     for name in services:
         stack.add_service(name, alone=len(everything) == 1)
@@ -98,7 +101,7 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
         add_image_volumes(name, keys, stack)
     join_folders(all_keys, stack)
     join_networks(by_name, stack)
-    sites = read_proxy_labels(by_name, stack)
+    routes = read_routes(services, by_name, stack)
     _choose_port_addresses(all_keys, target)
     top.finish({})
     notes.raise_if_any()
@@ -117,7 +120,8 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
         stack.project,
         host_names(stack),
         frozenset(stack.networks),
-        tuple(sites),
+        tuple(routes),
+        {name: exposed_ports(section, by_name[name]) for name, section in services.items()},
         tuple(published_hosts(by_name, stack)),
         tuple(stack.without_socket),
         tuple(notes.weighed),
@@ -163,14 +167,16 @@ def proposed_name(document: Document, folder: str) -> str:
     return joined(named if isinstance(named, str) and named else folder, "")
 
 
-def _is_carried(name: str, section: Section, notes: Notes) -> bool:
+def _is_carried(name: str, section: Section, stack: Stack) -> bool:
     """Whether it can run as a service of picluster. Otherwise that was noted, or it is a mistake."""
-    network = section.text("network_mode") or ""
+    notes, network = stack.notes, section.text("network_mode") or ""
+    has_image = "image" in section or name in stack.target.part_images
     chosen = {name.strip() for name in notes.variables.get("COMPOSE_PROFILES", "").split(",")}
-    if "image" not in section and "build" in section:
+    if not has_image and "build" in section:
         mend = f"Build it for the Pis' processor, push it to a registry, and write image: REGISTRY/{name}:1 here"
+        mend += ". Or take the one that Docker has built: picluster services add --from USER@HOST" * stack.target.is_app
         notes.leave(section.at("build"), f"{name} is left out: picluster builds no images", mend, Weight.DOES_NOT_WORK)
-    elif "image" not in section:
+    elif not has_image:
         notes.mistake(section.path, "it has no image", "Write image: and the name of one")
     elif (profiles := section.texts("profiles")) and not {"*", *profiles} & chosen:
         wrong = f"{name} is left out: Compose starts it only with --profile"

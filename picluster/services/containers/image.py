@@ -11,7 +11,7 @@ import json
 import math
 import posixpath
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -107,6 +107,17 @@ def read_volumes(configuration: bytes) -> tuple[str, ...]:
     declared = _settings(configuration).get("Volumes")
     paths = {posixpath.normpath(f"/{path.lstrip('/')}") for path in (declared if isinstance(declared, dict) else ())}
     return tuple(sorted(path for path in paths if path != "/" and path.isprintable() and ":" not in path))
+
+
+def read_exposed_ports(configuration: bytes) -> list[int]:
+    """Those for TCP."""
+    return exposed_in(_settings(configuration))
+
+
+def exposed_in(settings: Mapping[str, Any]) -> list[int]:
+    """`settings` are those of an image, or of a container of Docker."""
+    names = map(str, settings["ExposedPorts"]) if isinstance(settings.get("ExposedPorts"), dict) else ()
+    return sorted(int(found[1]) for name in names if (found := re.fullmatch(r"([0-9]{1,5})(?:/tcp)?", name)))
 
 
 def read_health_check(configuration: bytes) -> tuple[str, ...]:

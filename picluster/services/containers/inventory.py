@@ -11,7 +11,18 @@ from picluster.core.model.containers import SEEDS, Container, Mount, Port, Seed,
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.volumes.inventory import is_path
 
-CONTAINER_KEYS = ("command", "network", "environment", "options", "ready", "oneshot", "ports_at", "shares", "seeds")
+CONTAINER_KEYS = (
+    "command",
+    "network",
+    "environment",
+    "options",
+    "ready",
+    "oneshot",
+    "ports_at",
+    "shares",
+    "seeds",
+    "door_ports",
+)
 """Keys that need an `image`."""
 IMAGE = re.compile(
     r"(?:[A-Za-z0-9-]+(?:\.[A-Za-z0-9-]+)*(?::\d{1,5})?/)?"
@@ -120,6 +131,16 @@ def read_ports(section: Table, *, mapped: bool, address: str = "") -> tuple[Port
         else:
             ports.append(Port(*numbers, found[3] or "tcp", address if wants_address else ""))
     return tuple(ports)
+
+
+def read_door_ports(section: Table, service: str, address: str) -> tuple[Port, ...]:
+    """Each gets a number on the node that follows from the service's name, below those of outgoing connections."""
+    texts = section.names("door_ports", '["3000"]') or ()
+    if texts and not (address and all(re.fullmatch(r"[1-9][0-9]{0,4}", text) and int(text) < 65_536 for text in texts)):
+        wrong = "these have to be numbers of a container that runs once, with a network of its own and an IPv4 address"
+        section.add("door_ports", wrong, 'Write ["3000"], or delete the line')
+        return ()
+    return tuple(Port(20_000 + zlib.crc32(f"{service} {text}".encode()) % 12_000, int(text), at=address) for text in texts)
 
 
 def read_seeds(section: Table, service: str, volumes: Sequence[Volume]) -> Iterator[Seed]:

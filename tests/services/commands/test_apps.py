@@ -115,7 +115,7 @@ def test_a_container_behind_a_middleware_is_not_opened(desk, capsys):
     desk.write({"news/compose.yml": f"services: {{news: {{image: a, labels: {{{labels}, {port}}}}}}}"})
     assert main(ADD) == 0
     assert desk.services()["news"].ports == ()
-    assert "no proxy reads its labels" in capsys.readouterr().out
+    assert "a.home becomes no site, since the middleware login may be" in capsys.readouterr().out
 
 
 def test_imported_services_become_an_app_with_their_names_and_volumes(desk):

@@ -76,13 +76,12 @@ RULE, PORT = "traefik.http.routers.a.rule=Host(`News.home`)", "traefik.http.serv
         "two ports": ([RULE, PORT, PORT.replace(".a.", ".b.") + "80"], "", [], None),
         "a rule for a path": ([f"{RULE} && PathPrefix(`/public`)", PORT], "", [], None),
         "a middleware may ask for a password": ([RULE, PORT, "traefik.http.routers.a.middlewares=login"], "", [], None),
-        "a secret label may be a middleware": ([RULE, PORT, "login.password=sesame"], "", [], None),
     },
 )
-def test_only_a_plain_rule_of_traefik_becomes_a_site(labels, keys, ports, site_port):
-    imported = app(f"labels: {labels}, {keys}")
+def test_an_import_opens_the_port_of_a_plain_rule_only(labels, keys, ports, site_port):
+    imported = converted(f"services: {{app: {{image: a, labels: {labels}, {keys}}}}}")
     assert imported.services[0].ports == ports
-    site = f'[sites."news.home"], service = "app-web" and port = {site_port}'
+    site = f'[sites."news.home"], service = "app" and port = {site_port}'
     assert any(note.mend.endswith(site) for note in imported.changed) is (site_port is not None)
     assert ("no proxy reads its labels" in str(said(imported.left))) is (site_port is None)
 
