@@ -10,21 +10,26 @@ import shlex
 INCOMING = ".incoming"
 
 
-def _in_volume(path: str, *lines: str) -> str:
+def in_volume(path: str, *lines: str) -> str:
     """A volume that was closed meanwhile must not be filled on the card below it."""
     return "\n".join(["set -e", f"cd {shlex.quote(path)}", "mountpoint --quiet .", *lines])
 
 
 def discarding(path: str, *, is_copied: bool = True) -> str:
-    return _in_volume(path, f"rm -rf {INCOMING}") if is_copied else f"rm -rf {shlex.quote(f'{path}/{INCOMING}')}"
+    return in_volume(path, f"rm -rf {INCOMING}") if is_copied else f"rm -rf {shlex.quote(f'{path}/{INCOMING}')}"
 
 
 def free_space(path: str) -> str:
     """Prints the bytes."""
-    return _in_volume(path, f"rm -rf {INCOMING}", "df --output=avail --block-size=1 . | tail -n 1")
+    return in_volume(path, f"rm -rf {INCOMING}", "df --output=avail --block-size=1 . | tail -n 1")
 
 
 def unpacking(path: str, number: int) -> str:
     """Reads a tar file from its input, with a folder or a single file (`picluster.services.system.old_data.PACK`)."""
     names = f"--transform='s,^[.]/,{number}/,S;s,^[^/]*$,{number},SH'"
-    return _in_volume(path, f"mkdir -p {INCOMING}", f"tar -x --numeric-owner --same-owner -p -f - {names} -C {INCOMING}")
+    return in_volume(path, f"mkdir -p {INCOMING}", f"tar -x --numeric-owner --same-owner -p -f - {names} -C {INCOMING}")
+
+
+def without_empty(path: str, aside: str) -> str:
+    """Removes that folder if it has no file."""
+    return in_volume(path, f'[ ! -d {aside} ] || [ -n "$(find {aside} ! -type d -print -quit)" ] || rm -r {aside}')

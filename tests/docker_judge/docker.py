@@ -15,12 +15,12 @@ from picluster.lab.booted.machine import OWN_SETTINGS
 from picluster.lab.booted.root_system import System, root_system
 from tests.docker_judge import images, story
 
-DOCKER = System(("docker-cli", "docker-compose", "docker.io", "iproute2", "iptables"))
+DOCKER = System(("docker-cli", "docker-compose", "docker.io", "iproute2", "iptables", "openssh-server", "sudo"))
 ANSWERS = Path(__file__).with_name("answers.json")
 MACHINE = """
 mount -t tmpfs tmpfs /run
 mount -t overlay -o "lowerdir=$0,upperdir=upper,workdir=work" overlay root
-exec env "$@" systemd-nspawn --quiet --directory=root --register=no --keep-unit --private-network --capability=all \\
+exec env "$@" systemd-nspawn --quiet --directory=root --register=no --keep-unit {network} --capability=all \\
     --system-call-filter='@keyring bpf' --hostname={node} --console=pipe \\
     --bind="$PWD/storage:/var/lib/docker" --bind="$PWD/home:/home" /bin/sh
 """
@@ -78,13 +78,15 @@ class DockerMachine:
 
 
 @contextmanager
-def docker_machine():
+def docker_machine(*, has_own_network=True):
+    """Otherwise it is in the network of the caller, which has to be one of a lab."""
     root = root_system(print, DOCKER)
     with tempfile.TemporaryDirectory(dir=root.parent) as place:
         for name in ("upper", "work", "root", "storage", "home"):
             Path(place, name).mkdir()
         group = ControlGroup(f"docker-{Path(place).name}")
-        words = ("--mount", "--net", "sh", "-ec", MACHINE.format(node=story.NODE), str(root), *OWN_SETTINGS)
+        line = MACHINE.format(node=story.NODE, network="--private-network" * has_own_network)
+        words = ("--mount", *["--net"] * has_own_network, "sh", "-ec", line, str(root), *OWN_SETTINGS)
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
         with subprocess.Popen(group.command("unshare", *words), cwd=place, text=True, **pipes) as shell:
             try:

@@ -23,7 +23,7 @@ import argparse
 import json
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -188,8 +188,26 @@ def set_up(path: Path, arguments: argparse.Namespace) -> int:
         nullcontext() if arguments.dry_run else alone(path, "up"),
         session(path, inventory, watcher_for(nodes, quiet=arguments.json), awaited) as opened,
     ):
+        if not awaited and any(app.origin for app in apps_of(inventory).values()):
+            return run_with_arrivals(opened, arguments)
         work = UpRun(opened, arguments, offers=True)
         return run_as_they_come(work, opened, awaited, arguments.wait) if awaited else work.run()
+
+
+def run_with_arrivals(opened: Session, arguments: argparse.Namespace) -> int:
+    """The Pis get the apps that are still with Docker, and keep them stopped. Then these move in, one at a time."""
+    from picluster.controller.commands.arrivals import ArrivingApps  # noqa: PLC0415  most runs have none
+
+    with ExitStack() as logins:
+        (apps := ArrivingApps(opened, arguments, logins)).prepare()
+        work = UpRun(opened, arguments, offers=True)
+        if arguments.dry_run or arguments.limit or arguments.only:
+            return work.run()
+        done = work.once(())
+        if done.report is None or done.report.failed or done.plan.refusals:
+            return 0 if done.report is None else work.conclude(done.plan, done.report)
+        opened.watcher.leave()
+        return work.conclude(done.plan, apps.move_in(done.report, work.architectures, work.again))
 
 
 def run_as_they_come(work: UpRun, opened: Session, awaited: dict[str, str], most_s: float) -> int:
@@ -268,6 +286,8 @@ class UpRun:
         self._images = container_images(opened.path, self._say)
         self._erasure = Erasure(arguments, opened.path)
         self._sizes = SizeOffers(arguments, opened.path, self._snapshot)
+        self.architectures: dict[str, str] = {}
+        """By node, after a round."""
         self._said: set[str] = set()
         self._doubts: set[Mistake] = set()
         """Warnings about the inventory that were printed."""
@@ -298,6 +318,7 @@ class UpRun:
                 up = self._up(inventory, content)
                 survey = up.survey(chosen(inventory, limit), self._arguments.only)
             self._session.watcher.leave()
+            self.architectures = {name: facts.architecture for name, facts in survey.facts.items()}
             if self._offers and offer_to_end_password(
                 self._session.path, inventory, self._session.sudo_asked, self._arguments
             ):
@@ -328,6 +349,17 @@ class UpRun:
                 return Round(survey.plan, report)
             show_message(f"{self._session.path} has been edited since it was read; planning again")
         raise PiclusterError(f"{self._session.path} keeps changing; run this again when you have finished editing")
+
+    def again(self, new: Collection[str]) -> Report:
+        """Applies an edit that this run has made itself. It waits for the first rehearsal of the `new` apps."""
+        if self._names:
+            self._options = replace(self._options, installed=self._installed_but_named())
+        inventory, content = self._read()
+        up = self._up(inventory, content)
+        is_awaited = not vars(self._arguments).get("no_rehearsal")
+        report = up.apply(up.survey(inventory.nodes), new=new if is_awaited else ())
+        self._session.watcher.leave()
+        return replace(report, troubles=(*(f"{one.node}: {one.text}" for one in report.failed), *report.troubles))
 
     def renew_daemons(self, names: Sequence[str]) -> list[str]:
         """After a change of nodes, voters or keys: replicators go to new voters, and backups get the new host keys and the

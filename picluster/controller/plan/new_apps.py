@@ -31,7 +31,9 @@ def told_new_apps(inventory: Inventory, content: bytes, facts: Mapping[str, Fact
         homes = list(dict.fromkeys(node for service in services for volume in service.volumes for node in volume.nodes))
         count = f" with {len(services)} containers" if len(services) > 1 else ""
         place = f" at {floating.address}" if floating else ""
-        yield f"{name} starts{count}{place}" + (f", and keeps its data on {listed(homes)}" if homes else "")
+        yield f"{name} {'moves in' if services[0].is_held else 'starts'}{count}{place}" + (
+            f", and keeps its data on {listed(homes)}" if homes else ""
+        )
 
 
 def _service_names(text: bytes) -> set[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from picluster.agent.clients.health import ClusterHealth
@@ -101,10 +101,17 @@ def lines(report: Report) -> list[str]:
     """The results as a table, then the holders and the problems."""
     told = _table(report.nodes)
     if report.standing is not None:
-        told += [f"{address} is held by {holder}" for address, holder in report.standing.holders.items() if holder]
+        told += _holders({address: holder for address, holder in report.standing.holders.items() if holder})
     told += (*report.updates, *report.takeovers)
     told += [f"✗ {trouble}".replace("\n", "\n    ") for trouble in (*report.troubles, *report.unmet)]
     return [*told, f"{_summary(report)} in {report.took_s:.1f} s"]
+
+
+def _holders(holders: Mapping[str, str]) -> list[str]:
+    if len(holders) <= 5:
+        return [f"{address} is held by {holder}" for address, holder in holders.items()]
+    nodes = sorted({*holders.values()})
+    return [f"{node} holds {', '.join(address for address in holders if holders[address] == node)}" for node in nodes]
 
 
 def _table(nodes: Sequence[NodeReport]) -> list[str]:

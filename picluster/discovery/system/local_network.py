@@ -44,14 +44,18 @@ def uplink() -> Uplink | None:
 
 def near() -> tuple[ipaddress.IPv4Address, ...]:
     """All possible addresses of other machines in this machine's own networks, except for large ones."""
+    return tuple(address for network in own_networks() for address in network.hosts())
+
+
+def own_networks() -> list[ipaddress.IPv4Network]:
+    """Except for large ones."""
     networks = (
         ipaddress.IPv4Network(f"{own.ip}/{own.network_prefix}", strict=False)
         for adapter in ifaddr.get_adapters()
         for own in adapter.ips
         if isinstance(own.ip, str)
     )
-    small = {network for network in networks if not network.is_loopback and network.num_addresses <= MOST_NEAR}
-    return tuple(address for network in sorted(small) for address in network.hosts())
+    return sorted({network for network in networks if not network.is_loopback and network.num_addresses <= MOST_NEAR})
 
 
 def nudge(addresses: Collection[ipaddress.IPv4Address], seconds: float) -> None:

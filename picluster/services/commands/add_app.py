@@ -7,9 +7,10 @@ import json
 import math
 import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
 from picluster.core.console.dialogue import show_lines
@@ -17,89 +18,178 @@ from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import size
 from picluster.core.model.services import Service
+from picluster.core.portable.console import has_keyboard
 from picluster.core.portable.node_files import relative_place
 from picluster.core.system.files import replace_file
 from picluster.core.units import MEGABYTE
-from picluster.errors import InventoryError, Mistake, PiclusterError
+from picluster.errors import Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import apps_of, part_name, services_named
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document
 from picluster.inventory.loader import warnings_of
-from picluster.inventory.survival import free_space_mb, program_of, survives, told_survival
+from picluster.inventory.survival import free_space_mb, is_reached, program_of, survives, told_survival
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.provision.secrets import place_of
 from picluster.services.commands.add_service import space_lines
+from picluster.services.commands.app_sites import AppSites
 from picluster.services.commands.import_services import imported_before, notes_of, with_imported, words_of
 from picluster.services.commands.service_answers import answered
-from picluster.services.compose.apps import KEEP
+from picluster.services.compose.apps import KEEP, names_one_of
 from picluster.services.compose.differences import Difference
 from picluster.services.compose.draft import Target, joined
 from picluster.services.compose.inventory_text import section_text
-from picluster.services.compose.mounts import REMOVABLE
+from picluster.services.compose.mounts import DOCKER, REMOVABLE
 from picluster.services.compose.project import ComposeProject, compose_file
+from picluster.services.compose.proxy_labels import Route
 from picluster.services.compose.stack import Imported, proposed_name
+from picluster.services.containers.image import Reference, read_exposed_ports
+from picluster.services.containers.inventory import full_reference
 from picluster.services.recipes.question import FREE_ADDRESS, NODES, RecipeQuestion, members
 from picluster.services.recipes.recipe import ServiceRecipe
+from picluster.services.system.image_registry import ImageRegistry, layer_directory
+from picluster.services.system.registry_logins import Logins
 
 GIGABYTE = 1_000 * MEGABYTE
-UNKNOWN_GB, LEAST_GB, ROOM = 4, 2, 3
+FOR_FILES_GB, LEAST_GB, ROOM = 4, 1, 3
 """The volume gets so many times its data: for snapshots, for the data from before an update, and for growth."""
 MEDIA = re.compile(
     r"(?<![a-z])(?:nas|nfs|smb|cifs|shares?|media|movies|films|tv|series|shows|videos?|music|(?:audio|e)?books|downloads)(?![a-z])",
     re.IGNORECASE,
 )
+USERS_FILES = re.compile(r"upload|photo|librar|document|files|sync|cloud|record", re.IGNORECASE)
 OWN_DATA = re.compile(r"docker|appdata|config|database|postgres|mysql|mariadb|mongo|redis|/db\b", re.IGNORECASE)
-SETTINGS = ("address", "nodes", "name", "size", "keep", "shares")
+SETTINGS = ("address", "nodes", "name", "size", "keep", "shares", "site", "port")
+PROXIES = ("caddy", "nginx-proxy-manager", "npmplus", "swag", "nginx", "haproxy")
 ROLES = ("app", "server", "web", "main")
+
+
+@dataclass(frozen=True, slots=True)
+class Known:
+    """What the Docker that runs an app tells, and what follows from other apps."""
+
+    origin: str = ""
+    shares: Sequence[str] | None = None
+    data_bytes: int | None = None
+    images: Mapping[str, str] = field(default_factory=dict)
+    """These two by service of the file: the images that were built, and the ports."""
+    exposed: Mapping[str, Sequence[int]] = field(default_factory=dict)
+    guarded: Callable[[Sequence[Route]], tuple[Route, ...]] = tuple
+    nodes: Sequence[str] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Added:
+    name: str
+    text: str
+    """Of the inventory with it."""
+    after: Inventory
+    sections: str
+    keys: Mapping[str, object]
+    imported: Imported
+    data_bytes: int | None
+    notes: Sequence[str]
 
 
 def add_app(arguments: argparse.Namespace) -> int:
     project = ComposeProject(compose_file(Path(arguments.service)))
     path = find_inventory(arguments.inventory)
-    document = read_document(path)
-    inventory = load(document.text, str(path))
-    given = dict(word.partition("=")[::2] for word in arguments.set)
-    if unknown := [key for key in given if key not in SETTINGS]:
-        raise PiclusterError(f"--set {unknown[0]}: an app has {', '.join(SETTINGS)}")
-    name = given.get("name") or _proposed_name(project, inventory)
-    _refuse_again(inventory, name, project, path)
-    replaced = imported_before(inventory, project.converted(Target(name, ""), path))
-    main = next((part for part, old in replaced.items() if old.name == name != part_name(name, part)), "")
-    shares = _shares(project.converted(Target(name, "", is_app=True), path), given)
-    imported = project.converted(Target(name, "", is_app=True, main=main, shares=shares), path)
-    draft, places = TomlEditor(document.text), _places_of_data(imported, replaced)
-    for service in replaced.values():
-        draft.remove_named(("services", service.name))
-    keys: dict[str, object] = {"compose": _from_inventory(project, path)}
-    address = next((service.address for service in replaced.values() if service.address), "")
-    keys |= {"address": address} if address else _place(inventory, path, arguments)
-    data_bytes = _size_of(project, imported, places)
-    if any(volume.folder not in places for volume in imported.volumes):
-        keys.setdefault("nodes", _nodes_of(inventory, address))
-        keys |= {"keep": given.get("keep", KEEP), "size": given.get("size") or _proposed_size(data_bytes, imported)}
-    keys |= {key: value for key, value in (("shares", shares), ("volumes", places), ("main", main)) if value}
-    section = section_text(("apps", name), keys)
-    whole, sites = _with_sites(with_imported(draft.text, str(path), section), str(path), imported)
-    after = load(whole, str(path))
-    services = services_named(after, name)
-    old = None if arguments.dry_run else replace_file(path, document.encode(whole))
+    document, asks = read_document(path), not (arguments.yes or arguments.json or arguments.dry_run)
+    added = added_app(project, document.text, path, answers_of(arguments), Known(), asks=asks)
+    name, after, services = added.name, added.after, services_named(added.after, added.name)
+    old = None if arguments.dry_run else replace_file(path, document.encode(added.text))
     if arguments.json:
         data = [{"from": data.origin, "volume": data.volume, "folder": data.path} for data in apps_of(after)[name].data]
-        told = {"inventory": str(path), "app": name, "keys": keys, **words_of(imported), "data": data}
+        told = {"inventory": str(path), "app": name, "keys": added.keys, **words_of(added.imported), "data": data}
         print(json.dumps({**told, "survives": survives(after, name, services)}, indent=2))
         return 0
     show_lines(
         f"{path}  has the app {name} now (as it was before: {old.name})" if old else f"{path}  would get",
-        *(f"    {line}" for line in (section + sites).splitlines()),
-        *notes_of(replace(imported, left=_warnings_of(whole, document.text, str(path)))),
-        *space_lines(inventory, after)[:-1],
-        *_share_lines(shares, _maybe_shared(imported)),
-        *(_told_replaced(replaced) if replaced else _told_twin(inventory, imported)),
-        *(_next_steps(name, keys, data_bytes) if old else ()),
+        *(f"    {line}" for line in added.sections.splitlines()),
+        *notes_of(replace(added.imported, left=_warnings_of(added.text, document.text, str(path)))),
+        *space_lines(load(document.text, str(path)), after)[:-1],
+        *added.notes,
+        *(_next_steps(name, added.keys, added.data_bytes) if old else ()),
         told_survival(after, name, services),
     )
     return 0
+
+
+def answers_of(arguments: argparse.Namespace) -> dict[str, str]:
+    """Those of `--set`. Raises PiclusterError."""
+    given = dict(word.partition("=")[::2] for word in arguments.set)
+    if unknown := [key for key in given if key not in SETTINGS]:
+        raise PiclusterError(f"--set {unknown[0]}: an app has {', '.join(SETTINGS)}")
+    return given
+
+
+def added_app(
+    project: ComposeProject, text: str, path: Path, given: Mapping[str, str], known: Known, *, asks: bool
+) -> Added:
+    """`text` is that of the inventory at this path. Nothing is written. Raises PiclusterError."""
+    inventory = load(text, str(path))
+    name = given.get("name") or _proposed_name(project, inventory)
+    _refuse_again(inventory, name, project, path)
+    target = Target(name, "", is_app=True, part_images=known.images)
+    replaced = {} if known.origin else imported_before(inventory, project.converted(Target(name, ""), path))
+    main = next((part for part, old in replaced.items() if old.name == name != part_name(name, part)), "")
+    shares = _shares(project.converted(target, path), given, known)
+    imported = project.converted(replace(target, main=main, shares=shares), path)
+    imported = replace(imported, routes=known.guarded(imported.routes))
+    draft, places = TomlEditor(text), _places_of_data(imported, replaced)
+    for service in replaced.values():
+        draft.remove_named(("services", service.name))
+    keys: dict[str, object] = {"compose": _from_inventory(project, path), **({"from": known.origin} if known.origin else {})}
+    address = next((service.address for service in replaced.values() if service.address), "")
+    proposed = {"nodes": " ".join(known.nodes)} if known.nodes else {}
+    proposed = {"address": beside} if (beside := _neighbour(inventory, imported)) and "address" not in given else proposed
+    keys |= {"address": address} if address else _place(inventory, path, proposed | dict(given), asks=asks)
+    data_bytes = known.data_bytes if known.origin else _size_of(project, imported, places)
+    if known.origin or any(volume.folder not in places for volume in imported.volumes):
+        keys.setdefault("nodes", _nodes_of(inventory, address))
+        keys |= {"keep": given.get("keep", KEEP), "size": given.get("size") or _proposed_size(data_bytes, imported)}
+    more = (("shares", shares), ("volumes", places), ("folders", _folders_apart(imported)), ("main", main))
+    keys |= {key: value for key, value in more if value}
+    sections = section_text(("apps", name), keys)
+    sections += "".join(section_text(("apps", name, "services", part), {"image": own}) for part, own in known.images.items())
+    whole = with_imported(draft.text, str(path), sections)
+    sites = AppSites(name, imported, given, asks and has_keyboard(), partial(_ports_of_image, imported, known, path))
+    plain = load(whole, str(path))
+    whole, more_sections = sites.added_to(whole, str(path), is_reached=is_reached(plain, services_named(plain, name)))
+    notes = [*sites.notes, *_share_lines(shares, () if known.origin else _maybe_shared(imported))]
+    notes += _told_replaced(replaced) if replaced else () if known.origin else _told_twin(inventory, imported)
+    return Added(name, whole, load(whole, str(path)), sections + more_sections, keys, imported, data_bytes, notes)
+
+
+def _ports_of_image(imported: Imported, known: Known, path: Path, part: str) -> Sequence[int]:
+    if part in known.exposed:
+        return known.exposed[part]
+    reference = Reference.read(full_reference(imported.services[imported.names.index(part)].image))
+    with suppress(PiclusterError):  # then the owner is asked
+        registry = ImageRegistry(layer_directory(), logins=Logins(place_of(path)))
+        return read_exposed_ports(registry.configuration(reference, reference.digest or reference.tag))
+    return ()
+
+
+def _neighbour(inventory: Inventory, imported: Imported) -> str:
+    """The address of an app in one of its networks that it has to be beside: the owner's proxy, or one that it names."""
+    is_closed = not imported.routes and not any(keys.ports or keys.host_network for keys in imported.services)
+    for app in apps_of(inventory).values():
+        hosts = {alias for network, alias in app.hosts if network in imported.networks}
+        parts = services_named(inventory, app.name)
+        is_proxy = any(port.inside in (80, 443) and port.number == port.inside for part in parts for port in part.ports)
+        is_proxy &= any(program_of(part.container.image) in PROXIES for part in parts if part.container)
+        if hosts and ((is_proxy and is_closed) or names_one_of(imported, hosts)):
+            return parts[0].address or ""
+    return ""
+
+
+def _folders_apart(imported: Imported) -> dict[str, str]:
+    """For the key `folders`: such as `./data` beside a volume `data`."""
+    named = [volume.folder for volume in imported.volumes if volume.origin.startswith(DOCKER) or not volume.origin]
+    others = (volume for volume in imported.volumes if volume.origin and not volume.origin.startswith(DOCKER))
+    clashing = (one for one in others if any(is_within(one.folder, name) or is_within(name, one.folder) for name in named))
+    return {volume.origin: f"_folders/{volume.folder}" for volume in clashing}
 
 
 def _proposed_name(project: ComposeProject, inventory: Inventory) -> str:
@@ -129,10 +219,12 @@ def _from_inventory(project: ComposeProject, inventory: Path) -> str:
     return Path(relative_place(project.folder, inventory.resolve().parent), project.path.name).as_posix()
 
 
-def _shares(imported: Imported, given: Mapping[str, str]) -> list[str]:
+def _shares(imported: Imported, given: Mapping[str, str], known: Known) -> list[str]:
     """Those that the user names. Else folders of media where people mount shares; many keep an app's own data there too."""
     if "shares" in given:
-        return [path for path in given["shares"].split(",") if path]
+        return [path.strip() for path in given["shares"].split(",") if path.strip()]
+    if known.shares is not None:
+        return list(known.shares)
     return [path for path in _maybe_shared(imported) if REMOVABLE.match(path) and _has_media(path)]
 
 
@@ -145,7 +237,7 @@ def _has_media(path: str) -> bool:
     return bool(MEDIA.search(path) and not OWN_DATA.search(path))
 
 
-def _place(inventory: Inventory, path: Path, arguments: argparse.Namespace) -> dict[str, object]:
+def _place(inventory: Inventory, path: Path, given: Mapping[str, str], *, asks: bool) -> dict[str, object]:
     """The keys `address` and `nodes`. At the address of other services it gets their nodes."""
     questions = (
         RecipeQuestion("address", "Floating address for it, a new one or one of the inventory", FREE_ADDRESS),
@@ -153,11 +245,10 @@ def _place(inventory: Inventory, path: Path, arguments: argparse.Namespace) -> d
     )
 
     def answer(question: RecipeQuestion) -> str:
-        words = [word for word in arguments.set if word.partition("=")[0] == question.name]
-        own = argparse.Namespace(**vars(arguments) | {"set": words})
+        words = [f"{name}={answer}" for name, answer in given.items() if name == question.name]
+        own = argparse.Namespace(set=words, yes=not asks, json=False, dry_run=False)
         return answered(ServiceRecipe("app", "", "", "", (question,), {}, {}), inventory, place_of(path), own)[question.name]
 
-    given = dict(word.partition("=")[::2] for word in arguments.set)
     address = given["address"] if inventory.configuration.floating(given.get("address", "")) else answer(questions[0])
     floating = next(
         (known for known in inventory.configuration.addresses if address in (known.name, str(known.address))), None
@@ -201,16 +292,6 @@ def _told_twin(inventory: Inventory, imported: Imported) -> Iterator[str]:
         yield "  and add it with --set name=… and the name of that import."
 
 
-def _with_sites(text: str, source: str, imported: Imported) -> tuple[str, str]:
-    """The text with a site for each name that Traefik had, and these sections; none if the inventory refuses them."""
-    sites = "".join(
-        section_text(("sites", site.name), {"service": site.service, "port": site.port}) for site in imported.sites
-    )
-    with suppress(InventoryError):
-        return (with_imported(text, source, sites), sites) if sites else (text, "")
-    return text, ""
-
-
 def _size_of(project: ComposeProject, imported: Imported, elsewhere: Mapping[str, str]) -> int | None:
     """The bytes of its data on this machine; None if some of it may not be read."""
     total, errors = 0, list[OSError]()
@@ -226,7 +307,11 @@ def _size_of(project: ComposeProject, imported: Imported, elsewhere: Mapping[str
 
 
 def _proposed_size(data_bytes: int | None, imported: Imported) -> str:
-    data_gb = max(LEAST_GB, math.ceil(ROOM * data_bytes / GIGABYTE)) if data_bytes else UNKNOWN_GB
+    """Twenty small apps have to fit on three cards."""
+    has_files = any(MEDIA.search(one.folder) or USERS_FILES.search(one.folder) for one in imported.volumes)
+    data_gb = (
+        max(LEAST_GB, math.ceil(ROOM * data_bytes / GIGABYTE)) if data_bytes else FOR_FILES_GB if has_files else LEAST_GB
+    )
     return f"{data_gb + round(free_space_mb(keys.image for keys in imported.services) / 1_000)} GB"
 
 

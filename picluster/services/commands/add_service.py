@@ -51,6 +51,8 @@ KEY_BYTES = 64
 
 def add_service(arguments: argparse.Namespace) -> int:
     """Without a name: the list of recipes."""
+    if vars(arguments).get("source"):
+        return _add_apps(arguments)
     if arguments.service is None:
         for recipe in listed(arguments).values():
             print(f"{recipe.key:<14} {recipe.title}{' (untested)' if recipe.untested else ''}")
@@ -58,8 +60,9 @@ def add_service(arguments: argparse.Namespace) -> int:
     path = find_inventory(arguments.inventory)
     if _is_compose(arguments.service, path):
         from picluster.services.commands.add_app import add_app  # noqa: PLC0415  recipes need no YAML
+        from picluster.services.compose.project import stacks_in  # noqa: PLC0415  as above
 
-        return add_app(arguments)
+        return _add_apps(arguments) if stacks_in(Path(arguments.service)) else add_app(arguments)
     recipe, document = recipe_named(arguments.service, path), read_document(path)
     inventory = load(document.text, str(path))
     refuse_existing(inventory, recipe, str(path))
@@ -94,6 +97,12 @@ def add_service(arguments: argparse.Namespace) -> int:
     if added := services_named(after, recipe.key):
         show_lines(told_survival(after, recipe.key, added))
     return 0
+
+
+def _add_apps(arguments: argparse.Namespace) -> int:
+    from picluster.services.moves.commands.add_apps import add_apps  # noqa: PLC0415  recipes need no YAML
+
+    return add_apps(arguments)
 
 
 def _is_compose(name: str, inventory: Path) -> bool:

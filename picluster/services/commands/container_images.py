@@ -26,5 +26,6 @@ def container_images(inventory: Path, say: Callable[[str], None]) -> ContainerIm
 
     logins = Logins(place_of(inventory))
     registry = ImageRegistry(layer_directory(), lambda: say("waiting for another download of the same image"), logins)
+    registry.saved = inventory.with_suffix(".images")
     registry.forget_old()
     return ContainerImages(registry, dict(notes), keep, say)

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Sequence
 from picluster.agent.clients.agents import holder_of
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import Move
+from picluster.core.conditions.reasons import Code
 from picluster.core.console.dialogue import show_lines
 from picluster.core.model.containers import VOLUME_CLIENT, Volume
 from picluster.core.model.inventory import Node
@@ -27,10 +28,18 @@ from picluster.services.control import view_of
 
 
 def swap_data(
-    there: Session, volume: Volume, folders: Sequence[str], stage: Callable[[Shell], None], node: str = "", writer: str = ""
+    there: Session,
+    volume: Volume,
+    folders: Sequence[str],
+    stage: Callable[[Shell], None],
+    node: str = "",
+    writer: str = "",
+    *,
+    is_first: bool = False,
 ) -> int:
     """`stage` puts the data for each folder into `picluster.services.incoming_data.INCOMING`, on that node or else on the
-    holder of the address. `writer` is the mark that the data gets. Returns the exit code. Raises PiclusterError."""
+    holder of the address. `writer` is the mark that the data gets. If it `is_first`, nothing is printed, and what
+    was staged stays after a failure. Returns the exit code. Raises PiclusterError."""
     inventory, cluster = there.inventory, Cluster(there.pool, there.inventory)
     user = next(service for service in inventory.services if volume in service.volumes)
     name, words = user.app or user.name, shlex.join([volume.name, user.name])
@@ -42,8 +51,11 @@ def swap_data(
         try:
             stage(shell)
             ask(shell, {**place, "step": "swap", "folders": list(folders), "aside": aside, "writer": writer})
+            if is_first:
+                must(shell, incoming_data.without_empty(volume.path, aside))
         except PiclusterError as error:
-            shell.run(incoming_data.discarding(volume.path, is_copied=volume.is_copied), lambda _line: None, root=True)
+            if not is_first:
+                shell.run(incoming_data.discarding(volume.path, is_copied=volume.is_copied), lambda _line: None, root=True)
             raise ProvisionError(str(error)) from error
         finally:
             must(shell, f"{VOLUME_CLIENT} close {words}") if volume.is_copied else None
@@ -56,12 +68,14 @@ def swap_data(
     try:
         if not all(view.stopped and not view.active_on for view in change_all(cluster, "stop", running)):
             raise PiclusterError(f"{name} does not stop, so its data is as it was. See picluster services")
-        node = _holder(cluster, volume, str(user.address), node) if volume.is_copied else node
+        node = holder_with(cluster, volume, str(user.address), node) if volume.is_copied else node
         [outcome] = there.pool.each(
             [one for one in inventory.nodes if one.name == node], task, math.inf, quietly=True
         ).values()
         if not outcome.ok:
-            raise PiclusterError(f"{name} has not got this data on {node}: {outcome.failure}")
+            raise PiclusterError(f"{f'{name} has not got this data on {node}: ' * (not is_first)}{outcome.failure}")
+        if is_first:
+            return 0
         copies = "; picluster services shows when the other Pis have their copy" * (
             volume.is_copied and len(volume.nodes) > 1
         )
@@ -83,9 +97,13 @@ def must(shell: Shell, command: str, pieces: Iterable[bytes] | None = None) -> l
     return lines
 
 
-def _holder(cluster: Cluster, volume: Volume, address: str, wanted: str) -> str:
+def holder_with(cluster: Cluster, volume: Volume, address: str, wanted: str = "") -> str:
     """Only the holder of the address may open the volume."""
-    holder = holder_of(cluster.snapshot(), address)
+    snapshot = cluster.snapshot()
+    holder, views = holder_of(snapshot, address), (view for view in snapshot.services if view.address == address)
+    lacking = {one.node for view in views for one in view.nodes if one.because(Code.DATA_ELSEWHERE)}
+    if holder in lacking and not wanted:  # an address does not follow the data of stopped services
+        wanted = next((node for node in volume.nodes if node not in lacking), "")
     if holder and wanted not in ("", holder):
         cluster.ask(holder, Move(address, wanted))
         holder = wanted if cluster.until_held(address, wanted) else None

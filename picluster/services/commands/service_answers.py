@@ -16,7 +16,7 @@ from picluster.core.portable.console import has_keyboard
 from picluster.core.portable.permissions import how_to_close, is_private
 from picluster.core.secret_files import password_in
 from picluster.core.system.time_zones import time_zone
-from picluster.discovery.system.local_network import occupied, uplink
+from picluster.discovery.system.local_network import occupied, own_networks, uplink
 from picluster.errors import PiclusterError
 from picluster.services.dhcp import proposed_range
 from picluster.services.install.service_files import OWN_SECRETS
@@ -142,14 +142,15 @@ def _kept(path: Path) -> str:
 
 def free_address(inventory: Inventory) -> str:
     """High in the subnet, and nobody has it as far as can be told from here; empty where none is found."""
-    if inventory.subnet is None:
+    floating = [address.address for address in inventory.configuration.addresses]
+    home = (network for network in own_networks() if any(address in network for address in floating))
+    if (subnet := inventory.subnet or next(home, None)) is None:
         return ""
-    floating = (address.address for address in inventory.configuration.addresses)
     taken = {
         str(address) for address in (inventory.gateway, *floating, *(node.address for node in inventory.nodes)) if address
     }
-    candidates = high_addresses(str(inventory.subnet), tuple(taken), MOST_LOOKED_AT)
+    candidates = high_addresses(str(subnet), tuple(taken), MOST_LOOKED_AT)
     way, found = uplink(), frozenset[IPv4Address]()
-    if way is not None and way.address.network == inventory.subnet:
+    if way is not None and way.address.network == subnet:
         found, _ = occupied(way.interface, candidates, ASK_S)
     return next((str(candidate) for candidate in candidates if candidate not in found), "")

@@ -12,6 +12,7 @@ import argparse
 import json
 import sys
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from importlib import import_module
@@ -34,6 +35,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import plain
 from picluster.core.model.services import Run, Service
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
+from picluster.core.texts.amounts import listed
 from picluster.core.texts.app_rows import entries_of
 from picluster.core.texts.maintenance import told_maintenance
 from picluster.core.texts.services import is_well, takeover_json, told_failover, told_place, told_reason, told_successor
@@ -54,12 +56,13 @@ VERB_PARTS = {
     ),
     "add": Part(
         "[RECIPE|FOLDER]",
-        "add a recipe, or an app from the folder with its Compose file",
-        "--set --yes --dry-run --json",
+        "add a recipe, apps from folders with Compose files, or those of a Docker",
+        "--from --set --yes --dry-run --json",
         "add_service.add_service",
-        "Without a name, it lists the recipes. See docs/guides/recipes.md and docs/guides/compose.md.",
+        "Without a name, it lists the recipes. See docs/guides/recipes.md and docs/guides/moving-in.md.",
     ),
     "copy": Part("APP", "bring the data that an app had before", "--from --stopped --yes --dry-run", "copy_data.copy_data"),
+    "export": Part("APP", "give an app and its data to a machine with Docker", "--to --yes --dry-run", "services.export"),
     "import": Part(
         "FILE",
         "copy the services of a Compose file into the inventory, once",
@@ -135,6 +138,8 @@ VERB_PARTS = {
 """A new part is one entry here. Its options are declared in `add_arguments`."""
 SIGNS = {Severity.INFO: "✓", Severity.WARNING: "!", Severity.BAD: "✗"}
 WATCH_S = 1.0
+FEW = 3
+"""From so many on, services that lack a successor for one cause are named together."""
 ON_A_NODE = "/etc/picluster/cluster.toml"
 
 
@@ -154,10 +159,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("-T", "--no-tty", action="store_true", help="without a terminal")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=ANSWER", help="answer a question")
     parser.add_argument("--dry-run", action="store_true", help="only show what would be changed")
-    parser.add_argument("--from", dest="source", metavar="FOLDER", help="where its Compose file was, also USER@HOST:FOLDER")
+    parser.add_argument("--from", dest="source", metavar="PLACE", help="USER@HOST with Docker; for copy, [USER@HOST:]FOLDER")
     parser.add_argument("--stopped", action="store_true", help="you have stopped it there, so Docker is not asked")
     parser.add_argument("--delete-data", action="store_true", help="delete the data that it left; without a name, list it")
-    parser.add_argument("--to", metavar="TAG", help="write this tag; `newest` takes the newest of each major version in use")
+    parser.add_argument("--to", help="a tag, or `newest` of each major version in use; for export, USER@HOST[:FOLDER]")
     parser.add_argument("--keep-data", action="store_true", help="keep the present data")
     piece = parser.add_mutually_exclusive_group()
     piece.add_argument("--restore", metavar="ID", help="bring this data back; the present data is set aside")
@@ -190,6 +195,12 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _no_name(arguments: argparse.Namespace) -> PiclusterError:
     return PiclusterError(f"which service? Name one: picluster services {arguments.do} NAME")
+
+
+def export(arguments: argparse.Namespace) -> int:
+    from picluster.services.moves.commands.export_app import export_app  # noqa: PLC0415  nodes need none of it
+
+    return export_app(arguments)
 
 
 def remove(arguments: argparse.Namespace) -> int:
@@ -251,24 +262,40 @@ def lines_of(snapshot: ClusterSnapshot, only: str | None = None) -> Iterator[str
         yield "the inventory has no services; docs/guides/services.md shows how to write one"
     if maintenance := told_maintenance(snapshot.nodes):
         yield f"! {maintenance}"
+    if has_no_majority := not snapshot.quorum.held and any(view.address for view in snapshot.services):
+        yield "✗ the voters have no majority, so no address is held. See picluster status"
     entries = list(entries_of(_named(snapshot, only)))
     width = max((len(name) for name, _ in entries), default=0)
+    lasts = {view.app or view.name: view for _, view in entries}.values()
+    failovers, shared = Counter(_failover_of(snapshot, view) for view in lasts), dict[tuple[str, ...], list[str]]()
     for number, (name, service) in enumerate(entries):
         yield f"{SIGNS[severity_of(service, snapshot)]} {name:<{width}}  {told_place(service)}"
         before = " " * (width + 4)
-        if service.stopped:
-            yield f"{before}start it again: picluster services start {name}"
-        if (failure := failure_of(snapshot, name)) and failure.cure:
-            yield f"{before}{failure.cure[0].lower()}{failure.cure[1:]}"
-        if service.sites:
-            yield f"{before}open it: {', '.join(service.sites)}"
+        yield from (f"{before}{line}" for line in _advice(snapshot, name, service))
         if service.app and any(later.app == service.app for _, later in entries[number + 1 :]):
             continue  # the rest is said once for an app
-        if reason := told_reason(snapshot, service):
+        if not has_no_majority and (reason := told_reason(snapshot, service)):
             yield f"{before}{reason}"
-        if failover := told_failover(snapshot, service):
-            yield f"{before}{failover}"
-        yield from (f"{before}{line}" for line in _cures_of_failover(snapshot, service))
+        failover = _failover_of(snapshot, service)
+        if failovers[failover] < FEW or succession(snapshot, service).successor:
+            yield from (f"{before}{line}" for line in failover)
+        elif failover:
+            shared.setdefault(failover, []).append(name)
+    for failover, names in shared.items():
+        yield from (f"! {listed(names)}", *(f"    {line}" for line in failover))
+
+
+def _advice(snapshot: ClusterSnapshot, name: str, service: ServiceView) -> Iterator[str]:
+    if service.stopped:
+        yield f"start it again: picluster services start {name}"
+    if (failure := failure_of(snapshot, name)) and failure.cure:
+        yield f"{failure.cure[0].lower()}{failure.cure[1:]}"
+    if service.sites:
+        yield f"open it: {', '.join(service.sites)}"
+
+
+def _failover_of(snapshot: ClusterSnapshot, service: ServiceView) -> tuple[str, ...]:
+    return *filter(None, [told_failover(snapshot, service)]), *_cures_of_failover(snapshot, service)
 
 
 def _cures_of_failover(snapshot: ClusterSnapshot, service: ServiceView) -> Iterator[str]:

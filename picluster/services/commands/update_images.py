@@ -21,15 +21,13 @@ from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document, read_file, read_inventory
 from picluster.inventory.value_reader import quoted, suggestion
 from picluster.services.commands.container_images import container_images
-from picluster.services.containers.image import Reference, chosen_manifest, read_layers
+from picluster.services.containers.image import Reference
 from picluster.services.containers.image_choice import ContainerImages
 from picluster.services.image_tags import retagged, retagged_section, with_version
 from picluster.services.image_versions import NewerTags, is_database, is_other_major, newer_tags, version_in
 from picluster.services.system.image_registry import TAG, ImageRegistry
 
 NEWEST = "newest"
-PLATFORMS = (("arm64", ""), ("arm64", "v8"), ("amd64", ""), ("arm", "v7"))
-"""An image has the same version on all of them."""
 CONVERSION = "A new major version may not open its data: make a dump first, as its makers describe"
 
 
@@ -109,6 +107,8 @@ def _named(inventory: Inventory, path: Path, arguments: argparse.Namespace) -> S
 def _look_up(service: Service, image: str, images: ContainerImages) -> Finding:
     finding, registry = Finding(service, image), images.registry
     assert isinstance(registry, ImageRegistry)
+    if registry.is_saved(images.notes.get(image, "")):
+        return finding
     if "@" not in image:
         finding.before, finding.latest = images.notes.get(image, ""), images.latest(image)
     if finding.has_moved:
@@ -123,14 +123,8 @@ def _look_up(service: Service, image: str, images: ContainerImages) -> Finding:
 
 def _version(registry: ImageRegistry, image: str, digest: str) -> str:
     """Empty where the image does not tell, or the registry has deleted it."""
-    reference = Reference.read(image)
     with suppress(ImageError, ProvisionError):
-        manifest = registry.document(reference, digest)
-        if chosen := chosen_manifest(manifest, PLATFORMS):
-            manifest = registry.document(reference, f"sha256:{chosen}")
-        configuration = read_layers(manifest)[0]
-        registry.fetch(reference, configuration, lambda _size: None)
-        return version_in(image, b"".join(registry.blob(configuration).pieces()))
+        return version_in(image, registry.configuration(Reference.read(image), digest))
     return ""
 
 

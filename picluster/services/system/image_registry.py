@@ -25,7 +25,7 @@ from picluster.cards.system.downloads import RefusedError, Web
 from picluster.cards.system.image_cache import ImageCache, cache_directory
 from picluster.errors import ImageError
 from picluster.provision.steps import StoredBlob
-from picluster.services.containers.image import INDEX_TYPES, MANIFEST_TYPES, Layer, Reference
+from picluster.services.containers.image import INDEX_TYPES, MANIFEST_TYPES, Layer, Reference, chosen_manifest, read_layers
 from picluster.services.system.registry_logins import Login, Logins
 
 Found = TypeVar("Found")
@@ -34,6 +34,7 @@ HOSTS = {"docker.io": "registry-1.docker.io"}
 """Registries whose server has another name."""
 OWN = re.compile(r"(localhost|127\.\d+\.\d+\.\d+)(:\d+)?")
 """Registries on this machine need no certificate, as for Docker and Podman."""
+PLATFORMS = (("arm64", ""), ("arm64", "v8"), ("amd64", ""), ("arm", "v7"))
 LONGEST_DOCUMENT = 4 << 20
 MOST_PAGES = 300
 TAG = re.compile(r"\w[\w.-]{0,127}", re.ASCII)
@@ -55,13 +56,15 @@ class ImageRegistry:
         self._cache = ImageCache(directory)
         self._waiting = waiting
         self._logins = logins
+        self.saved: Path | None = None
+        """The directory with the parts of images that no registry has."""
         self._found: dict[str, tuple[Login | None, str]] = {}
         self._authorizations: dict[tuple[str, str], dict[str, str]] = {}
 
     def document(self, reference: Reference, which: str) -> bytes:
         """The index or manifest with this tag or digest (`sha256:…`). Raises ImageError."""
         wanted = which.removeprefix("sha256:") if which.startswith("sha256:") else ""
-        kept = self._cache.path(wanted)
+        kept = self._path(wanted)
         if wanted and self.has(wanted):
             return kept.read_bytes()
         accept = ", ".join((*INDEX_TYPES, *MANIFEST_TYPES))
@@ -75,6 +78,22 @@ class ImageRegistry:
             part.append(found)
             part.finish(digest)
         return found
+
+    def configuration(self, reference: Reference, which: str) -> bytes:
+        """Of the image with this tag or digest, for a usual processor. Raises ImageError or ProvisionError."""
+        manifest = self.document(reference, which)
+        if chosen := chosen_manifest(manifest, PLATFORMS):
+            manifest = self.document(reference, f"sha256:{chosen}")
+        layer = read_layers(manifest)[0]
+        self.fetch(reference, layer, lambda _size: None)
+        return b"".join(self.blob(layer).pieces())
+
+    def is_saved(self, digest: str) -> bool:
+        """Whether this comes from the owner's Docker, and from no registry."""
+        return bool(self.saved and digest and (self.saved / digest.removeprefix("sha256:")).exists())
+
+    def _path(self, digest: str) -> Path:
+        return self.saved / digest if self.saved and self.is_saved(digest) else self._cache.path(digest)
 
     def tags(self, reference: Reference) -> list[str]:
         """All of them. A page may be shorter than was asked for, so only one without news is the last. Raises ImageError."""
@@ -95,13 +114,13 @@ class ImageRegistry:
 
     def blob(self, layer: Layer) -> StoredBlob:
         """The layer, which has to be fetched before it is read."""
-        path = self._cache.path(layer.digest)
+        path = self._path(layer.digest)
         return StoredBlob(name=layer.digest[:12], sha256=layer.digest, length=layer.size, read=lambda: _pieces(path))
 
     def has(self, digest: str) -> bool:
         """Whether the layer was fetched; then it counts as used today."""
         with suppress(OSError):
-            os.utime(self._cache.path(digest))
+            os.utime(self._path(digest))
             return True
         return False
 

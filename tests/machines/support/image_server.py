@@ -94,9 +94,11 @@ def serving(images, network):
 
         def do_GET(self):
             images.asked.append(self.path)
-            *_, name, _kind, which = ["", "", *self.path.split("/")]
+            *_, name, kind, which = ["", "", *self.path.split("/")]
             content = images.blobs.get(images.tags.get(f"{name}:{which}") or images.tags.get(which, which))
-            self.send_response(200 if content else 404)
+            self.send_response(200 if content or self.path == "/v2/" else 404)
+            if content and kind == "manifests":
+                self.send_header("Content-Type", json.loads(content).get("mediaType", MANIFEST))
             self.send_header("Content-Length", str(len(content or b"")))
             self.end_headers()
             self.wfile.write(content or b"")

@@ -1,0 +1,91 @@
+"""The part of `picluster up` that moves apps in from Docker. `picluster.services.moves.commands.move_in` has one move."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import replace
+from functools import partial
+
+from picluster.controller.edits.guard import ask_holdings
+from picluster.controller.plan.report import Report
+from picluster.errors import PiclusterError
+from picluster.inventory.apps import AppSource, services_named
+from picluster.inventory.files import read_inventory
+from picluster.provision.commands.ssh_session import Session
+from picluster.services.moves.commands.hosts import host_and_rest, logged_in
+from picluster.services.moves.commands.move_in import MoveIn, arriving, old_project
+from picluster.services.moves.commands.old_versions import pin_images
+from picluster.services.moves.system.docker_host import DockerHost
+
+ASK_S = 60.0
+
+
+class ArrivingApps:
+    """Call `prepare` before the plan is made, and `move_in` after it was applied."""
+
+    def __init__(self, there: Session, arguments: argparse.Namespace, logins: ExitStack) -> None:
+        self._there, self._arguments, self._logins = there, arguments, logins
+        self._hosts: dict[str, DockerHost] = {}
+        self._problems: dict[str, str] = {}
+
+    def prepare(self) -> None:
+        """Raises PiclusterError if the inventory is older than a move."""
+        there = self._there
+        seen = there.pool.each(there.inventory.nodes, lambda _, shell: ask_holdings(shell), ASK_S, "asking").values()
+        installed = [one.value.inventory for one in seen if one.value and one.value.inventory]
+        there.watcher.leave()
+        for app in arriving(there.inventory, ()):
+            if any(not part.is_held for inventory in installed for part in services_named(inventory, app.name)):
+                mend = (
+                    f"Remove the key from of [apps.{app.name}]. To take Docker's data again, remove the app and run up first"
+                )
+                raise PiclusterError(f"the Pis run {app.name} already, and its data there is newer. {mend}")
+        for app in () if self._arguments.dry_run else self._apps():
+            try:
+                host, project = self._origin_of(app)
+                pin_images(there.path, read_inventory(there.path), app, host, old_project(host, project))
+            except PiclusterError as error:
+                self._problems[app.name] = f"{app.name} has not moved in: {error}"
+
+    def move_in(
+        self, report: Report, architectures: Mapping[str, str], install: Callable[[Sequence[str]], Report]
+    ) -> Report:
+        """`install` applies the inventory, and waits for the first rehearsal of these apps."""
+        reports, lines, troubles = [report], list[str](), list(self._problems.values())
+
+        def apply(name: str) -> bool:
+            reports.append(install([name]))
+            return not reports[-1].failed
+
+        for app in (app for app in self._apps() if app.name not in self._problems):
+            there = replace(self._there, inventory=read_inventory(self._there.path))
+            try:
+                move = MoveIn(app, *self._origin_of(app), there, partial(apply, app.name))
+                lines.append(move.run(architectures, self._arguments))
+            except PiclusterError as error:
+                troubles.append(str(error))
+        if any(line.startswith("✓") for line in lines):
+            hosts = " and ".join(self._hosts)
+            lines.append(
+                f"  Nothing on {hosts} was deleted. To go back: picluster services export APP --to {min(self._hosts)}"
+            )
+        later = reports[1:]
+        return replace(
+            report,
+            standing=reports[-1].standing,
+            took_s=sum(one.took_s for one in reports),
+            updates=(*report.updates, *lines),
+            takeovers=tuple(dict.fromkeys(line for one in reports for line in one.takeovers)),
+            troubles=tuple(dict.fromkeys((*report.troubles, *(line for one in later for line in one.troubles), *troubles))),
+        )
+
+    def _apps(self) -> list[AppSource]:
+        return arriving(read_inventory(self._there.path), vars(self._arguments).get("names", ()))
+
+    def _origin_of(self, app: AppSource) -> tuple[DockerHost, str]:
+        name, project = host_and_rest(app.origin)
+        if name not in self._hosts:
+            self._hosts[name] = self._logins.enter_context(logged_in(name, self._there.inventory, self._there.path))
+        return self._hosts[name], project or app.project

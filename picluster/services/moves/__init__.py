@@ -1,0 +1,1 @@
+"""Moves apps from a machine with Docker to the Pis, and back."""

@@ -1,0 +1,1 @@
+"""The parts of verbs that move apps."""

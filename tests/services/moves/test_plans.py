@@ -1,0 +1,76 @@
+"""What a move decides before it touches anything."""
+
+from dataclasses import replace
+
+import pytest
+
+from picluster.errors import PiclusterError
+from picluster.inventory.apps import apps_of
+from picluster.inventory.files import read_inventory
+from picluster.services.compose.proxy_labels import HIDDEN_LOGINS, Route
+from picluster.services.moves.estimates import spread, with_guards
+from picluster.services.moves.folders import paired_folders, unfit_data
+from picluster.services.moves.projects import OldContainer, OldMount, OldProject
+from tests.services.compose.test_apps import Desk
+
+
+def container(part, *mounts, image="a", settings=""):
+    seen = tuple(OldMount(source, target, source.startswith("/docker"), True) for source, target in mounts)
+    return OldContainer(part, part, part, image, "1", True, False, "always", seen, (), settings)
+
+
+WEB = container("web", ("/n/data", "/data"), ("/n/data/icons", "/icons"), ("/docker/1", "/cache"), ("/docker/2", "/data/db"))
+DB = container("db", ("/docker/db", "/var/lib/postgresql/data"), ("/etc/localtime", "/etc/localtime"))
+
+
+def pairs(tmp_path, *containers, keys=""):
+    inventory = read_inventory(Desk(tmp_path).keys(f'from = "me@old"\n{keys}').path)
+    assert all(service.is_held for service in inventory.services)
+    found = paired_folders(inventory, apps_of(inventory)["news"], OldProject("news", "/n", (), containers))[1]
+    return {pair.folder: pair.source for pair in found}
+
+
+def test_each_folder_comes_from_where_its_container_saw_it(tmp_path):
+    wanted = {"data": "/n/data", "data/db": "/docker/2", "web/cache": "/docker/1"}
+    assert pairs(tmp_path, WEB, DB) == wanted | {"db": "/docker/db"}
+    assert pairs(tmp_path, WEB, keys='without = ["db"]') == wanted
+
+
+def test_a_container_that_is_gone_has_unknown_data(tmp_path):
+    with pytest.raises(PiclusterError, match="no container for db"):
+        pairs(tmp_path, WEB)
+
+
+@pytest.mark.parametrize(
+    ("image", "old", "new", "is_unfit"),
+    [
+        ("postgres:16", "arm", "arm64", True),
+        ("ghcr.io/immich-app/postgres:14", "arm64", "armhf", True),
+        ("postgres:16", "arm", "armhf", False),
+        ("postgres:16", "amd64", "arm64", False),
+        ("mariadb:11", "arm", "arm64", False),
+    ],
+)
+def test_data_of_another_processor(image, old, new, is_unfit):
+    assert unfit_data(image, old, new) is is_unfit
+
+
+@pytest.mark.parametrize(
+    ("proxy", "files", "is_open"),
+    [
+        (container("p", image="traefik:3"), "", [True, False]),
+        (container("p", image="traefik", settings="--entryPoints.web.http.middlewares=a@file"), "", [False, False]),
+        (container("p", image="traefik"), "entryPoints: {web: {http: {middlewares: [a]}}}", [False, False]),
+        (container("p", image="nginxproxy/nginx-proxy"), "", [True, True]),
+        (container("p", ("/h", "/etc/nginx/htpasswd"), image="nginxproxy/nginx-proxy"), "", [True, False]),
+    ],
+)
+def test_a_login_in_the_settings_of_the_proxy_counts(proxy, files, is_open):
+    routes = [route := Route("a.home", "web"), replace(route, guard=HIDDEN_LOGINS, proxy="nginx-proxy")]
+    assert [not one.guard for one in with_guards(routes, [OldProject("p", "", (), (proxy,))], files)] == is_open
+
+
+def test_the_next_app_gets_the_pi_with_the_most_memory_and_room_left(tmp_path):
+    wiki = '[apps.wiki]\ncompose = "news"\naddress = "192.168.1.61"\nnodes = ["pi3", "pi1"]\n'
+    inventory = read_inventory(Desk(tmp_path).keys(wiki).path)
+    assert spread(inventory, {}) == ["pi2", "pi3"]
