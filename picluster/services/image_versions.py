@@ -10,16 +10,26 @@ import re
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import date
+from itertools import islice
 
 from picluster.core.model.inventory import Inventory
 from picluster.errors import ImageError
 from picluster.inventory.survival import DATABASES, program_of
-from picluster.services.containers.image import Reference
+from picluster.services.containers.image import RELEASE_LINE, Reference
 
 NUMBER = re.compile(r"[0-9]+")
 FIRST_YEAR = 2000
 TWO_NUMBERS = ("mariadb", "mysql", "mongo")
 """Their data changes its format with the second number too."""
+SECOND_IS_MAJOR = re.compile(r"/(?:jellyfin|goauthentik/|gitlab-[ce]e)")
+ONE_AT_A_TIME = re.compile(r"/(?:nextcloud|goauthentik/|gitlab-[ce]e)")
+"""Their makers forbid to skip a major version."""
+LAST_FOR_A_PI_4 = {"mongo": (4, 4, 18)}
+EXTENSION = re.compile(r"(?:vectorchord|pgvectors)([0-9]+)\.([0-9]+)")
+"""In the tags of Immich's database, which accepts only some of their versions."""
+OLDER_DAYS = 365
+"""Makers rebuild old versions too, so only an image that is this much older than the one in use is no newer version."""
 LABEL = "org.opencontainers.image.version"
 
 
@@ -39,7 +49,8 @@ def is_database(image: str) -> bool:
     return program_of(image).startswith((*DATABASES, "pgvecto"))
 
 
-def newer_tags(image: str, tags: Iterable[str]) -> NewerTags:
+def newer_tags(image: str, tags: Iterable[str], built: Callable[[str], date | None] = lambda _tag: None) -> NewerTags:
+    """`built` tells when the image with a tag was made."""
     own = Reference.read(image).tag
     numbers = _numbers(own)
     if not numbers:
@@ -49,9 +60,33 @@ def newer_tags(image: str, tags: Iterable[str]) -> NewerTags:
     newer = sorted((tag for tag in alike if _numbers(tag)[0] <= 2 * numbers[0] + 20), key=_numbers)
     newest = {_major(image, tag): tag for tag in newer}
     same = newest.pop(_major(image, own), "")
-    return NewerTags(
-        same, newest[min(later)] if (later := [major for major in newest if major > _major(image, own)]) else ""
-    )
+    later = (newest[major] for major in sorted(newest) if major > _major(image, own))
+
+    def is_older(tag: str) -> bool:
+        theirs, ours = built(tag), built(own)
+        return bool(theirs and ours and (ours - theirs).days > OLDER_DAYS)
+
+    return NewerTags(same, next((tag for tag in islice(later, 5) if not is_older(tag)), ""))
+
+
+def is_risky_step(image: str, old: str, new: str) -> bool:
+    """Whether the image behind its tag must not follow by itself from the one version to the other."""
+    own = Reference.read(image).tag
+    known = _numbers(old) and _numbers(new)
+    if is_database(image):
+        is_fixed = bool(_numbers(own)) and not (known and len(_major(image, own)) < len(_major(image, old)))
+        return not is_fixed and is_other_major(image, old, new)
+    if not (known and ONE_AT_A_TIME.search(image)):
+        return False
+    return is_other_major(image, old, new) if SECOND_IS_MAJOR.search(image) else _numbers(new)[0] > _numbers(old)[0] + 1
+
+
+def built_on(configuration: bytes) -> date | None:
+    """Reproducible builds say 1970."""
+    with suppress(ValueError, LookupError, TypeError):
+        found = date.fromisoformat(json.loads(configuration)["created"][:10])
+        return found if found.year >= FIRST_YEAR else None
+    return None
 
 
 def is_other_major(image: str, old: str, new: str) -> bool:
@@ -68,10 +103,15 @@ def _major(image: str, tag: str) -> tuple[int, ...]:
     numbers, program = _numbers(tag), program_of(image)
     if is_database(image) and (of_postgres := re.search(r"pg([0-9]+)", tag)):
         return (int(of_postgres[1]),)
-    if numbers[0] >= FIRST_YEAR:
+    if extensions := EXTENSION.findall(tag):
+        return numbers[0], *(int(number) for pair in extensions for number in pair)
+    if (last := LAST_FOR_A_PI_4.get(program)) and numbers[:2] == last[:2] and numbers > last:
+        return numbers[0], numbers[1], 1
+    if numbers[0] >= FIRST_YEAR and not SECOND_IS_MAJOR.search(image):
         return ()
     has_two = program.startswith(TWO_NUMBERS) or (program == "postgres" and numbers[0] < 10)
-    return numbers[:2] if has_two and re.match(r"[0-9]+\.[0-9]", tag) else numbers[:1]
+    has_two = has_two or numbers[0] == 0 or bool(SECOND_IS_MAJOR.search(image))
+    return numbers[:2] if has_two and re.match(r"v?[0-9]+\.[0-9]", tag) else numbers[:1]
 
 
 def version_in(image: str, configuration: bytes) -> str:
@@ -86,18 +126,23 @@ def version_in(image: str, configuration: bytes) -> str:
     return ""
 
 
-def waiting_versions(inventory: Inventory, tags_of: Callable[[Reference], Iterable[str]]) -> list[str] | None:
-    """A phrase for each service with newer tags; None if no registry has answered."""
-    found: dict[str, NewerTags] = {}
-    names = {service.container.image: service.name for service in reversed(inventory.services) if service.container}
-    numbered = [image for image in reversed(names) if _numbers(Reference.read(image).tag)]
-    for image in numbered:
+def waiting_versions(
+    inventory: Inventory,
+    tags_of: Callable[[Reference], Iterable[str]],
+    digest_of: Callable[[Reference], str],
+    unit_text: Callable[[str], str],
+) -> list[str] | None:
+    """A phrase for each service with newer tags, or with a new image behind its own; None if no registry has answered."""
+    names = {service.container.image: service.title for service in reversed(inventory.services) if service.container}
+    units = {service.container.image: service.unit for service in inventory.services if service.container and service.app}
+    images, phrases = [image for image in reversed(names) if not image.startswith("localhost/")], list[str]()
+    for image in images:
+        reference = Reference.read(image)
         with suppress(ImageError):  # as for private images: nodes have no logins
-            found[image] = newer_tags(image, tags_of(Reference.read(image)))
-    if numbered and not found:
-        return None
-    return [
-        f"{names[image]} {Reference.read(image).tag} → {newer.same_major or f'{newer.next_major} (major)'}"
-        for image, newer in found.items()
-        if newer
-    ]
+            newer = newer_tags(image, tags_of(reference) if _numbers(reference.tag) else ())
+            news = f"→ {newer.same_major or f'{newer.next_major} (major)'}" if newer else ""
+            installed = unit_text(units[image]).partition(RELEASE_LINE)[2].strip() if image in units else ""
+            if installed and not (news or reference.digest) and digest_of(reference) not in ("", installed):
+                news = "has a new image"
+            phrases.append(news and f"{names[image]} {reference.tag} {news}")
+    return [*filter(None, phrases)] if phrases or not images else None

@@ -112,6 +112,14 @@ class Web:
             raise ImageError(f"cannot download {url}: the connection ended too early")
         return data
 
+    def header(self, url: str, name: str) -> str:
+        """Without the document; empty if it has no such header. Raises ImageError."""
+        try:
+            with self._answer(url, {}, "HEAD") as answer:
+                return answer.getheader(name) or ""
+        except _BrokenError as broken:
+            raise ImageError(f"cannot ask for {url}: {broken}") from None
+
     def fetch(self, url: str, part: Part, size: int, emit: Callable[[int], None]) -> None:
         """Download a file of that size, or the rest of it. `emit` receives the number of bytes so far.
 
@@ -157,7 +165,7 @@ class Web:
     # ── one request ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
     @contextmanager
-    def _answer(self, url: str, headers: Mapping[str, str]) -> Iterator[http.client.HTTPResponse]:
+    def _answer(self, url: str, headers: Mapping[str, str], method: str = "GET") -> Iterator[http.client.HTTPResponse]:
         """The answer after redirections. Raises _BrokenError for temporary errors, and ImageError for others."""
         sent = {"User-Agent": f"picluster/{__version__}", "Accept-Encoding": "identity", **self.headers, **headers}
         place = url
@@ -166,7 +174,7 @@ class Web:
                 check_address(place, plain=self.plain and is_plain(url))
                 if urlsplit(place).netloc != urlsplit(url).netloc:
                     sent.pop("Authorization", None)
-                request = urllib.request.Request(place, headers=sent)  # noqa: S310  checked above
+                request = urllib.request.Request(place, headers=sent, method=method)  # noqa: S310  checked above
                 proxies = urllib.request.ProxyHandler({} if _is_own(place) else None)
                 with urllib.request.build_opener(proxies, _AsItIs).open(request, timeout=self.patience_s) as answer:
                     target = _redirection(answer, place)

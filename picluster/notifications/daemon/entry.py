@@ -108,7 +108,8 @@ class NotifierRun:
             from picluster.services.image_versions import waiting_versions  # noqa: PLC0415  once a week
             from picluster.services.system.image_registry import ImageRegistry, layer_directory  # noqa: PLC0415
 
-            if (waiting := waiting_versions(self._place.inventory, ImageRegistry(layer_directory()).tags)) is not None:
+            registry = ImageRegistry(layer_directory())
+            if (waiting := waiting_versions(self._place.inventory, registry.tags, registry.digest, _unit_text)) is not None:
                 self._daemon.soon(partial(self._announce_versions, waiting))
 
     def _announce_versions(self, waiting: list[str]) -> None:
@@ -201,3 +202,10 @@ class NotifierRun:
 
 def _wall_s() -> float:
     return datetime.now(UTC).timestamp()
+
+
+def _unit_text(unit: str) -> str:
+    """Empty if this node does not have it."""
+    with suppress(OSError):
+        return Path("/etc/systemd/system", unit).read_text(encoding="utf-8")
+    return ""

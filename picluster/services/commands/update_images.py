@@ -7,6 +7,8 @@ import json
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
+from datetime import date
+from functools import cache, partial
 from pathlib import Path
 
 from picluster.core.console.dialogue import confirmed, show_lines, show_message
@@ -24,7 +26,15 @@ from picluster.services.commands.container_images import container_images
 from picluster.services.containers.image import Reference
 from picluster.services.containers.image_choice import ContainerImages
 from picluster.services.image_tags import retagged, retagged_section, with_version
-from picluster.services.image_versions import NewerTags, is_database, is_other_major, newer_tags, version_in
+from picluster.services.image_versions import (
+    NewerTags,
+    built_on,
+    is_database,
+    is_other_major,
+    is_risky_step,
+    newer_tags,
+    version_in,
+)
 from picluster.services.system.image_registry import TAG, ImageRegistry
 
 NEWEST = "newest"
@@ -54,10 +64,8 @@ class Finding:
 
     @property
     def is_held_back(self) -> bool:
-        """Whether a database's tag, such as `latest`, now names another major version."""
-        may_leave_major = is_database(self.image) and is_other_major(self.image, self.tag, self.tag)
-        is_asked = self.chosen == self.tag
-        return self.has_moved and may_leave_major and not is_asked and is_other_major(self.image, *self.versions)
+        """Whether its tag, such as `latest`, now names a version that may not open its data."""
+        return self.has_moved and self.chosen != self.tag and is_risky_step(self.image, *self.versions)
 
 
 def update_images(arguments: argparse.Namespace) -> int:
@@ -115,10 +123,16 @@ def _look_up(service: Service, image: str, images: ContainerImages) -> Finding:
         finding.versions = _version(registry, image, finding.before), _version(registry, image, finding.latest)
     if any(letter.isdecimal() for letter in finding.tag):
         try:
-            finding.newer = newer_tags(image, registry.tags(Reference.read(image)))
+            finding.newer = newer_tags(image, registry.tags(Reference.read(image)), cache(partial(_built, registry, image)))
         except ImageError as error:
             finding.problem = str(error)
     return finding
+
+
+def _built(registry: ImageRegistry, image: str, tag: str) -> date | None:
+    with suppress(ImageError, ProvisionError):
+        return built_on(registry.configuration(Reference.read(image), tag))
+    return None
 
 
 def _version(registry: ImageRegistry, image: str, digest: str) -> str:
@@ -133,7 +147,8 @@ def _told(finding: Finding) -> Iterator[str]:
     change = f" ({old} → {new})" if old and new and old != new else ""
     head, take = f"{name}: {finding.image.partition('@')[0]}", f"picluster services update {name} --to"
     if finding.is_held_back:
-        yield f"! {head} has a new version{change}, which stays out. {CONVERSION}. Then: {take} {finding.tag}"
+        advice = CONVERSION if is_database(finding.image) else "Take each major version between them first, by its tag"
+        yield f"! {head} has a new version{change}, which stays out. {advice}. Then: {take} {finding.tag}"
     elif finding.has_moved:
         yield f"{head} has a new version{change}"
     elif not newer:

@@ -25,6 +25,7 @@ from picluster.provision.steps import SMALL_BYTES
 from picluster.provision.versions import stamp_name
 from picluster.services.containers import docker_defaults
 from picluster.services.containers.container_mounts import STARTER, STARTER_TEXT, mounts_of
+from picluster.services.containers.image import RELEASE_LINE
 from picluster.services.containers.install import (
     UNKNOWN,
     ContainerImage,
@@ -312,6 +313,7 @@ def _files(context: NodeContext, service: Service) -> tuple[ServiceFile, ...]:
     image = _image(service, context)
     if service.container and isinstance(image, NodeImage):
         unit = unit_text(service, service.container, image.number, image.volumes, image.health)
+        unit += f"{RELEASE_LINE}{image.release}\n" * bool(service.app and image.release)
         found.insert(0, (unit_path(service), unit.encode(), 0o644, False))
     everywhere = service.run is Run.EVERYWHERE
     return tuple(

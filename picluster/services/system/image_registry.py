@@ -79,6 +79,11 @@ class ImageRegistry:
             part.finish(digest)
         return found
 
+    def digest(self, reference: Reference) -> str:
+        """Of what its tag names now. Docker Hub does not count this as a pull. Raises ImageError."""
+        url, accept = f"{_base(reference)}/manifests/{reference.tag}", ", ".join((*INDEX_TYPES, *MANIFEST_TYPES))
+        return self._asked(reference, url, lambda web: web.header(url, "Docker-Content-Digest"), {"Accept": accept})
+
     def configuration(self, reference: Reference, which: str) -> bytes:
         """Of the image with this tag or digest, for a usual processor. Raises ImageError or ProvisionError."""
         manifest = self.document(reference, which)

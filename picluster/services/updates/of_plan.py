@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tomllib
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -19,6 +20,7 @@ from picluster.provision.plan import Change, NodePlan, Plan
 from picluster.provision.steps import ChangeUnit, LoadImage, RefreshUnit, RemoveImages, Restore, Stamp, Step, Write, encoded
 from picluster.provision.versions import OFFERED, VersionChange
 from picluster.services.containers.install import image_marker, unit_path
+from picluster.services.image_tags import version_of
 from picluster.services.install.service_resources import LIST, file_entry, unit_entry
 from picluster.services.updates.held_sections import HeldSections, held_sections, installed_text
 from picluster.services.updates.record import PROGRAM, Update, UpdateVolume, is_of_parts, step_texts
@@ -197,7 +199,7 @@ class PlanUpdates:
 
     def _update(self, update: GroupUpdate, ready: Collection[str]) -> Ending:
         ending = Ending(update.changed, self.new_id, reloads=update.reloads, app=update.app)
-        names = ending.subject
+        names, ending.tags = ending.subject, self._new_tags(update)
         offers = {name: self._offer(update, name) for name in update.changes if name in ready}
         absent = sorted({name for volume in update.group.volumes if volume.is_copied for name in volume.nodes} - {*ready})
         has_image = any(isinstance(step, LoadImage) for step in update.steps())
@@ -217,6 +219,18 @@ class PlanUpdates:
             elif version := offers[name].version:  # a node with picluster 0.3.0 has not recorded it
                 self._later[name] += [Change("services", "the version", "", stamps_of(version))]
         return ending
+
+    def _new_tags(self, update: GroupUpdate) -> tuple[str, ...]:
+        installed = {}
+        with suppress(tomllib.TOMLDecodeError):
+            installed = tomllib.loads(installed_text(self._facts[min(update.changes)])).get("services", {})
+        tags = {
+            one.name: [version_of(image).partition("@")[0] for image in (installed[one.name]["image"], one.container.image)]
+            for one in update.group.services
+            if one.container and "image" in installed.get(one.name, {})
+        }
+        tags = {name: pair for name, pair in tags.items() if pair[0] != pair[1]}
+        return tuple(f"{name} " * (len(tags) > 1) + " → ".join(pair) for name, pair in tags.items())
 
     def _offer(self, update: GroupUpdate, node: str) -> Update:
         steps, planned, gone = update.steps(node), update.versions[node], self._gone(node, update.app)

@@ -58,6 +58,8 @@ class Ending:
     reloads: bool = False
     """Whether a reload is enough, if the units can do that."""
     app: str = ""
+    tags: tuple[str, ...] = ()
+    """For each image whose tag changes: `1.25.4 → 1.25.5`, with the service if there are several."""
 
     @property
     def subject(self) -> str:

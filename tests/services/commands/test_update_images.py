@@ -3,6 +3,7 @@
 import hashlib
 import json
 import threading
+from datetime import date
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from urllib.parse import parse_qs, urlsplit
 
@@ -10,7 +11,8 @@ import pytest
 
 from picluster.cli.main import main
 from picluster.inventory.files import read_inventory
-from picluster.services.image_versions import NewerTags, newer_tags, waiting_versions
+from picluster.services.containers.image import RELEASE_LINE
+from picluster.services.image_versions import NewerTags, is_risky_step, newer_tags, waiting_versions
 from picluster.services.system.image_registry import ImageRegistry
 
 HOME = 'cluster.name = "home"\nnodes = { pi1 = {}, pi2 = {}, pi3 = {} }\naddresses.web.address = "192.0.2.50"\n'
@@ -37,6 +39,12 @@ class Registry(BaseHTTPRequestHandler):
         self.send_header("Content-Length", str(len(content)))
         self.end_headers()
         self.wfile.write(content)
+
+    def do_HEAD(self):
+        _, _, name, _, which = self.path.split("/")
+        self.send_response(200)
+        self.send_header("Docker-Content-Digest", self.server.tags[name, which])
+        self.end_headers()
 
     def log_message(self, *_words):
         pass
@@ -105,6 +113,16 @@ def home(tmp_path, monkeypatch, capsys):
         ("mariadb:11.4.2", "11.4.5 11.8.1 12.0.1", "11.4.5", "11.8.1"),
         ("pgvector:0.7.0-pg16", "0.8.0-pg15 0.8.0-pg16 0.8.0-pg17", "0.8.0-pg16", "0.8.0-pg17"),
         ("app:latest", "1 latest stable", "", ""),
+        ("mongo:4.4.17", "4.4.18 4.4.29 5.0.1", "4.4.18", "4.4.29"),
+        ("goauthentik/server:2025.2.3", "2025.2.4 2025.4.1 2026.2.1", "2025.2.4", "2025.4.1"),
+        (
+            "postgres:14-vectorchord0.4.3",
+            "14-vectorchord0.4.4 14-vectorchord0.5.3",
+            "14-vectorchord0.4.4",
+            "14-vectorchord0.5.3",
+        ),
+        ("frigate:0.14.1", "0.15.0 0.15.2 0.17.0", "", "0.15.2"),
+        ("jellyfin:10.10.6", "10.10.7 10.11.8", "10.10.7", "10.11.8"),
     ],
 )
 def test_only_tags_of_the_same_shape_count(image, tags, same_major, next_major):
@@ -199,9 +217,47 @@ def test_a_digest_beside_the_tag_changes_with_it(home):
 def test_without_a_list_of_tags_nothing_is_called_up_to_date(home, tmp_path):
     home.write(notes="notes:1.9.0", database="postgres:16.6-alpine", other="worker:1.10.1")
     tags_of, inventory = ImageRegistry(tmp_path).tags, read_inventory(home.file)
-    assert waiting_versions(inventory, tags_of) == ["notes 1.9.0 → 1.10.1", "database 16.6-alpine → 17.2-alpine (major)"]
+    assert waiting_versions(inventory, tags_of, str, str) == [
+        "notes 1.9.0 → 1.10.1",
+        "database 16.6-alpine → 17.2-alpine (major)",
+    ]
     home.lists_tags = False
-    assert waiting_versions(inventory, tags_of) is None
+    assert waiting_versions(inventory, tags_of, str, str) is None
     shown = home.update()
     assert "! notes: newer tags are not known" in shown
     assert "up to date" not in shown
+
+
+def test_the_weekly_look_sees_a_new_image_behind_latest_without_a_pull(home, tmp_path):
+    (tmp_path / "compose.yml").write_text(f"services: {{web: {{image: '{home.place}/notes'}}}}")
+    home.file.write_text(f'{HOME}[apps.book]\ncompose = "compose.yml"\naddress = "web"\n')
+    registry, unit = ImageRegistry(tmp_path / "cache"), f"[Unit]\n{RELEASE_LINE}{home.tags['notes', 'latest']}\n"
+
+    def waiting():
+        return waiting_versions(read_inventory(home.file), registry.tags, registry.digest, lambda _: unit)
+
+    assert waiting() == []
+    home.push("notes", "latest", "4.0")
+    home.blobs.clear()
+    assert waiting() == ["book latest has a new image"]
+
+
+def test_an_old_image_with_a_higher_number_is_no_next_version():
+    built = {"5.1.2": date(2025, 8, 1), "14.3.9": date(2021, 11, 1), "20.0.1": date(2025, 7, 1)}
+    assert newer_tags("lscr.io/linuxserver/qbittorrent:5.1.2", built, built.get) == NewerTags("", "20.0.1")
+
+
+@pytest.mark.parametrize(
+    ("image", "old", "new", "is_risky"),
+    [
+        ("nextcloud:latest", "30.0.4", "31.0.1", False),
+        ("nextcloud:latest", "30.0.4", "32.0.0", True),
+        ("mysql:8", "8.0.40", "8.4.3", True),
+        ("mariadb:11", "11.4.2", "11.4.5", False),
+        ("postgres:16", "", "", False),
+        ("postgres:latest", "", "", True),
+        ("redis:latest", "7.4", "9.0", False),
+    ],
+)
+def test_which_new_image_behind_a_tag_stays_out(image, old, new, is_risky):
+    assert is_risky_step(f"docker.io/library/{image}", old, new) is is_risky
