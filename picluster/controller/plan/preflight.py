@@ -42,7 +42,8 @@ def too_full(context: NodeContext, changes: Sequence[Change]) -> str:
     steps = [step for change in changes for step in change.steps]
     needed = ROOM_BYTES * any(isinstance(step, Write | MakeEnvironment) for step in steps)
     needed += PACKAGE_ROOM_BYTES * any(isinstance(step, InstallPackages) for step in steps)
-    needed += TIMES_UNPACKED * sum(blob.size for step in steps for blob in step.blobs)
+    sizes = {blob.digest: blob.size for step in steps for blob in step.blobs if blob.digest not in context.facts.blobs}
+    needed += TIMES_UNPACKED * sum(sizes.values())
     free = context.facts.free_bytes
     if free >= needed:
         return _too_full_for_volumes(context, needed) if changes else ""
