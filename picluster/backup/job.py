@@ -288,8 +288,12 @@ class Job:
         shown: Mapping[str, str] | None = None,
         most_s: float | None = None,
     ) -> Message:
+        done = 0.0
+
         def heard(message: Message) -> None:
-            self._node.emit(service.name, float(message.get("percent_done", 0)))
+            nonlocal done
+            done = max(done, float(message.get("percent_done", 0)))  # restic's total grows while it finds files
+            self._node.emit(service.title, done)
 
         unwanted = (f"--exclude={path}/{FETCHED}" for path in paths)
         words = (

@@ -160,9 +160,7 @@ def only_looks(verb: str, arguments: Mapping[str, object]) -> bool:
         return True
     if verb in ("services", "notify", "vpn", "volumes"):
         return arguments.get("do") in (None, "logs", "show")
-    looking = ("status", "watch", "logs", "events", "availability", "discover", "ssh")
-    if verb == "doctor":
-        return not arguments["report"]  # which has to know the secrets of all apps, to leave them out
+    looking = ("status", "watch", "logs", "events", "availability", "discover", "ssh", "doctor")
     return verb in looking or (verb, True) in (("backup", arguments.get("list")), ("drill", arguments.get("history")))
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import argparse
 import platform
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -16,6 +17,9 @@ from picluster.core.model.encoding import decode
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.readable_sizes import size
 from picluster.core.system.files import create_file
+from picluster.errors import InventoryError
+from picluster.inventory import load
+from picluster.inventory.files import read_document
 from picluster.monitoring.doctor.checks import Diagnosis
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.secret_checks import PASSING
@@ -52,7 +56,8 @@ def report_text(path: Path, evidence: Evidence, diagnoses: Sequence[Diagnosis], 
         file for file in place_of(path).rglob("*") if file.is_file() and file.name not in PASSING and file.suffix != ".pub"
     )
     secret_files = [decode(file.read_bytes(), str(file), lenient=True).text for file in files]
-    screened = partial(redacted, inventory=inventory, secret_files=secret_files)
+    screened: Callable[[str], str] = partial(redacted, inventory=inventory, secret_files=secret_files)
+    screened = screened if _is_valid(path) else _left_out
     found = (condition for patient in evidence.patients if patient.snapshot for condition in conditions(patient.snapshot))
     unreached = (f"{name}: {screened(node.why)}" for name, node in evidence.unreached.items())
     sections = {
@@ -64,6 +69,17 @@ def report_text(path: Path, evidence: Evidence, diagnoses: Sequence[Diagnosis], 
         **pasts,
     }
     return "\n\n".join("\n".join([f"## {heading}", *(lines or ["none"])]) for heading, lines in sections.items())
+
+
+def _is_valid(path: Path) -> bool:
+    with suppress(InventoryError):
+        return bool(load(read_document(path).text, str(path)))
+    return False
+
+
+def _left_out(_sentence: str) -> str:
+    """The secrets of an app that cannot be read are unknown."""
+    return "left out, since the inventory has a mistake"
 
 
 def _board(patient: ExaminedNode) -> str:
