@@ -16,6 +16,7 @@ from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.companion.workers import Part, Worker
 from picluster.agent.configuration import Place
 from picluster.agent.requests import CheckResult, RestartService, Updating
+from picluster.core.conditions.reasons import Code
 from picluster.core.model.containers import Port
 from picluster.core.model.services import Check, Run, Service, ServiceState
 from picluster.core.model.snapshot import ServiceNodeView
@@ -65,6 +66,11 @@ def check_services(
         watch.wait(min(next_s) - time.monotonic())
 
 
+def _next_due_s(now_s: float, period_s: float) -> float:
+    """Together with the other checks of that period, since each wake-up asks the agent."""
+    return round(now_s / period_s + 1) * period_s if period_s else now_s
+
+
 def _turn(
     checking: _Checking,
     here: ServiceNodeView | None,
@@ -74,13 +80,13 @@ def _turn(
 ) -> float:
     """Returns when the next turn is due."""
     service, began_s = checking.service, time.monotonic()
-    if here is None or here.state not in ACTIVE:
+    if here is None or here.state not in ACTIVE or here.because(Code.QUEUED, Code.AWAITS_MEMORY):
         checking.failures, checking.due_s, checking.lost_s, checking.starting_s = 0, 0.0, None, None
-        return began_s + (SLOW_S if here is None else IDLE_S)
+        return began_s + (SLOW_S if here is None or here.state in ACTIVE else IDLE_S)
     checking.starting_s = (checking.starting_s or began_s) if here.state is ServiceState.STARTING else None
     is_due = began_s >= checking.due_s
     if is_due:
-        checking.due_s = began_s + (service.check.every_s if service.check else PORTS_S)
+        checking.due_s = _next_due_s(began_s, service.check.every_s if service.check else PORTS_S)
     if is_due or checking.starting_s is not None:
         with suppress(ControlError):
             if not _mend_ports(checking, leads_nowhere, watch):

@@ -22,6 +22,8 @@ STARTER_TEXT = r"""#!/bin/sh
 # mode. Every other folder stays as it is, and so does one with an empty PATH. With the PATH from:EARLIER, an empty
 # FOLDER gets that folder, in which the container had this data so far. Then COMMAND runs.
 #
+# If the image has nothing to give, that is noted, since finding it out takes as long as a start.
+#
 # Containers can change the part of a path after /./, even at this moment, so no symbolic link in it is followed. Podman
 # would follow one. Its --volume therefore gets a mount point that only root can reach, until COMMAND has ended.
 set -eu
@@ -87,7 +89,13 @@ while [ "$1" != -- ]; do
     if [ "$2" != "${2#from:}" ]; then
         adopt "$1" "${2#from:}"
     elif enter "$1" && [ -n "$2" ] && [ -n "$(find . -maxdepth 0 -empty -uid 0)" ]; then
-        fill "$2" >/dev/null
+        empty=/var/lib/picluster/empty-folders/$(printf %s "$image $user $2 $(stat -c %a:%g .)" | sha256sum | cut -c 1-32)
+        if [ ! -e "$empty" ]; then
+            before=$(stat -c %a:%u:%g .)
+            fill "$2" >/dev/null
+            [ -z "$(find . -maxdepth 0 -empty)" ] || [ "$before" != "$(stat -c %a:%u:%g .)" ] ||
+                { mkdir -p "${empty%/*}" && touch "$empty"; } || :
+        fi
     fi
     shift 2
 done
@@ -112,6 +120,7 @@ for word; do
         }
         word=--volume=$pins/$count:${word#*:}
     esac
+    [ "$is_option$word" != yes--sdnotify=conmon ] || set -- "$@" "--conmon-pidfile=/run/picluster-conmon.$container"
     set -- "$@" "$word"
 done
 cd /
@@ -120,8 +129,8 @@ cd /
 # systemd drops a message whose sender has gone when it reads it, as Podman has if systemd is busy for a moment. So it is
 # sent again, in the name of conmon, which stays. A container that has ended by now has none.
 case " $* " in *" --sdnotify=conmon "*)
-    conmon=$(podman container inspect --format='{{.State.ConmonPid}}' "$container" 2>/dev/null) || exit 0
-    [ "$conmon" = 0 ] || systemd-notify --no-block --ready --pid="$conmon" || :
+    conmon=$(cat "/run/picluster-conmon.$container" 2>/dev/null) && grep -qs "$container" "/proc/$conmon/cmdline" || exit 0
+    systemd-notify --no-block --ready --pid="$conmon" || :
 esac
 """
 INSIDE = "/./"

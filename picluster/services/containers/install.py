@@ -24,7 +24,7 @@ from picluster.services.containers.container_mounts import STARTER, device_optio
 from picluster.services.containers.inventory import IMAGE_CHECK
 from picluster.services.containers.limits import limits_of
 from picluster.services.containers.name_server import has_name_server, with_name_server
-from picluster.services.install.container_firewall import CLOSE_UNPUBLISHED
+from picluster.services.install.container_firewall import CLOSE_UNPUBLISHED, door_rules
 
 PACKAGES = ("podman", "crun", "netavark", "iptables", "nftables")
 """Without the packages that Debian recommends: builders, and what users other than root need. Netavark calls iptables on
@@ -51,9 +51,18 @@ SHELL = ("/bin/sh", "-c")
 ONESHOT = '"$@" && systemd-notify --ready && exec sleep infinity'
 """The unit stays active after the work is done, with a process: so it is stopped or killed with its address like any other,
 and runs again at the next start."""
+PROCESS = "import json, sys; print(json.dumps(json.load(sys.stdin)['process'] | dict(args=sys.argv[1:], terminal=False)))"
+"""From the container's config.json: a process with its user, variables and folder (OCI runtime specification)."""
+PREPARE = (
+    """bundle=$(tr '\\0' '\\n' <"/proc/$MAINPID/cmdline" | sed -n '/^-b$/{n;p;q}'); id=${bundle%/*}; """
+    f'process=$(/usr/bin/python3 -I -S -c "{PROCESS}" "$@" <"$bundle/config.json"); '
+    'inside() { printf %s "$process" | timeout -k 1 "$1" crun exec --process=/dev/stdin "${id##*/}" 2>&1; }; '
+)
+"""Defines `inside SECONDS`, which runs the arguments in the container. The unit's main process is conmon, whose option -b
+names the container's folder. `podman exec` would take as long as a start, and write its database to the card each time."""
 UNTIL_READY = (
-    "socket=$NOTIFY_SOCKET more=$1 wrote=; shift; unset NOTIFY_SOCKET; "
-    f'until said=$(timeout 60 {PODMAN} exec "$0" "$@" 2>&1); do '
+    f"socket=$NOTIFY_SOCKET more=$1 wrote=; shift; unset NOTIFY_SOCKET; {PREPARE}"
+    "until said=$(inside 60); do "
     'kill -0 "$MAINPID" 2>/dev/null || exit 1; '
     '[ "$said" = "${before-.}" ] || echo "not ready yet: $said"; before=$said; '
     'read first rest <"/proc/$MAINPID/task/$MAINPID/children"; earlier=$wrote; '
@@ -64,23 +73,19 @@ UNTIL_READY = (
     "done"
 )
 """Whenever its processes have written to a disk (man 5 proc), it gets its `start_s` anew, for about an hour."""
-PROCESS = "import json, sys; print(json.dumps(json.load(sys.stdin)['process'] | dict(args=sys.argv[1:], terminal=False)))"
-"""From the container's config.json: a process with its user, variables and folder (OCI runtime specification)."""
 WATCH_HEALTH = (
     "unset NOTIFY_SOCKET; file=$1 every=$2 most=$3 pause=1; shift 3; "
     'echo "its health check has not run yet" >"$file"; chmod 644 "$file"; '
-    f"found=$({PODMAN} container inspect --format='{{{{.Id}}}} {{{{.OCIConfigPath}}}}' \"$0\"); "
-    f'process=$(/usr/bin/python3 -I -c "{PROCESS}" "$@" <"${{found#* }}"); '
-    "while :; do "
-    'if said=$(printf %s "$process" | timeout -k 1 "$most" crun exec --process=/dev/stdin "${found%% *}" 2>&1); '
+    f"{PREPARE}while :; do "
+    'if said=$(inside "$most"); '
     'then : >"$file"; pause=$every before=; '
     'else echo "its health check ends with code $?" >"$file"; '
     '[ ".$said" = "${before-}" ] || echo "not healthy: $said"; before=.$said; fi; '
     'sleep "$pause"; '
     "done </dev/null &"
 )
-"""The loop stays in the unit's control group, and ends with it. `podman exec` would write its database to the card each
-time. Every user may read the file, so the command's output goes to the journal only."""
+"""The loop stays in the unit's control group, and ends with it. Every user may read the file, so the command's output
+goes to the journal only."""
 UNTIL_FREE = (
     "for turn in $(seq 120); do "
     'grep -q " 00000000:$(printf %04X "$0") 00000000:0000 0A " /proc/net/tcp || exit 0; '
@@ -214,6 +219,7 @@ def unit_text(
             for port in service.ports
             if port.at and str(port) in DOOR_PORTS
         ),
+        *_door_lines(service, container),
         *_seed_lines(service),
         f"ExecStartPre=-{_line(*SHELL, AFTER_A_KILL, service.name)}",
         f"ExecStart={_line(*((*SHELL, ONESHOT, service.name) if container.oneshot else ()), *run)}",
@@ -232,6 +238,12 @@ def unit_text(
 def start_limit(service: Service) -> str:
     """As under Docker, nothing ends the start of an app: a database takes a folder that is half made for a finished one."""
     return "infinity" if service.app and service.container else str(service.start_s)
+
+
+def _door_lines(service: Service, container: Container) -> Iterator[str]:
+    """The rules stay after a stop, while Podman may still forward."""
+    if ports := [port for port in service.ports if port.number in container.door_ports]:
+        yield f"ExecStartPre={_line('/usr/sbin/nft', door_rules(service.name, ports, container.door))}"
 
 
 def _seed_lines(service: Service) -> Iterator[str]:

@@ -8,9 +8,11 @@ import socket
 import string
 import struct
 from collections.abc import Sequence
-from contextlib import closing
+from contextlib import closing, suppress
+from pathlib import Path
 from urllib.parse import quote, urlsplit
 
+from picluster.core.model.containers import health_file
 from picluster.core.model.services import Check, CheckKind
 
 HERE = "127.0.0.1"
@@ -102,6 +104,12 @@ def _dns(check: Check) -> str:
 
 
 def _command(check: Check) -> str:
+    if check.target[-1].startswith(health_file("")):  # the command would only read what the container's unit has noted
+        try:
+            return Path(check.target[-1]).read_text(encoding="utf-8", errors="replace").strip()
+        except FileNotFoundError:
+            if _has_health_loop(check.target[-2]):
+                return "its health check has not run yet"
     from picluster.core.portable.processes import capture  # noqa: PLC0415  as above
 
     done = capture(check.target, check.timeout_s)
@@ -109,3 +117,9 @@ def _command(check: Check) -> str:
         return ""
     said = _without_arguments(done.errors or done.output, check.target[1:]).strip().splitlines()
     return f"{check.target[0]} exits with {done.code}{f': {said[-1]}' if said else ''}"
+
+
+def _has_health_loop(unit: str) -> bool:
+    with suppress(OSError):
+        return health_file("") in Path(unit).read_text(encoding="utf-8")
+    return False

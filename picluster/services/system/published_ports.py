@@ -7,8 +7,10 @@ the container. Without these rules connections pile up at that socket, and a TCP
 from __future__ import annotations
 
 import socket
+import time
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 
 from picluster.core.model.containers import Port
@@ -21,7 +23,7 @@ CONNECT_S = 1.0
 def leads_nowhere(published: Port) -> bool:
     """Whether connections to this port end on the node, where nobody accepts them. It connects only if some wait there."""
     port = published.number
-    if not any(local == port and state == LISTENING and waiting for local, _, state, waiting in _sockets()):
+    if port not in _ports_with_a_queue(int(time.monotonic())):
         return False
     try:
         with socket.create_connection((published.at or "127.0.0.1", port), CONNECT_S) as connection:
@@ -31,6 +33,12 @@ def leads_nowhere(published: Port) -> bool:
         return True  # the queue is full
     except OSError:
         return False
+
+
+@lru_cache(maxsize=1)
+def _ports_with_a_queue(_second: int) -> frozenset[int]:
+    """The kernel takes milliseconds for its tables, so all containers share one look."""
+    return frozenset(local for local, _, state, waiting in _sockets() if state == LISTENING and waiting)
 
 
 def _sockets() -> Iterator[tuple[int, int, str, int]]:

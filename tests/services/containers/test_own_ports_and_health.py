@@ -131,8 +131,9 @@ def test_a_check_inside_runs_as_the_container_does_and_its_result_needs_no_privi
             "podman", "run", *options, "--env=WORD=hello", "--workdir=/data", "--user=1234", podman.image(), "sleep", "600"
         )
         command = [*ONE_HIERARCHY, *watch]
+        conmon = podman.run("podman", "inspect", "--format={{.State.ConmonPid}}", "app").strip()
         with subprocess.Popen(
-            command, env=podman.environment, stdout=subprocess.PIPE, text=True, start_new_session=True
+            command, env={**podman.environment, "MAINPID": conmon}, stdout=subprocess.PIPE, text=True, start_new_session=True
         ) as loop:
             try:
                 assert loop.stdout.readline().startswith("not healthy: cat: can't open 'well'")

@@ -1,6 +1,5 @@
 """The commands by which a unit tells systemd that its container is ready or done, with the real Podman."""
 
-import os
 import select
 import socket
 import struct
@@ -31,6 +30,10 @@ def image(podman):
     return podman.image()
 
 
+def conmon_of(podman):
+    return podman.run("podman", "inspect", "--format={{.State.ConmonPid}}", "app").strip()
+
+
 def begun(podman, command, **environment):
     environment = {**podman.environment, **environment}
     return subprocess.Popen([*ONE_HIERARCHY, *command], env=environment, stdout=subprocess.PIPE, text=True)
@@ -42,7 +45,7 @@ def test_the_start_lasts_until_the_command_passes_or_the_container_ends(podman, 
     podman.run("podman", "run", *options, image, "sleep", "600")
     with begun(podman, words(unit, "ExecStartPost"), MAINPID="ended") as waiting:
         assert waiting.wait(120) == 1
-    with begun(podman, words(unit, "ExecStartPost"), MAINPID=str(os.getpid())) as waiting:
+    with begun(podman, words(unit, "ExecStartPost"), MAINPID=conmon_of(podman)) as waiting:
         said = waiting.stdout.readline()
         podman.run("podman", "exec", "app", "/busybox", "touch", "/media/ready")
         assert waiting.wait(120) == 0
@@ -85,6 +88,6 @@ def test_a_systemd_that_reads_late_can_still_tell_whose_container_is_ready(podma
             text, [(_, _, credentials)], *_ = systemd.recvmsg(100, socket.CMSG_SPACE(12))
             sender = struct.unpack("iII", credentials)[0]
             heard += text.decode().split() if sender == started.pid or Path(f"/proc/{sender}").exists() else []
-    conmon = podman.run("podman", "inspect", "--format={{.State.ConmonPid}}", "app").strip()
+    conmon = conmon_of(podman)
     podman.run("podman", "rm", "--force", "--time=0", "app")
     assert sorted(heard) == [f"MAINPID={conmon}", "READY=1"]
