@@ -6,9 +6,10 @@ from collections.abc import Iterator
 
 from picluster.core.conditions.cluster import of_kind
 from picluster.core.conditions.condition import Kind
-from picluster.core.conditions.reasons import told
+from picluster.core.conditions.reasons import Code, told
 from picluster.core.model.readable_sizes import size
-from picluster.core.units import DAY_S
+from picluster.core.texts.amounts import listed
+from picluster.core.units import DAY_S, MEGABYTE
 from picluster.monitoring.doctor.evidence import Evidence
 from picluster.monitoring.doctor.findings import Finding, finding_of, good, latest_snapshot, warning
 
@@ -33,4 +34,15 @@ def wear(evidence: Evidence) -> Iterator[Finding]:
             continue
         daily = written * DAY_S / uptime_s
         text = f"the card of {patient.node} gets {size(daily)} a day"
+        text += f". Its busiest volumes: {listed(most)}" if (most := _writers(evidence, patient.node)) else ""
         yield good(text) if daily < HEAVY_BYTES else warning(text, "Give its volumes a longer keep, or a disk")
+
+
+def _writers(evidence: Evidence, node: str) -> list[str]:
+    """Of the apps that it runs or has copies of, each with its amount on the node that runs it."""
+    seen, amounts = latest_snapshot(evidence), dict[str, int]()
+    for view in seen.services if seen else ():
+        has_copy = any(one.node == node and not one.because(Code.DATA_ONLY_ON) for one in view.nodes)
+        if has_copy and view.data and view.data.written_mb_a_day:
+            amounts[view.app or view.name] = view.data.written_mb_a_day * MEGABYTE
+    return [f"{name} ({size(amounts[name])})" for name in sorted(amounts, key=amounts.__getitem__, reverse=True)[:3]]

@@ -49,6 +49,7 @@ from picluster.volumes.system.start_lists import StartListFiles
 from picluster.volumes.system.storage_probe import StorageProbe
 from picluster.volumes.system.stored_data import CheckFile, MirrorFile, StoredFiles
 from picluster.volumes.system.volume_places import check_place
+from picluster.volumes.system.write_rate import WriteRate, written_bytes
 
 KEY = "volumes.pem"
 """Beside the agent's configuration."""
@@ -229,6 +230,7 @@ class Reports:
         self._uses: dict[str, VolumeUse] = {}
         """By volume, only the latest report."""
         self._told: dict[str, tuple[VolumeUse, float]] = {}
+        self._rates: dict[str, WriteRate] = {}
 
     @property
     def are_waiting(self) -> bool:
@@ -244,7 +246,10 @@ class Reports:
 
     def use(self, volume: str, fill_percent: int, copy_age_s: float | None) -> None:
         """That the copy has grown a little older is no news, and would wake the agent."""
-        use = VolumeUse(volume, fill_percent, None if copy_age_s is None else max(0, round(copy_age_s)))
+        if volume not in self._rates:
+            self._rates[volume] = WriteRate(partial(written_bytes, PLACE / volume))
+        age_s = None if copy_age_s is None else max(0, round(copy_age_s))
+        use = VolumeUse(volume, fill_percent, age_s, self._rates[volume].mb_a_day())
         told, told_s = self._told.get(volume, (VolumeUse(volume), 0.0))
         has_aged = use.copy_age_s is not None and told.copy_age_s is not None and use.copy_age_s >= told.copy_age_s
         if not has_aged or use.fill_percent != told.fill_percent or time.monotonic() > told_s + USE_S:

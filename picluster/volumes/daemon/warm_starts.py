@@ -27,6 +27,8 @@ class WarmStarts:
     def __init__(self, node: LocalNode, lists: StartLists) -> None:
         self._node, self._lists = node, lists
         self._recording = {service: threading.Lock() for service in lists.volumes}
+        self._listed: set[str] = set()
+        """The services that have a list."""
         self._saving = threading.Lock()
         self._sent_ns: dict[tuple[str, str], int] = {}
         """By service and node, when that has last confirmed the present list."""
@@ -34,7 +36,10 @@ class WarmStarts:
         self._news = threading.Event()
 
     def starting(self, service: str) -> None:
-        """Returns at once."""
+        """Returns at once. Each recorder sees every file that the node opens, so where many services start, as in a
+        takeover, those that have a list keep it."""
+        if service in self._listed and any(lock.locked() for lock in self._recording.values()):
+            return
         if service in self._recording and self._recording[service].acquire(blocking=False):
             threading.Thread(target=self._record, args=(service,), daemon=True).start()
 
@@ -64,6 +69,7 @@ class WarmStarts:
         here = [service for service in self._lists.volumes if self._runs(service)]
         now_ns = self._node.now_ns()
         try:
+            self._listed |= {service for service in self._lists.volumes.keys() - self._listed if self._lists.load(service)}
             for service in here:
                 self._send(now_ns, service)
             if self._read_ns is None or now_ns >= self._read_ns + READ_S * NS_PER_S:
@@ -90,6 +96,7 @@ class WarmStarts:
         with self._saving:
             if is_new := content != self._lists.load(service):
                 self._lists.save(service, content)
+                self._listed.add(service)
         return is_new
 
     def _send(self, now_ns: int, service: str) -> None:

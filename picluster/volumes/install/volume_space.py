@@ -43,7 +43,7 @@ def spare_bytes(facts: Facts) -> int:
 def spelled(amounts: Mapping[str, int]) -> str:
     """`12.0 GB (home 4.0 GB, files 8.0 GB)`, or `4.0 GB (home)`."""
     each = ", ".join(f"{name} {size(amount)}" if len(amounts) > 1 else name for name, amount in amounts.items())
-    return f"{size(sum(amounts.values()))} ({each})"
+    return f"{size(sum(amounts.values()))} ({each if len(amounts) <= 5 else f'{len(amounts)} volumes'})"
 
 
 def _files(volume: Volume) -> tuple[str, str]:

@@ -48,6 +48,7 @@ MIXED_MB = 1_000
 """Smaller file systems have data and metadata in the same blocks (man 8 mkfs.btrfs, --mixed)."""
 LONGEST_COPY_S = 86_400.0
 PIECE_BYTES = 1 << 18
+STEADY_CHANGES = 4
 SPARE_MIB, MIB = 8, 1 << 20
 FORMAT = ("--sectorsize=4096", "--nodesize=4096", "--metadata=single", "--nodiscard")
 """A Pi 5 would choose sectors of 16 KiB, which other Pis cannot mount. Each transaction rewrites some nodes of metadata, so
@@ -66,6 +67,8 @@ class VolumeFiles:
         """By volume. Held while snapshots are deleted."""
         self._unfinished: set[Path] = set()
         """Snapshots that are being taken or received."""
+        self._changes: dict[str, int] = {}
+        """By volume, how many snapshots in a row have had news."""
 
     def prepare(self, volume: Volume) -> None:
         """Make the file system if there is none, and mount it. A volume that has a file on the card stays there."""
@@ -276,9 +279,11 @@ class VolumeFiles:
     # ── copies ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def snapshot(self, volume: Volume, turn: int) -> str:
-        """The name of a snapshot with the present data. There is a new one only if something has changed."""
-        top, names = self._top(volume), self.snapshots(volume)
-        if names and turn_of(names[-1]) == turn and not self.has_more_than(volume, names[-1]):
+        """The name of a snapshot with the present data. There is a new one only if something has changed; or if something
+        always has lately, since finding that out writes as much to the card as the snapshot does."""
+        top, names, changes = self._top(volume), self.snapshots(volume), self._changes.pop(volume.name, 0)
+        is_continued = bool(names) and turn_of(names[-1]) == turn
+        if is_continued and changes < STEADY_CHANGES and not self.has_more_than(volume, names[-1]):
             return names[-1]
         name = next_name(names, turn)
 
@@ -288,6 +293,8 @@ class VolumeFiles:
                 run("btrfs", "subvolume", "snapshot", "-r", str(top / "live"), str(top / name), most_s=LONGEST_COPY_S)
 
         _with_spare(top, take)
+        if is_continued and transactions(top / name).changed > transactions(top / names[-1]).changed:
+            self._changes[volume.name] = changes + 1
         return name
 
     def send(self, volume: Volume, name: str, parent: str | None, *options: str) -> Generator[bytes, None, None]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import lru_cache
@@ -11,6 +12,7 @@ from pathlib import Path
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.containers import Volume
 from picluster.core.system.programs import run
+from picluster.core.units import NS_PER_S
 from picluster.errors import DataElsewhereError
 from picluster.provision import versions
 from picluster.provision.versions import CONSENT, OFFERED, Version, stamp_name
@@ -111,5 +113,16 @@ def _versions(volume: Volume, stamps: Path) -> tuple[Version, Version]:
 
 
 def _stamped(stamps: Path, *, is_offered: bool) -> Iterator[Version]:
-    names = (file.name.removeprefix(stamp_name("")) for file in stamps.glob(stamp_name("*")))
-    return (installed_version(name, stamps) for name in names if name.endswith(OFFERED) is is_offered)
+    """Each volume asks every few seconds. A stamp is read again if it has changed, or is too new for its time to tell."""
+    prefix, settled_ns = stamp_name(""), time.time_ns() - NS_PER_S
+    with suppress(FileNotFoundError), os.scandir(stamps) as entries:
+        for entry in (one for one in entries if one.name.startswith(prefix) and one.name.endswith(OFFERED) is is_offered):
+            with suppress(FileNotFoundError):
+                about = entry.stat()
+                read = _unchanged_version if about.st_ctime_ns < settled_ns else _unchanged_version.__wrapped__
+                yield read(entry.path, about.st_ino, about.st_ctime_ns)
+
+
+@lru_cache(maxsize=256)
+def _unchanged_version(path: str, *_signs: int) -> Version:
+    return _parsed(Path(path).read_text(encoding="utf-8"))

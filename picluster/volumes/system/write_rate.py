@@ -1,0 +1,50 @@
+"""How much a volume writes to the card, by the statistics of its loop device (Documentation/block/stat.rst)."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections import deque
+from collections.abc import Callable
+from pathlib import Path
+
+from picluster.core.system.programs import device_of
+from picluster.core.system.small_files import read_small
+from picluster.core.units import MEGABYTE
+from picluster.errors import VolumeError
+
+STEP_S, DAY_S = 600, 86_400
+WRITTEN, SECTOR_BYTES, LOOP_MAJOR = 6, 512, 7
+
+
+def written_bytes(top: Path) -> int | None:
+    """None unless a file is mounted there."""
+    try:
+        device = device_of(top).stat().st_rdev
+        fields = read_small(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").split()
+    except (OSError, VolumeError):
+        return None
+    return int(fields[WRITTEN]) * SECTOR_BYTES if os.major(device) == LOOP_MAJOR else None
+
+
+class WriteRate:
+    """Over the last day at most. It leaves out the first ten minutes, in which the app starts."""
+
+    def __init__(self, written: Callable[[], int | None], now_s: Callable[[], float] = time.monotonic) -> None:
+        self._written, self._now_s = written, now_s
+        self._samples: deque[tuple[float, int]] = deque(maxlen=DAY_S // STEP_S + 1)
+        self._due_s = 0.0
+
+    def mb_a_day(self) -> int | None:
+        """Call it often while the volume is in use; a pause makes it begin again. None in the first twenty minutes."""
+        if (now_s := self._now_s()) >= self._due_s:
+            is_late, self._due_s = now_s > self._due_s + STEP_S or not self._due_s, now_s + STEP_S
+            total = self._written()
+            if is_late or total is None or (self._samples and total < self._samples[-1][1]):
+                self._samples.clear()
+            else:
+                self._samples.append((now_s, total))
+        if len(self._samples) < 2:
+            return None
+        (first_s, first), (last_s, last) = self._samples[0], self._samples[-1]
+        return round((last - first) / MEGABYTE * DAY_S / (last_s - first_s))
