@@ -250,7 +250,9 @@ class Agent:
                 self.services.learn(clock.now_ns(), received.message)
             elif isinstance(received.message, Connected):
                 self._connections.learn(clock.now_ns(), received.message)
-            elif not isinstance(received.message, Heartbeat | DataReports | Fragment):
+            elif isinstance(received.message, DataReports):
+                self.services.learn_memory(received.message)
+            elif not isinstance(received.message, Heartbeat | Fragment):
                 # A voter counts its grant from now on, so the clock is read after the claim was taken from the socket.
                 now_ns = clock.now_ns()
                 if not self.surveyor.recognises(now_ns, received):

@@ -128,6 +128,7 @@ class VolumeUse(Request, do="volume-use"):
     volume: str
     fill_percent: int | None = None
     copy_age_s: int | None = None
+    written_mb_a_day: int | None = None
 
 
 class MemoryUse(Request, do="memory-use"):

@@ -89,7 +89,8 @@ def until_all_answer(
         if not waiting:
             break
         names = list(dict.fromkeys(one.title for one in services if one.name in waiting))
-        report(f"waiting until {' and '.join(names)} {'answers' if len(names) == 1 else 'answer'}")
+        count = f"{len(names)} of {len({one.title for one in services})} apps and services"
+        report(f"waiting until {' and '.join(names) if len(names) <= 3 else count} answer{'s' * (len(names) == 1)}")
     return silent
 
 

@@ -22,6 +22,8 @@ class LocalData:
     def __init__(self) -> None:
         self._volumes: dict[str, tuple[int, int | None, int | None]] = {}
         """By volume: the time of the report, the fill in percent, and the age of the oldest current copy."""
+        self._written_mb: dict[str, int] = {}
+        """By volume, in a day."""
         self._backups: dict[str, tuple[int, int | None, int | None]] = {}
         """By service: the time of the report, and the ages of the last backup and of a failure since then."""
         self._memory: tuple[int, int | None, dict[str, int]] = 0, None, {}
@@ -36,6 +38,7 @@ class LocalData:
         """Raises ValueError for an invalid request."""
         fill, age_s = _number(request, "fill_percent", 100), _number(request, "copy_age_s")
         self._volumes[request.get("volume", "")] = now_ns, fill, age_s
+        self._written_mb[request.get("volume", "")] = _number(request, "written_mb_a_day") or 0
 
     def receive_backup(self, now_ns: int, request: Mapping[str, str]) -> None:
         """Raises ValueError for an invalid request."""
@@ -45,9 +48,15 @@ class LocalData:
         self._volumes = {name: known for name, known in self._volumes.items() if now_ns - known[0] < VOLUME_KEPT_NS}
         self._backups = {name: known for name, known in self._backups.items() if now_ns - known[0] < BACKUP_KEPT_NS}
         _, free_mb, used_mb = self._memory if now_ns - self._memory[0] < MEMORY_KEPT_NS else (0, None, {})
-        reports = (replace(self._report(now_ns, service), memory_mb=used_mb.get(service.name)) for service in services)
+        reports = (
+            replace(self._report(now_ns, one), memory_mb=used_mb.get(one.name), written_mb_a_day=self._written(one) or None)
+            for one in services
+        )
         known = tuple(report for report in reports if report != DataReport(report.service))
         return DataReports(known, free_memory_mb=free_mb)
+
+    def _written(self, service: Service) -> int:
+        return sum(self._written_mb[volume.name] for volume in service.volumes if volume.name in self._volumes)
 
     def _report(self, now_ns: int, service: Service) -> DataReport:
         """Of several volumes, the fullest and the oldest copy count."""

@@ -36,6 +36,10 @@ class LocalRehearsals:
         self._last[new.subject] = now_ns, new
         return is_newer
 
+    def ready_ms(self, subject: str) -> int:
+        """0 if it is not known."""
+        return self._last[subject][1].ready_ms if subject in self._last else 0
+
     def left_to_others(self, now_ns: int) -> tuple[str, ...]:
         return self._current(now_ns).left_to_others
 

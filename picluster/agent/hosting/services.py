@@ -81,6 +81,8 @@ class LocalServices:
         """By service of these addresses, how much later it first answered."""
         self._restarted: set[str] = set()
         """Services whose restart was ordered, until they have stopped."""
+        self._used_mb: dict[str, int] = {}
+        """By service, its memory on another node, until it has run here."""
         self._heard_ns = 0
         self._remind_ns = 0
         self._wall_s = wall_s
@@ -90,12 +92,16 @@ class LocalServices:
 
     def _follow_apps(self) -> None:
         """An app that was edited has a new chance."""
+        mine = self._mine()
+        self._services_here = [one for one in self._inventory.services if one.address is None or one.address in mine]
+        self._orders.held = {service.name for service in self._inventory.services if service.is_held}
         apps = apps_in(service for service in self._here() if service.run is Run.ONCE and service.container)
         kept = {name: moves for name, moves in self._moves.items() if moves.app == apps.get(name)}
         self._moves = {name: kept.get(name) or AppMoves(app) for name, app in apps.items()}
+        self._moves_by_part = {part.name: moves for moves in self._moves.values() for part in moves.app.parts}
 
     def _moves_of(self, service: str) -> AppMoves | None:
-        return next((moves for moves in self._moves.values() if any(part.name == service for part in moves.app.parts)), None)
+        return self._moves_by_part.get(service)
 
     def stop_removed(self, now_ns: int, newer: Inventory) -> bool:
         """Stop the services that may not run twice and that the newer inventory has no more. Returns whether any of them
@@ -232,6 +238,8 @@ class LocalServices:
         if service not in names:
             raise ValueError(f"there is no service {service!r}; there are: {', '.join(names) or 'none'}")
         self._refuse_in_maintenance(service)
+        if service in self._orders.held and not stopped:
+            raise ValueError(f"{service} waits for its data from Docker; bring that: picluster up")
         self._orders.give(service, stopped=stopped)
         self._follow([service])
         try:
@@ -261,6 +269,9 @@ class LocalServices:
             raise ValueError(
                 f"done, but it may be lost when the agent restarts, since it cannot be recorded: {error}"
             ) from error
+
+    def learn_memory(self, told: messages.DataReports) -> None:
+        self._used_mb |= {report.service: report.memory_mb for report in told.reports if report.memory_mb}
 
     def learn(self, now_ns: int, told: messages.Services) -> None:
         """Take over newer orders from a peer, and what it knows of apps."""
@@ -431,6 +442,7 @@ class LocalServices:
                 and (taken_ns := self._taken_ns.get(addresses[report.service])) is not None
             ):
                 self._start_ms.setdefault(report.service, (now_ns - taken_ns) // 1_000_000)
+                self._used_mb.pop(report.service, None)
             well = True if report.state is ServiceState.RUNNING else False if report.state.is_trouble else None
             before, self._seen[report.service] = self._seen.get(report.service), well
             if well is not before and (well is not None or before):
@@ -516,8 +528,7 @@ class LocalServices:
 
     def _here(self) -> list[Service]:
         """The services that may run on this node."""
-        mine = self._mine()
-        return [service for service in self._inventory.services if service.address is None or service.address in mine]
+        return self._services_here
 
     def _mine(self) -> set[str]:
         """The addresses that this node may hold."""
@@ -540,6 +551,9 @@ class LocalServices:
             restart=service.restart,
             serves=service.is_used_by_clients,
             shares=service.container.shares if service.container else (),
+            priority=service.priority if service.app else None,
+            start_ms=self.rehearsals.ready_ms(service.title),
+            used_mb=self._used_mb.get(service.name, 0),
         )
 
 

@@ -272,7 +272,7 @@ class _Looker:
         ]
         in_order = sorted(reports, key=lambda report: self.names.index(report.node))
         orders = Orders(order for testimony in self.testimonies.values() for order in testimony.services.orders)
-        stopped = orders.stopped(service.name)
+        stopped = service.is_held or orders.stopped(service.name)
         place = service.name, service.unit, service.run, service.address
         view = ServiceView(
             *place, tuple(in_order), stopped, service.sites, app=service.app, is_side_part=service.name in self.side_parts
@@ -283,6 +283,8 @@ class _Looker:
             data_view(self.inventory, service, by_node, view.runs_on, self.absent),
             self._link(service, view.runs_on),
         )
+        written_mb = (report.written_mb_a_day or 0 for node, report in by_node.items() if node in view.runs_on)
+        data = data and replace(data, written_mb_a_day=max(written_mb, default=0) or None)
         view = replace(view, data=data, link=link, memory_mb=max(filter(None, used_mb), default=None))
         return self._with_rehearsals(view, service, said) if service.is_rehearsed or service.app else view
 

@@ -497,7 +497,10 @@ def _with_endings(report: Report, endings: Sequence[Ending]) -> Report:
 
 
 def _told_ending(ending: Ending) -> str:
-    return f"✓ {ending.subject} updated" if ending.is_tried else f"! {ending.subject} has its new version without a trial"
+    tags = f": {', '.join(ending.tags)}" if ending.tags else ""
+    return (
+        f"✓ {ending.subject} updated{tags}" if ending.is_tried else f"! {ending.subject} has its new version without a trial"
+    )
 
 
 def _added(before: Outcome[Applied] | None, after: Outcome[Applied]) -> Outcome[Applied]:

@@ -47,6 +47,8 @@ class Code(enum.Enum):
     CHECK_FAILED = "check-failed"
     CHECKS_STOPPED = "checks-stopped"
     PORT_PENDING = "port-pending"
+    QUEUED = "queued"
+    AWAITS_MEMORY = "awaits-memory"
     # what to know while it runs
     WORK_DONE = "work-done"
     ENDS_EARLY = "ends-early"
@@ -112,6 +114,8 @@ SENTENCES = {
     Code.CHECK_PENDING: "it has not passed its check yet",
     Code.CHECKS_STOPPED: "its checks have stopped on this node: does the board hang?",
     Code.PORT_PENDING: "its port {} does not answer yet",
+    Code.QUEUED: "other apps start first",
+    Code.AWAITS_MEMORY: "it waits until {} MB of memory are free",
     Code.WORK_DONE: "its work is done",
     Code.ENDS_EARLY: "it is restarted while {} starts",
     Code.MOVED_IN_VAIN: "it has failed on another Pi too, so it stays",

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from picluster.core.model.snapshot import BackupState, DataView, ServiceView
-from picluster.core.texts.services import is_well
+from picluster.core.texts.services import is_well, told_place
 
 WORST_FIRST = (
     BackupState.FAILED,
@@ -30,12 +30,13 @@ def whole_app(decisive: ServiceView, parts: Sequence[ServiceView]) -> ServiceVie
 
 
 def entries_of(services: Sequence[ServiceView]) -> Iterator[tuple[str, ServiceView]]:
-    """With their names. An app is one entry while all of its containers run on one node, or were stopped."""
+    """With their names. An app is one entry while all of its containers run on one node, were stopped, or wait alike."""
     groups: dict[str, list[ServiceView]] = {}
     for view in services:
         groups.setdefault(view.app or view.name, []).append(view)
     for name, parts in groups.items():
         is_alike = len({(part.runs_on, part.stopped) for part in parts}) == 1 and (parts[0].runs_on or parts[0].stopped)
+        is_alike = is_alike or (not parts[0].runs_on and len({told_place(part) for part in parts}) == 1)
         if len(parts) == 1:
             yield name, parts[0]
         elif is_alike and not any(report.state.is_trouble for part in parts for report in part.nodes):
@@ -51,6 +52,7 @@ def _worst(views: Sequence[DataView]) -> DataView | None:
     ages_s = [view.copy_age_s for view in views if view.copy_age_s is not None]
     return replace(
         min(views, key=lambda view: (WORST_FIRST.index(view.backup), -(view.backup_age_s or 0))),
+        written_mb_a_day=max(view.written_mb_a_day or 0 for view in views) or None,
         copied=all(view.copied for view in views),
         mirrored=all(view.mirrored for view in views),
         copy_age_s=max(ages_s) if len(ages_s) == len(views) else None,

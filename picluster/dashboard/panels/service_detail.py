@@ -19,6 +19,7 @@ from picluster.dashboard.panels.services import COLUMNS
 
 TERM_CELLS = 12
 TERMS = {"copy": "age of copy", "volume": "volume fill", "backup": "last backup", "memory": "memory", "link": "link"}
+TERMS |= {"writes": "writes"}
 
 
 def service_page(workload: Workload, snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:

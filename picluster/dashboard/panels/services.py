@@ -67,6 +67,11 @@ def _memory(workload: Workload) -> Piece:
     return size(used_mb * MEGABYTE) if used_mb else "", PLAIN
 
 
+def _writes(workload: Workload) -> Piece:
+    data = workload.service.data if workload.service else None
+    return f"{size(data.written_mb_a_day * MEGABYTE)}/d" if data and data.written_mb_a_day else "", PLAIN
+
+
 def _data(told: Callable[[Workload], Cell]) -> Callable[[Workload], Piece]:
     def cell(workload: Workload) -> Piece:
         text, level = told(workload)
@@ -84,6 +89,7 @@ COLUMNS = (
     ServiceColumn("volume", 5, _data(told_fill), "right"),
     ServiceColumn("backup", 6, _data(told_backup), "right"),
     ServiceColumn("memory", 7, _memory, "right"),
+    ServiceColumn("writes", 8, _writes, "right"),
     ServiceColumn("address", 8, lambda row: (row.floating.address if row.floating else "", QUIET)),
     ServiceColumn("link", 9, lambda row: (row.service.link if row.service else "", QUIET)),
     ServiceColumn("last move", 10, _last_move),

@@ -312,7 +312,7 @@ def _proposed_size(data_bytes: int | None, imported: Imported) -> str:
     data_gb = (
         max(LEAST_GB, math.ceil(ROOM * data_bytes / GIGABYTE)) if data_bytes else FOR_FILES_GB if has_files else LEAST_GB
     )
-    return f"{data_gb + round(free_space_mb(keys.image for keys in imported.services) / 1_000)} GB"
+    return f"{data_gb + math.ceil(free_space_mb(keys.image for keys in imported.services) / 1_000)} GB"
 
 
 def _share_lines(shares: Sequence[str], others: Sequence[str]) -> Iterator[str]:

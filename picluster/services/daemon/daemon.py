@@ -39,6 +39,7 @@ from picluster.services.rules.endings import Endings, ending_reason
 from picluster.services.rules.lifecycle import GONE, Effect, Kill, Permit, Reset, Start, Stop, Tenancies, UnitView
 from picluster.services.rules.obstacles import Obstacles
 from picluster.services.rules.restarts import Restarts
+from picluster.services.rules.start_queue import StartQueue
 
 ASK_NS = 40_000_000
 """Shortest time between two queries to systemd: its answers wake the executor up, too."""
@@ -102,6 +103,7 @@ class World:
     """The number and the digest of a service's installed version."""
     file_system: Callable[[str], str] = lambda _share: "unknown"
     """The type of what is mounted there; empty if nothing is."""
+    queue: Callable[[], StartQueue] = StartQueue
 
 
 class Executor:
@@ -112,7 +114,7 @@ class Executor:
         found = dict(world.permits.read())
         self._tasks = {task.name: task for task in found}
         """Every service that may not run twice, by name."""
-        self._lifecycle = Tenancies({task.name: life_end_ns for task, life_end_ns in found.items()})
+        self._lifecycle = Tenancies({task.name: life_end_ns for task, life_end_ns in found.items()}, world.queue())
         self._draining: dict[str, Drain] = {}
         """By address, the requests that are under way."""
         self._endings: dict[str, Endings] = defaultdict(Endings)
@@ -121,6 +123,7 @@ class Executor:
         self._shares = ShareWatch(world.systemd, world.file_system)
         self._end_notes: dict[str, str] = {}
         """By container of an app that should run, the last note of an ending that needs no answer."""
+        self._steady: dict[str, tuple[UnitView, int]] = {}
         self._digests: dict[str, str] = {}
         self._reasons: dict[str, Reason | None] = {}
         """By service, why it last failed."""
@@ -142,13 +145,14 @@ class Executor:
     def turn(self) -> None:
         world = self._world
         changed, requests = world.systemd.read(), world.agent.requests()
-        if not changed and not requests and (left_ns := self._due_ns - world.now_ns()) > 0:
+        for request in requests:
+            changed = changed or not self._is_renewal(request)
+            self._carry_out(self._hear(request))
+        if not changed and (left_ns := self._due_ns - world.now_ns()) > 0:
             # systemd also sends signals about units that a query made it load. To query again after each signal would be an
             # endless loop, in a process with real-time priority.
             self.pause_s = left_ns / 1e9
             return
-        for request in requests:
-            self._carry_out(self._hear(request))
         views = self._look()
         now_ns = world.now_ns()
         guarded = [task for task in self._tasks.values() if task.once]
@@ -166,6 +170,12 @@ class Executor:
         now_ns = world.now_ns()
         pause_ns = min(self._lifecycle.pause_ns(now_ns, watched), ASK_NS if self._draining else STATUS_NS)
         self._due_ns, self.pause_s = now_ns + pause_ns, pause_ns / 1e9
+
+    def _is_renewal(self, request: Request) -> bool:
+        """Each address has several a second, and none is a reason to look at all services."""
+        if not isinstance(request, Hold) or request.maintenance != self._maintenance:
+            return False
+        return self._lifecycle.is_renewal(request.address, request.tasks)
 
     def _hear(self, request: Request) -> Collection[Effect]:
         match request:
@@ -247,7 +257,19 @@ class Executor:
                 self._asked_all_ns = now_ns
             units = (task.unit for task in self._tasks.values() if of_all or not self._rests(task))
             systemd.look([*units, *(drain.unit for drain in self._draining.values())])
-        return {name: self._view(task, now_ns) for name, task in self._tasks.items()}
+        calm, waits = self._lifecycle.calm(now_ns), self._lifecycle.waits()
+        usual = {name: "inactive" if name in waits else "active" for name in calm}
+        return {name: self._kept_view(task, now_ns, usual.get(name)) for name, task in self._tasks.items()}
+
+    def _kept_view(self, task: Task, now_ns: int, usual_state: str | None) -> UnitView:
+        """The processes and notes of an app that just runs, or waits for its turn, are read less often."""
+        view, until_ns = self._steady.pop(task.name, (GONE, 0))
+        is_steady = task.restart and self._world.systemd.state(task.unit) == usual_state
+        if not (is_steady and view.state == usual_state and now_ns < until_ns):
+            view, until_ns = self._view(task, now_ns), now_ns + STATUS_NS
+        if is_steady and view == UnitView(usual_state or "", view.pids) and view.alive is (usual_state == "active"):
+            self._steady[task.name] = view, until_ns
+        return view
 
     def _rests(self, task: Task) -> bool:
         """Whether it is stopped, and only this executor would start it. Then systemd is rarely asked about it: for each
@@ -407,7 +429,16 @@ class Executor:
         unexplained = [task for task in tasks if views[task.name].state == "failed" and not self._learn_reason(task)]
         if unexplained and now_ns < self._told_ns + 2 * STATUS_NS:
             return  # systemd's answer causes the next turn
-        reports = tuple(self._judged(report) for report in self._lifecycle.reports(now_ns, tasks, views))
+        is_fresh, waits = now_ns < self._told_ns + STATUS_NS, self._lifecycle.waits()
+        kept = {report.service: report for report in self._told if is_fresh and report.service in self._steady}
+
+        def judged(report: ServiceReport) -> ServiceReport:
+            if (last := kept.get(report.service)) and last.state is report.state is ServiceState.RUNNING:
+                return replace(last, for_s=report.for_s)
+            is_waiting = report.service in waits and not self._obstacles[report.service].cause
+            return report.having(report.state, waits[report.service]) if is_waiting else self._judged(report)
+
+        reports = tuple(map(judged, self._lifecycle.reports(now_ns, tasks, views)))
         changed = [(report.service, report.state, report.note) for report in reports] != [
             (report.service, report.state, report.note) for report in self._told
         ]

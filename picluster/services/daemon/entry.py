@@ -17,9 +17,12 @@ from picluster.core.system import board_reset
 from picluster.core.system.clock import BootClock
 from picluster.core.system.daemon import Daemon, log
 from picluster.core.system.realtime import become_urgent
+from picluster.core.system.small_files import read_small
+from picluster.core.units import MEGABYTE
 from picluster.services.daemon.allowed_requests import AllowedRequests
 from picluster.services.daemon.daemon import Executor, World
 from picluster.services.daemon.start_permits import Permits
+from picluster.services.rules.start_queue import StartQueue
 from picluster.services.system.reported_version import reported_version
 from picluster.services.system.shares import Shares
 from picluster.services.system.systemd_bus import Systemd
@@ -59,6 +62,7 @@ def run_executor() -> None:
             is_card_full=is_card_full,
             version=reported_version,
             file_system=Shares().file_system,
+            queue=partial(StartQueue, os.cpu_count() or 1, free_memory_mb),
         )
         executor = Executor(world)
 
@@ -90,6 +94,10 @@ def own_note(service: str) -> str:
             return file.read(NOTE_BYTES).decode(errors="ignore")
     except OSError:
         return ""
+
+
+def free_memory_mb() -> int:
+    return int(read_small("/proc/meminfo").partition(b"MemAvailable:")[2].split()[0]) * 1_024 // MEGABYTE
 
 
 def is_card_full() -> bool:

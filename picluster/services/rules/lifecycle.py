@@ -18,10 +18,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.executor_messages import Left, Task
 from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.core.model.timing import STOPPING_MS
 from picluster.core.units import NS_PER_MS
+from picluster.services.rules.start_queue import StartQueue
 
 KILL_NS = STOPPING_MS * NS_PER_MS
 """So long before the lease ends, services that still run are killed."""
@@ -192,8 +194,9 @@ class Tenancies:
     kill_ns = KILL_NS
     reset_ns = RESET_NS
 
-    def __init__(self, life_ends_ns: Mapping[str, int] | None = None) -> None:
+    def __init__(self, life_ends_ns: Mapping[str, int] | None = None, queue: StartQueue | None = None) -> None:
         """`life_ends_ns`: when to kill each service, as recorded by an earlier run of the executor."""
+        self._queue = queue or StartQueue()
         self._addresses: dict[str, _HeldAddress] = {}
         self._life_ends_ns = dict(life_ends_ns or {})
         self._since: dict[str, tuple[ServiceState, int]] = {}
@@ -271,9 +274,10 @@ class Tenancies:
         """Restart the service as ordered by a user, and forget earlier failures. This only stops it: `tick` starts a stopped
         service as long as its address is held here."""
         self._failed_ns.pop(service, None)
-        for held_address in self._addresses.values():
+        for address, held_address in self._addresses.items():
             for task in held_address.tasks:
                 if task.name == service and not held_address.leaving:
+                    self._queue.let_pass(address, now_ns)
                     held_address.retries.pop(service, None)
                     held_address.asked[service] = (Stop, now_ns, 1)
                     return [Stop(task)]
@@ -293,16 +297,44 @@ class Tenancies:
         """What has to be done now. `guarded` are all services of this node that may not run twice, `views` their present
         state."""
         effects: list[Effect] = []
+        self._admit(now_ns, views)
         for address, held_address in list(self._addresses.items()):
             if now_ns >= self._life_end_ns(held_address):
                 effects += self._end(address, held_address, now_ns, views)
             elif held_address.leaving:
                 effects += self._stop(address, held_address, now_ns, views)
             elif not self._maintenance:
-                effects += _start(held_address, now_ns, views)
+                effects += () if address in self._queue.waiting else _start(held_address, now_ns, views)
                 stopped = [task for task in held_address.tasks if task.stopped and views.get(task.name, GONE).lives]
                 effects += _end(held_address, stopped, now_ns)
         return [*effects, *self._sweep(now_ns, guarded, views)]
+
+    def _admit(self, now_ns: int, views: Mapping[str, UnitView]) -> None:
+        held = {address: one for address, one in self._addresses.items() if not (one.leaving or self._maintenance)}
+        waited = self.waits()
+        self._queue.admit(
+            now_ns,
+            {address: [task for task in one.tasks if not task.stopped] for address, one in held.items()},
+            {name for name, view in views.items() if view.alive},
+            {name for name, view in views.items() if view.is_settled or view.resting},
+        )
+        for name in waited.keys() - self.waits().keys():
+            self._since.pop(name, None)  # its start begins only now
+
+    def waits(self) -> dict[str, Reason]:
+        """By service, why it is not its turn."""
+        held = ((self._addresses.get(address), why) for address, why in self._queue.waiting.items())
+        return {task.name: why for one, why in held if one for task in one.tasks}
+
+    def is_renewal(self, address: str, tasks: Iterable[Task]) -> bool:
+        """Whether `hold` would only move the end of the lease."""
+        held_address = self._addresses.get(address)
+        return held_address is not None and not held_address.leaving and {*held_address.tasks} == {*tasks}
+
+    def calm(self, now_ns: int) -> set[str]:
+        """The services that should run, and whose lease is far from its end."""
+        held = (one for one in self._addresses.values() if not one.leaving and now_ns + IDLE_NS < self._life_end_ns(one))
+        return {task.name for one in held for task in one.tasks if not task.stopped}
 
     def pause_ns(self, now_ns: int, views: Mapping[str, UnitView]) -> int:
         """How long the next `tick` can wait."""
@@ -312,7 +344,8 @@ class Tenancies:
         )
         tasks = [task for held_address in self._addresses.values() for task in held_address.tasks]
         held = {task.name for task in tasks if self._maintenance or not task.stopped}
-        changing = any(not views.get(name, GONE).is_settled for name in held)
+        starved = {name for name, why in self.waits().items() if why.code is Code.AWAITS_MEMORY}
+        changing = any(not views.get(name, GONE).is_settled for name in held - starved)
         busy = busy or (changing and not self._maintenance)
         busy = busy or any(view.alive for name, view in views.items() if name not in held)
         return max(0, min([LOOK_NS if busy else IDLE_NS, *(end_ns - now_ns for end_ns in ends_ns if end_ns > now_ns)]))

@@ -14,17 +14,20 @@ import os
 import re
 import socket
 import struct
+import time
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 
 SYSTEMD_SOCKET = Path("/run/systemd/private")
 ROOT = "/org/freedesktop/systemd1"
 MANAGER, UNIT = "org.freedesktop.systemd1.Manager", "org.freedesktop.systemd1.Unit"
 SERVICE = "org.freedesktop.systemd1.Service"
+UNIT_PATH = re.compile(rf"{ROOT}/unit/\w+".encode())
 STATE = "ActiveState"
 PROPERTIES = "org.freedesktop.DBus.Properties"
-METHOD_CALL, METHOD_RETURN, ERROR = 1, 2, 3
+METHOD_CALL, METHOD_RETURN, ERROR, SIGNAL = 1, 2, 3, 4
 NO_REPLY_EXPECTED = 0x1
 PATH, INTERFACE, MEMBER, REPLY_SERIAL, SIGNATURE = 1, 2, 3, 5, 8
 FIXED = struct.Struct("<4BIII")
@@ -32,6 +35,8 @@ FIXED = struct.Struct("<4BIII")
 LARGEST_MESSAGE = 1 << 20
 PATIENCE_S = 1.0
 """Timeout of the greeting, which systemd answers at once."""
+POLLED, TRUSTED_S = (STATE, "NRestarts"), {"active": 2.0, "activating": 0.5}
+"""systemd signals each change of a unit. So in these states, it is asked only after a signal, or after so long."""
 
 
 class Systemd:
@@ -45,6 +50,8 @@ class Systemd:
         self._asked: dict[int, tuple[str, str]] = {}
         """By serial number, the unit and the property."""
         self._known: dict[tuple[str, str], str] = {}
+        self._trusted: dict[str, tuple[str, dict[str, float]]] = {}
+        """By the path of such a unit, its name, and until when each property is not asked for."""
 
     def fileno(self) -> int:
         """Readable when `read` has data; -1 without a connection."""
@@ -90,7 +97,13 @@ class Systemd:
         return self._known != before
 
     def _ask(self, unit: str, interface: str, name: str) -> None:
+        if name in POLLED and self.state(unit) in TRUSTED_S:
+            until_s = self._trusted.setdefault(unit_path(unit), (unit, {}))[1]
+            if (now_s := time.monotonic()) < until_s.get(name, 0.0) and (unit, name) in self._known:
+                return
+            until_s[name] = now_s + TRUSTED_S[self.state(unit)]
         if (unit, name) in self._asked.values():
+            self._trusted.pop(unit_path(unit), None)  # that answer may be older than the signal
             return
         if serial := self._call(unit_path(unit), PROPERTIES, "Get", (interface, name), answer=True):
             self._asked[serial] = (unit, name)
@@ -116,6 +129,7 @@ class Systemd:
             self._socket.close()
         self._socket, self._heard = None, b""
         self._asked.clear()
+        self._trusted.clear()
 
     def _call(self, path: str, interface: str, member: str, words: Sequence[str], *, answer: bool = False) -> int:
         """Returns the serial number; 0 if the call could not be sent."""
@@ -151,8 +165,8 @@ class Systemd:
         self._socket = connection
         return True
 
-    def _next_message(self) -> tuple[int, int, bytes] | None:
-        """Type, serial number of the call, and body; None if the next message is incomplete."""
+    def _next_message(self) -> tuple[int, bytes, bytes] | None:
+        """Type, fields and body; None if the next message is incomplete."""
         if len(self._heard) < FIXED.size:
             return None
         order, kind, _, _, body_length, _, fields_length = FIXED.unpack_from(self._heard)
@@ -165,10 +179,12 @@ class Systemd:
             return None
         fields, body = self._heard[FIXED.size : FIXED.size + fields_length], self._heard[begins:ends]
         self._heard = self._heard[ends:]
-        return kind, _reply_serial(fields), body
+        return kind, fields, body
 
-    def _take(self, kind: int, serial: int, body: bytes) -> None:
-        key = self._asked.pop(serial, None)
+    def _take(self, kind: int, fields: bytes, body: bytes) -> None:
+        if kind == SIGNAL and (path := UNIT_PATH.search(fields)) and (known := self._trusted.pop(path[0].decode(), None)):
+            self.look([known[0]])
+        key = self._asked.pop(_reply_serial(fields), None)
         if key is None or kind not in (METHOD_RETURN, ERROR):
             return
         with suppress(ValueError, struct.error):
@@ -195,6 +211,7 @@ def method_call(serial: int, path: str, interface: str, member: str, words: Sequ
     return head + fields + bytes(_padded(len(fields)) - len(fields)) + body
 
 
+@cache
 def unit_path(unit: str) -> str:
     """The object path of a unit: other characters than letters and digits are escaped (man 3 sd_bus_path_encode)."""
     escaped = re.sub(r"[^A-Za-z0-9]|^[0-9]", lambda found: f"_{ord(found[0]):02x}", unit)

@@ -93,7 +93,7 @@ def test_an_app_behind_the_owners_proxy_is_reached(desk, capsys):
 def test_a_volume_leaves_the_free_space_that_its_program_demands(desk, capsys):
     desk.write({"news/compose.yml": "services: {news: {image: jellyfin/jellyfin, ports: [80], volumes: ['./data:/d']}}"})
     assert last_line(capsys, *ADD).startswith("✓")
-    desk.write({"home.toml": desk.path.read_text().replace('size = "6 GB"', 'size = "2 GB"')})
+    desk.write({"home.toml": desk.path.read_text().replace('size = "4 GB"', 'size = "2 GB"')})
     assert "does not start with less than 2.1 GB free. Write a larger size in [apps.news]" in last_line(capsys, "check")
 
 

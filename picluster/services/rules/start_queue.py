@@ -1,0 +1,74 @@
+"""The order in which apps start when many come to a node at once.
+
+If all began together, all would answer late. So only as many start at a time as the node has cores: first those with a
+higher priority, then the quick ones. An app that needs more memory than is left lets later ones pass, and waits until there
+is enough. Services that are no part of an app never wait.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+
+from picluster.core.conditions.reasons import Code, Reason, reason
+from picluster.core.model.executor_messages import Task
+from picluster.core.units import NS_PER_S
+
+TURN_NS = 3 * NS_PER_S
+"""After so long the next app begins, even if this one hangs."""
+GROWING_NS = 120 * NS_PER_S
+"""So long the memory that an app has used elsewhere is kept for it."""
+LONG_AGO = -GROWING_NS
+
+
+class StartQueue:
+    """Apps are the tasks that should run, by address."""
+
+    def __init__(self, cores: int = 4, free_mb: Callable[[], int] = lambda: 1 << 30) -> None:
+        self._cores, self._free_mb = cores, free_mb
+        self._began_ns: dict[str, int] = {}
+        self._finished: set[str] = set()
+        self._budget_mb = 0
+        """What was free before the apps that are still growing began, less their needs."""
+        self.waiting: dict[str, Reason] = {}
+        """By address, after the last `admit`."""
+
+    def let_pass(self, address: str, now_ns: int) -> None:
+        """The owner wants it now."""
+        self._began_ns.setdefault(address, now_ns)
+
+    def admit(
+        self, now_ns: int, apps: Mapping[str, Sequence[Task]], alive: Collection[str], settled: Collection[str]
+    ) -> None:
+        """`alive` and `settled` are services: those with processes, and those whose start has come to an end."""
+        apps = {address: tasks for address, tasks in apps.items() if tasks and None not in (one.priority for one in tasks)}
+        self._began_ns = {address: began_ns for address, began_ns in self._began_ns.items() if address in apps}
+        for address in (address for address, tasks in apps.items() if any(task.name in alive for task in tasks)):
+            self._began_ns.setdefault(address, LONG_AGO)  # an earlier executor has started it
+        self._finished = {
+            address
+            for address, began_ns in self._began_ns.items()
+            if address in self._finished or now_ns >= began_ns + TURN_NS or all(one.name in settled for one in apps[address])
+        }
+        self.waiting = {}
+        for address in sorted(apps.keys() - self._began_ns.keys(), key=lambda address: (*_rank(apps[address]), address)):
+            if why := self._hindrance(now_ns, apps, apps[address]):
+                self.waiting[address] = why
+            else:
+                self._began_ns[address] = now_ns
+
+    def _hindrance(self, now_ns: int, apps: Mapping[str, Sequence[Task]], tasks: Sequence[Task]) -> Reason | None:
+        """Only apps with at least its priority hold one back. If none does, the app's memory is set aside."""
+        ahead = {address for address in self._began_ns if _rank(apps[address])[0] <= _rank(tasks)[0]}
+        if len(ahead - self._finished) >= self._cores:
+            return Reason(Code.QUEUED)
+        is_growing = any(now_ns < began_ns + GROWING_NS for began_ns in self._began_ns.values())
+        needs_mb, free_mb = sum(task.used_mb for task in tasks), self._free_mb()
+        free_mb = min(free_mb, self._budget_mb) if is_growing else free_mb
+        if ahead and needs_mb > max(0, free_mb):
+            return reason(Code.AWAITS_MEMORY, needs_mb)
+        self._budget_mb = free_mb - needs_mb
+        return None
+
+
+def _rank(tasks: Sequence[Task]) -> tuple[int, int]:
+    return -max(task.priority or 0 for task in tasks), max(task.start_ms for task in tasks)
