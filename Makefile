@@ -21,6 +21,7 @@
 #   make bench-programs         how long clients of Mosquitto, PostgreSQL and Home Assistant wait after a power cut; needs root
 #   make bench-planned-work     DNS queries lost in restart, up, upgrade, reboot and system-update; needs root
 #   make bench-app-edit         an up that changes one variable of an app, beside Docker Compose; needs root
+#   make bench-apps             1, 10 and 30 apps: takeover, processor and card, beside Docker Compose; needs root
 #   make bench-provisioning     fresh Pis: measured beside Ansible, Mitogen and pyinfra in the same run; needs root
 #   make bench-cards            ten cards from one image: time and disk beside ten plain decompressing copies
 #   make bench-jobs             one big job on 2 to 8 virtual Pis, beside GNU parallel by hand; needs root
@@ -57,7 +58,7 @@ WITHOUT_ENSUREPIP := $(PYTHON) -m venv --without-pip $(VENV) && cd $(VENV) && ap
 # Programs are started here by the hundred: Python is to keep what it has compiled, whatever this shell says.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: release-check bench-planned-work bench-app-edit programs cuts zoo household data-safety help demo quick test scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
+.PHONY: release-check bench-planned-work bench-app-edit bench-apps programs cuts zoo household data-safety help demo quick test scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
 help:
 	@sed -n 's/^#   //p' Makefile
 
@@ -133,7 +134,7 @@ simulate: $(VENV)/console
 
 bench: $(VENV)/console
 	@$(BIN)/python -m benchmarks $(ARGS); code=$$?; \
-	    if $(if $(strip $(ARGS)),false,true) && [ "$$(id -u)" -eq 0 ]; then $(MAKE) --no-print-directory --keep-going bench-programs bench-planned-work bench-app-edit || code=1; fi; exit $$code
+	    if $(if $(strip $(ARGS)),false,true) && [ "$$(id -u)" -eq 0 ]; then $(MAKE) --no-print-directory --keep-going bench-programs bench-planned-work bench-app-edit bench-apps || code=1; fi; exit $$code
 
 bench-programs: $(VENV)/dev
 	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd
@@ -142,6 +143,10 @@ bench-programs: $(VENV)/dev
 bench-planned-work: $(VENV)/dev
 	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd
 	@$(BIN)/python -m benchmarks.programs.planned_work $(ARGS)
+
+bench-apps: $(VENV)/dev
+	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd dnsmasq
+	@$(BIN)/python -m benchmarks.programs.many_apps $(ARGS)
 
 bench-app-edit: $(VENV)/dev
 	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd dnsmasq
