@@ -62,6 +62,8 @@ OTHERS = {
     "provision/lock": {"pathlib", "time"},
     "provision/secrets": {"pathlib"},
     "inventory/files": {"pathlib"},
+    "inventory/salvage": {"pathlib"},
+    "services/moves/commands": ROLES["commands"] | {"shutil", "threading"},
     "backup/secrets": {"pathlib"},
     "lights/lamp_glyphs": {"rich"},
     "services/compose/project": {"os", "pathlib"},

@@ -91,6 +91,9 @@ TARGETS = {
     "services/compose": Target(
         "services/compose", "services/compose", "services/commands/test_app*.py services/commands/test_import_*.py"
     ),
+    "services/rehearsals": Target(
+        "services/rehearsals/schedule.py services/rehearsals/system/stage.py", "services/rehearsals"
+    ),
     "services/rules": Target(
         "services/rules",
         "services/rules",

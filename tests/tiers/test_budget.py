@@ -9,6 +9,7 @@ from tests.tiers import ROOT, budget
 from tests.tiers.landing import left_out_lines
 from tests.tiers.records import read_durations
 from tests.tiers.stories import COVERED, FIXED, MACHINES, file_of, folders_of
+from tests.zoo.apps import APPS
 
 DURATIONS = read_durations()
 STORIES = [name for name in DURATIONS if name not in budget.STAGES]
@@ -34,7 +35,8 @@ def test_every_recorded_story_exists_and_every_fixed_one_is_recorded():
     for story in STORIES:
         file, _, name = story.partition("::")
         text = (ROOT / file).read_text(encoding="utf-8") if (ROOT / file).exists() else ""
-        assert (f"def {name}(" if name else "def test") in text, f"rename or remove {story} in .ci/durations"
+        is_generated = file.endswith("test_zoo.py") and name.removeprefix("test_").replace("_", "-") in APPS
+        assert is_generated or (f"def {name}(" if name else "def test") in text, f"rename or remove {story} in .ci/durations"
     assert [start for start in FIXED if not any(story.startswith(start) for story in STORIES)] == []
 
 
