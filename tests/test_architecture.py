@@ -9,6 +9,7 @@ import sys
 from collections import Counter
 from collections.abc import Iterator
 from functools import cache
+from graphlib import TopologicalSorter
 from pathlib import Path
 
 import pytest
@@ -145,6 +146,18 @@ def test_every_module_keeps_the_rules(package: str) -> None:
             except AssertionError as error:
                 broken.append(f"{place(path)}: {error}")
     assert not broken, "\n".join(broken)
+
+
+def test_no_modules_import_each_other_in_a_circle() -> None:
+    """Imports inside functions count too."""
+    modules = {".".join(("picluster", *parts_of(path))).removesuffix(".__init__"): path for path in MODULES}
+    needs = {}
+    for name, path in modules.items():
+        nodes = list(statements(ast.parse(path.read_text(encoding="utf-8"))))
+        members = {f"{node.module}.{one.name}" for node in nodes if isinstance(node, ast.ImportFrom) for one in node.names}
+        needs[name] = ({*imports(path, nodes), *members} & modules.keys()) - {name}
+    needs["picluster.core.model.snapshot"].remove("picluster.core.conditions.cluster")  # for the public `snapshot.health`
+    TopologicalSorter(needs).prepare()
 
 
 def check_docstring_and_lengths(path: Path, nodes: list[ast.AST]) -> None:

@@ -14,7 +14,7 @@ from picluster.inventory.files import read_document, read_inventory
 from picluster.notifications.commands.new_receiver import Kind, new_receiver
 from picluster.power.outlets import read_secret
 from picluster.power.system.device_secrets import options_of
-from picluster.services.commands.add_service import recipe_named
+from picluster.services.recipes.commands.catalogue import recipe_named
 from picluster.services.system.registry_logins import Logins
 from picluster.sites.acme.settings import read_credentials
 from picluster.sites.vpn.devices import Device, Keys, device_configuration, setting

@@ -21,6 +21,7 @@ from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
+from picluster.backup.commands.chosen_places import add_here, listed, place_option, places_here
 from picluster.backup.commands.chosen_services import current, known_services
 from picluster.backup.listed_versions import noting_versions
 from picluster.backup.places import SPARE, backed_up
@@ -33,7 +34,7 @@ from picluster.inventory.commands.inventory_option import add_inventory_option, 
 
 if TYPE_CHECKING:  # the controller needs none of it
     from picluster.backup.commands.on_node import Here
-    from picluster.backup.commands.over_ssh import Answers, Cluster
+    from picluster.backup.commands.over_ssh import Answers
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -52,15 +53,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--nightly", action="store_true", help=help_text)
 
 
-def add_here(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--also", action="store_true", help="use only the second place, also of [backup]")
-    parser.add_argument("--here", action="store_true", help="on a node, as root: work on this node alone")
-
-
-def place_option(arguments: argparse.Namespace) -> list[str]:
-    return ["--also"] if arguments.also else []
-
-
 def run(arguments: argparse.Namespace) -> int:
     if arguments.sheet:
         from picluster.backup.commands.sheet import sheet  # noqa: PLC0415  the other options need none of it
@@ -68,7 +60,7 @@ def run(arguments: argparse.Namespace) -> int:
         print("\n".join(sheet(find_inventory(arguments.inventory))))
         return 0
     if arguments.repair:
-        from picluster.backup.commands.repair import repair  # noqa: PLC0415  it needs this module
+        from picluster.backup.commands.repair import repair  # noqa: PLC0415  as above
 
         return repair(arguments)
     if arguments.here:
@@ -77,14 +69,6 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 # ── on a node ───────────────────────────────────────────────────────────────────────────────────────────────────────────
-
-
-def places_here(arguments: argparse.Namespace) -> list[Here]:
-    """This node with each place that is meant."""
-    from picluster.backup.commands.on_node import here  # noqa: PLC0415  the controller needs none of it
-
-    node = here(also=arguments.also)
-    return [node, here(also=True)] if node.backup.also and not arguments.also else [node]
 
 
 def back_up_here(arguments: argparse.Namespace) -> int:
@@ -212,18 +196,6 @@ def list_all(arguments: argparse.Namespace) -> int:
         unreached = (f"! {node}: {failure}" for node, failure in failures.items())
         show_lines(*lines_of(_by_app(there.inventory, found)), *(f"✗ {text}" for text in damage), *unreached)
     return 1 if failures or damage else 0
-
-
-def listed(there: Cluster, names: Sequence[str], arguments: argparse.Namespace) -> tuple[Answers, dict[str, str]]:
-    """What each node lists. Raises BackupError if none does, or if neither inventory nor repository has one of the names."""
-    answers, failures = there.run(["backup", *names, "--list", *place_option(arguments)])
-    if not answers:
-        backup, why = there.inventory.backup, "; ".join(f"{node}: {failure}" for node, failure in failures.items())
-        other = f". For the versions at {backup.also}, add --also" if backup and backup.also and not arguments.also else ""
-        raise BackupError(why + other)
-    former = {name for answer in answers.values() for name in answer.get("former", ())}
-    known_services(there.inventory, [name for name in names if name not in former])
-    return answers, failures
 
 
 def damage_in(answers: Answers) -> list[str]:

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
-from picluster.backup.commands.backup import add_here, listed
+from picluster.backup.commands.chosen_places import add_here, listed
 from picluster.backup.versions import Version, chosen, ordered
 from picluster.core.console.time_arguments import FORMS, moment
 from picluster.core.model.serialization import rebuilt

@@ -17,7 +17,7 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from picluster.backup.commands.backup import place_option
+from picluster.backup.commands.chosen_places import place_option
 from picluster.backup.commands.chosen_version import add_choice, found_version, naming, version_there
 from picluster.backup.places import SPARE, parts_of
 from picluster.core.model.serialization import Plain

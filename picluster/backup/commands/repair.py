@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from picluster.backup.commands.backup import place_option, places_here
+from picluster.backup.commands.chosen_places import place_option, places_here
 from picluster.backup.commands.chosen_version import told_version
 from picluster.backup.versions import Version
 from picluster.core.console.dialogue import confirmed, show_lines, show_message

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any
 
 from picluster.agent.clients.agents import Agents, holder_of
 from picluster.agent.requests import Move, StartService
-from picluster.backup.commands.backup import place_option
+from picluster.backup.commands.chosen_places import place_option
 from picluster.backup.commands.chosen_services import current, known_services
 from picluster.backup.commands.chosen_version import add_choice, found_version, naming, told_version, version_there
 from picluster.backup.restoring import targets_of

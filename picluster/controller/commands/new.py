@@ -60,7 +60,7 @@ MOST_TRIES = 5
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", help="the cluster's name, such as home; its inventory is inventory/NAME.toml")
+    parser.add_argument("name", help="the cluster's name, such as home; its inventory is NAME.toml")
     parser.add_argument("--directory", type=Path, metavar="DIR", help="where to write it (default: ./inventory, or here)")
     parser.add_argument("--nodes", type=int, metavar="N", help="number of Pis, named pi1, pi2, …")
     parser.add_argument("--node", action="append", default=[], metavar="NAME[=ADDRESS]", help="a Pi; may be repeated")

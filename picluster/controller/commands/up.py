@@ -14,7 +14,7 @@ a time. It ends when all services answer, and undoes an update of a service that
 docs/guides/updates.md.
 
 Exit code 0: done and healthy (with --dry-run: all nodes were planned); 1: some nodes failed, or the cluster
-has problems; 2: all nodes failed, or the command line was wrong.
+has problems; 2: all nodes failed, an edit was refused, or the command line was wrong.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ from picluster.provision.steps import Blob, MakeEnvironment
 from picluster.services.commands.app_sizes import SizeOffers
 from picluster.services.commands.container_images import container_images
 from picluster.services.commands.rollback import new_update_id
-from picluster.services.commands.services import known
+from picluster.services.commands.start_stop import known
 from picluster.services.install.service_files import read_service_files
 from picluster.services.updates.of_plan import PlanUpdates
 from picluster.services.updates.rollout import Rollout

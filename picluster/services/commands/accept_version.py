@@ -22,7 +22,7 @@ from picluster.provision.nodes.node_client import Labelled, apply_steps, ask_fac
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.steps import Stamp
 from picluster.provision.versions import CONSENT, Version, stamp_name
-from picluster.services.commands.services import change_all, finish_all, known
+from picluster.services.commands.start_stop import change_all, finish_all, known
 from picluster.services.updates.versions import stamps_of
 
 ANSWER_S = 60.0

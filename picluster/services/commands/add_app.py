@@ -31,10 +31,9 @@ from picluster.inventory.loader import warnings_of
 from picluster.inventory.survival import free_space_mb, is_reached, program_of, survives, told_survival
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.provision.secrets import place_of
-from picluster.services.commands.add_service import space_lines
 from picluster.services.commands.app_sites import AppSites
+from picluster.services.commands.app_sizes import space_lines
 from picluster.services.commands.import_services import imported_before, notes_of, with_imported, words_of
-from picluster.services.commands.service_answers import answered
 from picluster.services.compose.apps import KEEP, names_one_of
 from picluster.services.compose.differences import Difference
 from picluster.services.compose.draft import Target, joined
@@ -45,6 +44,7 @@ from picluster.services.compose.proxy_labels import Route
 from picluster.services.compose.stack import Imported, proposed_name
 from picluster.services.containers.image import Reference, read_exposed_ports
 from picluster.services.containers.inventory import full_reference
+from picluster.services.recipes.commands.answers import answered
 from picluster.services.recipes.question import FREE_ADDRESS, NODES, RecipeQuestion, members
 from picluster.services.recipes.recipe import ServiceRecipe
 from picluster.services.system.image_registry import ImageRegistry, layer_directory

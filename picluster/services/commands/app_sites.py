@@ -11,10 +11,10 @@ from picluster.inventory import load
 from picluster.inventory.survival import DATABASES, program_of
 from picluster.inventory.value_reader import DOMAIN
 from picluster.services.commands.import_services import with_imported
-from picluster.services.commands.service_answers import free_address
 from picluster.services.compose.inventory_text import section_text
 from picluster.services.compose.proxy_labels import Route
 from picluster.services.compose.stack import Imported
+from picluster.services.recipes.commands.answers import free_address
 
 NO_WEB = (*DATABASES, "redis", "valkey", "memcached", "rabbitmq", "mosquitto", "eclipse-mosquitto")
 DOOR, NO_SITE = "web", "none"

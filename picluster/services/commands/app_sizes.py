@@ -25,6 +25,7 @@ from picluster.inventory.files import read_document
 from picluster.inventory.survival import free_space_mb
 from picluster.inventory.toml.editor import TomlEditor, spelled
 from picluster.provision.facts import Facts
+from picluster.services.recipes.question import members
 from picluster.volumes.install import volume_space
 
 SHARE = 2 / 3
@@ -111,3 +112,18 @@ def _room_mb(volume: Volume, facts: Facts, missing: Mapping[str, int]) -> int:
     others = sum(amount for name, amount in missing.items() if name != volume.name)
     free = facts.space.get(volume_space.COPIES, facts.free_bytes) - volume_space.spare_bytes(facts) - others
     return max(0, int(free * SHARE) // MEGABYTE // STEP_MB * STEP_MB)
+
+
+def reserved_bytes(inventory: Inventory, node: str) -> dict[str, int]:
+    """On the node's card, by volume."""
+    return {volume.name: volume.size_mb * MEGABYTE for volume in volume_space.on_card(inventory, node)}
+
+
+def space_lines(before: Inventory, after: Inventory) -> list[str]:
+    """What all volumes reserve on the cards that get a new one."""
+    groups: dict[str, list[str]] = {}
+    for node in members(after):
+        if (reserved := reserved_bytes(after, node)) != reserved_bytes(before, node):
+            groups.setdefault(volume_space.spelled(reserved), []).append(node)
+    lines = [f"Volumes reserve {amount} on the card of {' and of '.join(nodes)}." for amount, nodes in groups.items()]
+    return [*lines, "`picluster up` checks that they fit; size_mb in the inventory changes a size."] if lines else []

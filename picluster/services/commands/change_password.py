@@ -16,9 +16,10 @@ from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_file
 from picluster.provision.secrets import place_of
-from picluster.services.commands.add_service import SALT_BYTES, added_recipes, write
-from picluster.services.commands.service_answers import new_password
 from picluster.services.recipes.answer_forms import FORMS
+from picluster.services.recipes.commands.answers import new_password
+from picluster.services.recipes.commands.catalogue import added_recipes
+from picluster.services.recipes.commands.files import SALT_BYTES, write
 from picluster.services.recipes.question import PASSWORD
 from picluster.services.recipes.recipe import NAME, ServiceRecipe
 

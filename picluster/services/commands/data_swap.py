@@ -23,7 +23,7 @@ from picluster.provision.commands.ssh_session import Session, who
 from picluster.provision.nodes.edit_steps import ask
 from picluster.provision.nodes.shell import Shell
 from picluster.services import incoming_data
-from picluster.services.commands.services import change_all, finish_all
+from picluster.services.commands.start_stop import change_all, finish_all
 from picluster.services.control import view_of
 
 

@@ -23,13 +23,13 @@ from picluster.inventory.survival import program_of, told_survival
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.syntax import parse, plain
 from picluster.provision.secrets import place_of
-from picluster.services.commands.add_service import write
-from picluster.services.commands.service_answers import answered
 from picluster.services.compose.draft import FIRST_CONTAINER, FIXED_ADDRESS, Target, Volume
 from picluster.services.compose.inventory_text import written
 from picluster.services.compose.project import ComposeProject, compose_file
 from picluster.services.compose.stack import Imported, proposed_name
 from picluster.services.containers.container_mounts import option_values
+from picluster.services.recipes.commands.answers import answered
+from picluster.services.recipes.commands.files import write
 from picluster.services.recipes.question import FREE_ADDRESS, NODE, RecipeQuestion, members
 from picluster.services.recipes.recipe import Filled, ServiceRecipe, with_service
 

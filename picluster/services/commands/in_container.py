@@ -16,7 +16,7 @@ from picluster.provision.commands.ssh_session import WayIn, session
 from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.secrets import Secrets, open_secrets
 from picluster.provision.ssh.openssh import open_ssh_command
-from picluster.services.commands.services import known
+from picluster.services.commands.start_stop import known
 from picluster.services.control import view_of
 
 AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec "$@"; fi; exec sudo "$@"'

@@ -26,7 +26,7 @@ from picluster.provision.nodes.node_client import ask_facts
 from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.versions import Version, stamp_name
 from picluster.services.commands.data_swap import must, swap_data
-from picluster.services.commands.services import known
+from picluster.services.commands.start_stop import known
 from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, admit
 
 ANSWER_S = 600.0

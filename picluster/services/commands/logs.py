@@ -21,7 +21,7 @@ from picluster.provision.commands.ssh_session import session
 from picluster.provision.nodes.privileges import READS_JOURNAL
 from picluster.provision.nodes.progress import Progress
 from picluster.provision.nodes.run_command import run_everywhere, worst
-from picluster.services.commands.services import known
+from picluster.services.commands.start_stop import known
 from picluster.services.control import places, view_of
 from picluster.services.program_log import NOISE
 

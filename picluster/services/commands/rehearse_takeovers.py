@@ -15,7 +15,7 @@ from picluster.errors import PiclusterError
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import session
-from picluster.services.commands.services import known
+from picluster.services.commands.start_stop import known
 from picluster.services.rehearsals.schedule import could_take_over, rehearsed
 from picluster.services.rehearsals.waiting import takeover_lines, takeovers, until_rehearsed
 

@@ -20,9 +20,9 @@ from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.toml.syntax import parse, plain
 from picluster.inventory.value_reader import spelled_out, suggestion
-from picluster.services.commands.add_service import recipes
 from picluster.services.compose.apps import address_keys
 from picluster.services.compose.inventory_text import section_text
+from picluster.services.recipes.commands.catalogue import recipes
 from picluster.volumes.install.volume_space import COPIES
 
 

@@ -17,8 +17,9 @@ from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document, read_file
 from picluster.inventory.toml.syntax import plain
 from picluster.provision.secrets import place_of
-from picluster.services.commands.add_service import OPEN, SALT_BYTES, added_recipes, facts, new_secrets, write
-from picluster.services.commands.service_answers import answered
+from picluster.services.recipes.commands.answers import answered
+from picluster.services.recipes.commands.catalogue import added_recipes
+from picluster.services.recipes.commands.files import OPEN, SALT_BYTES, facts, new_secrets, write
 from picluster.services.recipes.recipe import ServiceRecipe
 from picluster.services.recipes.renewal import Renewal, recovered_answers, renewed
 

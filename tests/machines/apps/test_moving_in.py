@@ -1,4 +1,5 @@
-"""A home lab under a real Docker moves in by `add` and `up`, loses a Pi, and moves back. Traefik itself is a stand-in."""
+"""A home lab under a real Docker moves in by `add` and `up`, loses a Pi, and moves back. The lines up to there are
+those of the first walk-through. Traefik itself is a stand-in."""
 
 import json
 import shutil
@@ -22,6 +23,7 @@ from tests.machines.support.fresh import WEB, fresh
 from tests.machines.support.image_server import serving
 from tests.machines.support.stage import refused
 from tests.own_network import outside
+from tests.tiers import ROOT
 from tests.zoo import images
 from tests.zoo.apps import Gitea, WordPress
 from tests.zoo.story import PICTURE, Story, put_files
@@ -65,6 +67,14 @@ services:
     "notes/note.db": "summer" * 1_000_000,
     "common.env": "WHOM=everybody\n",
 }
+
+
+def walk_through():
+    """Its lines, by verb."""
+    page = (ROOT / "docs/start/first-cluster.md").read_text(encoding="utf-8")
+    lines = {line.split()[1]: line.split("picluster ")[1] for line in page.splitlines() if line.startswith("    picluster ")}
+    assert [*lines] == ["new", "image", "services", "up", "ps", "events", "notify"], "test_readme types the others"
+    return lines
 
 
 @pytest.fixture(autouse=True)
@@ -166,17 +176,17 @@ class Lab:
 @pytest.mark.rare
 @fresh(3, powered=False, prepared=True, most_s=1_800.0)
 def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
-    (owner, path, _), registry = begin(stage), Registry(*IMAGES)
+    (owner, path, _), registry, lines = begin(stage), Registry(*IMAGES), walk_through()
     with serving(registry, stage.world.controller), old_machine(stage) as docker, logs_after_a_failure(stage):
         (lab := Lab(stage, docker)).grow()
         registry.publish(replace(images.WORDPRESS, settings={"Entrypoint": ["false"]}))  # `latest` moves on
 
-        said = " ".join(owner.asks("services add --from me@oldpi", 0, [(r"\[all\]: $", "")]).split())
+        said = " ".join(owner.asks(lines["services"], 0, [(r"\[all\]: $", "")]).split())
         assert "proxy not needed: its routes become sites" in said
         assert "git.home becomes no site, since the middleware authelia@docker may be a login" in said
         assert not (stage.desk / "gitea/postgres/base").exists()
         with lab.writing() as written:
-            said = owner.asks("up --yes", 1)
+            said = owner.asks(f"{lines['up']} --yes", 1)
         assert [name for name in ("gitea", "wordpress") if f"✓ {name} moved in" not in said] == []
         assert "notes did not answer on the Pis, and runs on me@oldpi again" in said
         states = lab.states()
@@ -211,8 +221,11 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         lab.write("summer")
         time.sleep(10)
         stage.settled("gitea-server", "wordpress", nodes=PIS, most_s=240.0)
+        shown = owner.asks(lines["ps"], 0)
+        assert (address["gitea"] in shown, shown.count("takes over: tried")) == (True, 3), shown
         stage.world.cut(dead := owner.holder("wordpress"))
         lab.reads(*written)
+        assert dead in owner.asks(lines["events"])
         lab.write("autumn")
         stage.world.plug(dead)
         stage.world.until_reached(dead)

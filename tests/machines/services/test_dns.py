@@ -24,7 +24,7 @@ TAKEOVER_MS, MOST_TIMES = 165, 8
 @pytest.mark.alone
 @fresh(5, powered=False, most_s=300.0)
 def test_three_plugs_are_pulled_in_a_row_and_nobody_notices(stage):
-    """What a person types on the first evening: docs/start/first-cluster.md. Cards are flashed in advance."""
+    """What a person types on the first evening: docs/start/dns.md. Cards are flashed in advance."""
     new(stage)
     put_cards_in(stage, *stage.names)
     stage.picluster("services", "add", "dns", "--yes", "--set", f"address={DNS}")

@@ -49,7 +49,7 @@ def boot_with_own_dns(stage):
 
 
 def add_a_name(stage):
-    """As in docs/start/first-cluster.md."""
+    """As in docs/start/dns.md."""
     network = stage.world.controller
     stage.until(lambda: holding(stage), "somebody has the address")
     assert not knows(network, "printer.lan")

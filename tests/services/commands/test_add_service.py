@@ -8,7 +8,7 @@ import pytest
 
 from picluster.cli.main import main
 from picluster.inventory.files import read_inventory
-from picluster.services.commands import service_answers
+from picluster.services.recipes.commands import answers as recipe_answers
 
 HOME = '# Mine.\n[cluster]\nname = "home"\n[network]\nsubnet = "192.168.1.0/24"\n[nodes.pi1]\n[nodes.pi2]\n[nodes.pi3]\n'
 
@@ -17,7 +17,7 @@ HOME = '# Mine.\n[cluster]\nname = "home"\n[network]\nsubnet = "192.168.1.0/24"\
 def home(tmp_path, monkeypatch):
     """Nobody is asked on the network of the machine that runs the tests."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(service_answers, "uplink", lambda: None)
+    monkeypatch.setattr(recipe_answers, "uplink", lambda: None)
     path = tmp_path / "home.toml"
     path.write_text(HOME)
     return path

@@ -9,7 +9,7 @@ import pytest
 
 from picluster.cli.main import main
 from picluster.inventory.files import read_inventory
-from picluster.services.commands import service_answers
+from picluster.services.recipes.commands import answers as recipe_answers
 
 HOME = '# Mine.\n[cluster]\nname = "home"\n[network]\nsubnet = "192.168.1.0/24"\n[nodes.pi1]\n[nodes.pi2]\n[nodes.pi3]\n'
 BLOG = """\
@@ -32,7 +32,7 @@ def home(tmp_path, monkeypatch):
     there = tmp_path / "inventories"
     there.mkdir()
     monkeypatch.chdir(there)
-    monkeypatch.setattr(service_answers, "uplink", lambda: None)
+    monkeypatch.setattr(recipe_answers, "uplink", lambda: None)
     path = there / "home.toml"
     path.write_text(HOME)
     blog = tmp_path / "blog"

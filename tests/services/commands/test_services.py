@@ -22,7 +22,8 @@ from picluster.provision.commands.console import Prefixed
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.prompts import Prompts
 from picluster.services.commands.logs import print_logs
-from picluster.services.commands.services import finish, lines_of, show
+from picluster.services.commands.services import lines_of, show
+from picluster.services.commands.start_stop import finish
 from tests.agent.support.workbench import Bench
 from tests.controller.shells import Answering, inventory_of, nodes_of
 from tests.dashboard.example import HEALTHY, SCENES

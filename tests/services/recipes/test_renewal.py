@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from picluster.cli.main import main
-from picluster.services.commands.add_service import recipes
 from picluster.services.commands.change_password import store_password
+from picluster.services.recipes.commands.catalogue import recipes
 
 RELEASED = Path(__file__).with_name("released")
 HOME = """\

@@ -22,9 +22,9 @@ import picluster
 from picluster.cli.main import main
 from picluster.inventory.files import read_inventory
 from picluster.provision.secrets import Secrets
-from picluster.services.commands.add_service import recipes
 from picluster.services.install.service_files import read_service_files
 from picluster.services.recipes.answer_forms import FORMS, mosquitto_hash
+from picluster.services.recipes.commands.catalogue import recipes
 from picluster.services.recipes.question import KINDS
 from picluster.services.recipes.recipe import FACTS
 from tests.needs import program

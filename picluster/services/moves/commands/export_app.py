@@ -26,7 +26,7 @@ from picluster.provision.commands.ssh_session import Session, alone, session
 from picluster.provision.nodes.shell import Shell
 from picluster.services.commands.container_images import container_images
 from picluster.services.commands.data_swap import holder_with, must
-from picluster.services.commands.services import change_all
+from picluster.services.commands.start_stop import change_all
 from picluster.services.compose.project import OUTSIDE
 from picluster.services.control import view_of
 from picluster.services.moves.commands.hosts import host_and_rest, logged_in

@@ -28,7 +28,7 @@ from picluster.inventory.toml.editor import TomlEditor
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.nodes.shell import Shell
 from picluster.services.commands.data_swap import swap_data
-from picluster.services.commands.services import change_all
+from picluster.services.commands.start_stop import change_all
 from picluster.services.control import ALIVE, view_of
 from picluster.services.moves.commands.transfer import Transfer
 from picluster.services.moves.folders import paired_folders, parts_with_data, unfit_data
