@@ -45,6 +45,11 @@ def majority_lost(floating: FloatingAddress) -> Event:
     return Event(EventKind.LOST, Severity.BAD, text, floating.name, reason=Cause.EXPIRED.value)
 
 
+def woke_late(floating: FloatingAddress, late_ns: int) -> Event:
+    text = f"{floating.name} given up: this node was {late_ns // NS_PER_MS} ms late to renew the lease. Is it too busy?"
+    return Event(EventKind.LOST, Severity.BAD, text, floating.name, reason=Cause.EXPIRED.value)
+
+
 def other_term(floating: FloatingAddress, term_ns: int, lease_ns: int) -> Event:
     """Its holder requests leases of another length."""
     term_ms, lease_ms = term_ns // NS_PER_MS, lease_ns // NS_PER_MS

@@ -297,10 +297,12 @@ class Leaving:
     def lose(self, now_ns: int) -> None:
         """The lease has ended, or the voters have forgotten what they granted."""
         term, lease_ns = self._claims.term, self._claims.timing.lease_ns
+        is_late = term.counts(late_ns := now_ns - self._lease.due_ns, lease_ns)
+        event = event_text.woke_late(self.floating, late_ns) if is_late else event_text.majority_lost(self.floating)
         if term.counts(now_ns - self._lease.end_ns, lease_ns):
             term.lengthen(now_ns, lease_ns)  # this node itself was kept from running
         self._part(now_ns, Cause.EXPIRED, "")
-        self._member.do(Emit(event_text.majority_lost(self.floating)))
+        self._member.do(Emit(event))
 
     def could_not_hold(self, now_ns: int, heir: str, reason: str) -> None:
         """The kernel did not take the address, or not in time (empty reason)."""

@@ -76,7 +76,7 @@ def test_a_frozen_holder_keeps_its_port_and_lets_go_before_anything_else_when_it
     world.thaw(frozen)
     until(world, lambda: answering(world) != "")
     until(world, lambda: len(said(world, frozen)) > before)
-    assert GIVEN_UP in said(world, frozen)[before:].splitlines()[0]
+    assert "web given up: this node was" in said(world, frozen)[before:].splitlines()[0]
     assert world.client.ledger.double_ms == 0
 
 

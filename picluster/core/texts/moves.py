@@ -14,7 +14,7 @@ _CAUSES = {
     Cause.UNFIT.value: "{previous} could no longer hold it",
     Cause.MOVED.value: "it was asked for",
     Cause.FAILBACK.value: "{holder} is preferred and back",
-    Cause.EXPIRED.value: "{previous} lost its majority",
+    Cause.EXPIRED.value: "the lease of {previous} ran out",
 }
 
 A_WHILE_MS = 10_000

@@ -303,7 +303,7 @@ def test_what_happens_just_as_somebody_arrives_is_news() -> None:
         (Cause.UNFIT, "pi1 could no longer hold it"),
         (Cause.MOVED, "it was asked for"),
         (Cause.FAILBACK, "pi2 is preferred and back"),
-        (Cause.EXPIRED, "pi1 lost its majority"),
+        (Cause.EXPIRED, "the lease of pi1 ran out"),
     ],
 )
 def test_a_move_says_who_to_whom_how_long_and_why(cause: Cause, reason: str) -> None:
