@@ -147,5 +147,7 @@ class History:
     """What a step has seen go wrong by itself: when, the broken promise, and a sentence."""
     recoveries: list[Recovery] = field(default_factory=list)
     spaces: list[Space] = field(default_factory=list)
+    amounts: dict[tuple[str, str, str], list[int]] = field(default_factory=dict)
+    """By node, daemon or folder, and unit: what it held after each round."""
     notes: list[tuple[float, str]] = field(default_factory=list)
     """For the timeline only."""

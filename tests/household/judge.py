@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import groupby
 
+from tests.household.growth import ALLOWED, growth_of
 from tests.household.history import Fault, History, Write
 
 LEASE_S = 4.0
@@ -30,7 +31,7 @@ class Violation:
 def judge(history: History) -> list[Violation]:
     """All broken promises, the earliest first."""
     rules = (_two_copies, _lost_writes, _outages, _recoveries, _reports, _handovers, _backups, _updates, _leaks, _damage)
-    found = (violation for rule in rules for violation in rule(history))
+    found = (violation for rule in (*rules, _growth) for violation in rule(history))
     return sorted([*found, *(Violation(*failure) for failure in history.failures)])
 
 
@@ -166,6 +167,12 @@ def _leaks(history: History) -> Iterator[Violation]:
         if has_leaked(space.used_mb, space.data_mb):
             text = f"the volume of {space.service} uses {space.used_mb} MB on {space.node} for {space.data_mb} MB of files"
             yield Violation(_end_s(history), "leaked space", text)
+
+
+def _growth(history: History) -> Iterator[Violation]:
+    for (node, holder, unit), amounts in history.amounts.items():
+        if growth_of(amounts) > ALLOWED[unit]:
+            yield Violation(_end_s(history), "growth", f"{holder} on {node} had these {unit} after the rounds: {amounts}")
 
 
 def has_leaked(used_mb: int, data_mb: int) -> bool:

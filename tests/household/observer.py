@@ -11,6 +11,7 @@ from pathlib import Path
 
 from picluster.lab.booted.control_groups import processes
 from picluster.lab.booted.fresh_pis import FreshWorld
+from tests.household.growth import amounts_of
 from tests.household.history import History, Overlap, Run, Space
 from tests.household.home import SERVICES
 
@@ -69,6 +70,11 @@ class Observer:
                 self._log(f"{key[0]} runs on {key[1]}")
         self._open = continuing
         time.sleep(EVERY_S)
+
+    def count_amounts(self) -> None:
+        for node in self._groups:
+            for holder, unit, amount in amounts_of(self._world.pi(node)):
+                self._history.amounts.setdefault((node, holder, unit), []).append(amount)
 
     def spaces(self, service: str) -> list[Space]:
         """The service's volume on each of its nodes. Its files are counted where it runs."""

@@ -87,6 +87,7 @@ class Soak:
             if healthy := (yield from self._recovery()):
                 yield from self._player.restore_backups()
                 yield from self._player.check_schema()
+                self._observer.count_amounts()
             if self._phone is not None:
                 yield from self._phone.settled(self._patience_s)
 

@@ -166,6 +166,13 @@ def test_a_volume_uses_little_more_than_its_files(used_mb, expected):
     assert rules(history(spaces=[Space("db", "pi2", used_mb, 100)])) == expected
 
 
+@pytest.mark.parametrize(
+    ("amounts", "expected"), [([9], []), ([9, 40, 41, 90], []), ([9, 10, 90, 11], []), ([9, 20, 31, 42, 53], ["growth"])]
+)
+def test_a_daemon_may_warm_up_and_be_busy_but_not_keep_growing(amounts, expected):
+    assert rules(history(amounts={("pi1", "picluster (7)", "descriptors"): amounts})) == expected
+
+
 def test_a_failure_is_told_with_its_seed_and_its_place_in_the_timeline():
     told = history(lost=[100], notes=[(99.0, "$ picluster move db"), (105.0, "db runs on pi2")])
     lines = timeline(told, judge(told)).splitlines()
