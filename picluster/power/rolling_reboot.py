@@ -6,8 +6,9 @@ import math
 from collections.abc import Iterable, Sequence
 from functools import partial
 
-from picluster.agent.clients.cluster import ANSWER_S, Cluster, in_order
+from picluster.agent.clients.cluster import ANSWER_S, Cluster
 from picluster.agent.clients.health import spared
+from picluster.agent.clients.restart_order import sort_for_restart
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import AccessError, ProvisionError, TrustError
 from picluster.power.last_copies import last_copies_made
@@ -41,7 +42,7 @@ def shut_down(cluster: Cluster, nodes: Sequence[Node]) -> dict[str, Outcome[None
     """Shut down nodes that do not vote first, then voters, then holders; each group at once. Waits until none of them
     answers any more."""
     voters, holding = cluster.inventory.configuration.voters, frozenset(cluster.health().holders.values())
-    ordered, going = in_order(cluster.inventory, nodes, holding), [node.name for node in nodes]
+    ordered, going = sort_for_restart(cluster.inventory, nodes, holding), [node.name for node in nodes]
     groups = [
         [node for node in ordered if node.name not in voters and node.name not in holding],
         [node for node in ordered if node.name in voters and node.name not in holding],

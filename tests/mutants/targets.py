@@ -101,8 +101,8 @@ TARGETS = {
     ),
     "services/updates": Target("services/updates/**", "services/updates/**", "services/updates/test_power_cuts.py"),
     "single-rules": Target(
-        "jobs/slots.py lights/state_colours.py monitoring/web/page_access.py power/reboot_order.py",
-        "jobs lights monitoring/web power/test_reboot_*.py power/test_rolling.py",
+        "jobs/slots.py lights/state_colours.py monitoring/web/page_access.py agent/clients/restart_order.py",
+        "jobs lights monitoring/web power/test_rolling*.py",
         "core/system/network/test_http_server.py lights/worker",
     ),
     "sites": Target(

@@ -7,12 +7,13 @@ from collections.abc import Sequence
 
 import pytest
 
-from picluster.agent.clients.cluster import Cluster, in_order, silent_s
+from picluster.agent.clients.cluster import Cluster, silent_s
+from picluster.agent.clients.restart_order import sort_for_restart
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import AccessError, TrustError
 from picluster.inventory import load
-from picluster.power.reboot_order import reboot_all, reboot_rolling, shut_down
 from picluster.power.reboots import BETWEEN_CALLS_S, BOOT_ID
+from picluster.power.rolling_reboot import reboot_all, reboot_rolling, shut_down
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.progress import Kind
 from picluster.provision.nodes.shell import Shell
@@ -83,14 +84,21 @@ def stack() -> Stack:
 
 def test_the_holder_goes_last_and_who_does_not_vote_first() -> None:
     inventory = inventory_of("pi1", "pi2", "pi3", "pi4", voters=("pi1", "pi2", "pi3"))
-    ordered = in_order(inventory, inventory.nodes, ["pi2"])
+    ordered = sort_for_restart(inventory, inventory.nodes, ["pi2"])
     assert [node.name for node in ordered] == ["pi4", "pi1", "pi3", "pi2"]
 
 
 def test_a_holder_that_does_not_vote_goes_after_the_voters():
     """Else its address would go to a voter, and move again with that."""
     inventory = inventory_of("pi1", "pi2", "pi3", "pi4", "pi5", voters=("pi1", "pi2", "pi3"))
-    assert [node.name for node in in_order(inventory, inventory.nodes, ["pi4"])] == ["pi5", "pi1", "pi2", "pi3", "pi4"]
+    ordered = sort_for_restart(inventory, inventory.nodes, ["pi4"])
+    assert [node.name for node in ordered] == [
+        "pi5",
+        "pi1",
+        "pi2",
+        "pi3",
+        "pi4",
+    ]
 
 
 def test_all_are_rebooted_one_after_the_other(stack: Stack) -> None:

@@ -7,8 +7,8 @@ from dataclasses import replace
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.power import Plug, PlugKind
 from picluster.errors import AccessError
-from picluster.power.reboot_order import why_not_dark
 from picluster.power.reboots import BOOT_ID
+from picluster.power.rolling_reboot import why_not_dark
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 from tests.controller.shells import Answering, Heard, Status, inventory_of

@@ -21,6 +21,7 @@ from typing import Any, TypeVar
 from picluster.agent.clients.agent_client import ask_agent, ask_status
 from picluster.agent.clients.agents import CHANGE_S, NOTICE_S, Agents
 from picluster.agent.clients.health import Account, ClusterHealth, abandoned, account_of, judge, spared
+from picluster.agent.clients.restart_order import sort_for_restart
 from picluster.agent.requests import Activate, GetStatus
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import Run, Service
@@ -266,7 +267,7 @@ class Cluster(Agents):
         outcomes: dict[str, Outcome[Value]] = {}
         failed = ""
         accounts = self.accounts()
-        for node in in_order(self.inventory, nodes, judge(self.inventory, accounts).holders.values()):
+        for node in sort_for_restart(self.inventory, nodes, judge(self.inventory, accounts).holders.values()):
             goes_down = node.name not in awake
             why_not = f"{failed} did not come back well" if failed else self._why_needed(accounts, node) if goes_down else ""
             if why_not:
@@ -326,12 +327,6 @@ class Cluster(Agents):
             own = f"its agent does not answer {waited}, and" if node.name in self.silent else "it is back, but"
             return f"{own} no majority is possible while {names} {does} not answer; bring back {names} first"
         return f"its agent does not reach a majority {waited}; see picluster logs {node.name}"
-
-
-def in_order(inventory: Inventory, nodes: Iterable[Node], holders: Iterable[str | None]) -> list[Node]:
-    """The nodes in their order of work. Within a group they keep the inventory's order."""
-    voters, holding = inventory.configuration.voters, frozenset(holders)
-    return sorted(nodes, key=lambda node: (node.name in holding, node.name in voters))
 
 
 def silent_s(inventory: Inventory) -> float:

@@ -14,8 +14,9 @@ import time
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 
-from picluster.agent.clients.cluster import Cluster, in_order
+from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.health import ClusterHealth
+from picluster.agent.clients.restart_order import sort_for_restart
 from picluster.agent.install.agent import UNIT
 from picluster.backup.commands.restore import bring_address
 from picluster.controller.plan.report import NodeReport, Report, State
@@ -63,7 +64,7 @@ class Upgrade:
 
     def _order(self, survey: Survey, before: ClusterHealth) -> list[Node]:
         nodes = [node for plan in survey.plan.nodes if (node := self._inventory.node(plan.node)) is not None]
-        ordered = in_order(self._inventory, nodes, before.holders.values())
+        ordered = sort_for_restart(self._inventory, nodes, before.holders.values())
         return sorted(ordered, key=lambda node: node.name not in before.unheard)
 
 

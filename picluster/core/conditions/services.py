@@ -19,6 +19,7 @@ from picluster.core.texts.services import is_well, told_place
 
 INFO, WARNING, BAD = Severity
 RECOVER, UP = "picluster recover", "picluster up"
+MORE_MEMORY = "Apps with a lower priority would wait. Move an app to another Pi, or give it one with more memory"
 CURES = {
     Code.DATA_LOST: ("To see what is left", RECOVER),
     Code.NEWEST_DATA_LOST: ("To see what is left", RECOVER),
@@ -58,7 +59,7 @@ def of_services(snapshot: ClusterSnapshot) -> Iterator[Condition]:
             yield _merged(parts)
     yield from _without_successor(snapshot)
     for shortage in shortages(snapshot):
-        advice, names = "Move an app to another Pi, or give it one with more memory", shortage.names
+        advice, names = MORE_MEMORY, shortage.names
         services, nodes = tuple(view.name for view in shortage.services), (shortage.successor,)
         yield Condition(Kind.SUCCESSOR_MEMORY, WARNING, names[0], str(shortage), advice, services=services, nodes=nodes)
 

@@ -29,7 +29,7 @@ from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import add_inventory_option
 from picluster.power.commands.outlet_options import outlet, own_boot_id, warn, without_outlet
 from picluster.power.outlets import Outlet, Pace, cycle, on_each, switch, together
-from picluster.power.reboot_order import why_not_dark
+from picluster.power.rolling_reboot import why_not_dark
 from picluster.provision.commands.chosen_nodes import chosen, names, opened
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import add_yes, alone, session, success

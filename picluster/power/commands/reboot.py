@@ -13,7 +13,7 @@ from functools import partial
 from picluster.agent.clients.cluster import Cluster
 from picluster.core.model.inventory import Inventory, Node
 from picluster.power.commands.node_actions import Action, add_nodes, carry_out
-from picluster.power.reboot_order import reboot_all, reboot_rolling
+from picluster.power.rolling_reboot import reboot_all, reboot_rolling
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.nodes.pool import Outcome
 

@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from picluster.agent.clients.cluster import Cluster
 from picluster.core.model.inventory import Inventory, Node
 from picluster.power.commands.node_actions import Action, add_nodes, carry_out
-from picluster.power.reboot_order import shut_down
+from picluster.power.rolling_reboot import shut_down
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.nodes.pool import Outcome
 

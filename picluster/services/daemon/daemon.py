@@ -35,10 +35,10 @@ from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.core.model.volume_notes import closing_note, fault_note, opening_note, wear_note
 from picluster.services.daemon.share_watch import ShareWatch
 from picluster.services.daemon.start_permits import Permits
-from picluster.services.rules.endings import Endings, ending_reason
+from picluster.services.rules.crash_loops import Endings, ending_reason
 from picluster.services.rules.lifecycle import GONE, Effect, Kill, Permit, Reset, Start, Stop, Tenancies, UnitView
-from picluster.services.rules.obstacles import Obstacles
 from picluster.services.rules.restarts import Restarts
+from picluster.services.rules.start_blockers import Obstacles
 from picluster.services.rules.start_queue import StartQueue
 
 ASK_NS = 40_000_000

@@ -75,7 +75,7 @@ class UnitView:
     crashing: bool = False
     """Whether systemd has to restart it again and again."""
     blocked: bool = False
-    """Whether something else than its program keeps it from running (`picluster.services.rules.obstacles`)."""
+    """Whether something else than its program keeps it from running (`picluster.services.rules.start_blockers`)."""
     paused: bool = False
     """Whether it has ended, and is not to be started now (`picluster.services.rules.restarts`)."""
     resting: bool = False

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from picluster.core.units import NS_PER_MS, NS_PER_S
-from picluster.services.rules.endings import LONG_RUN_NS, MOST_CRASHES, SHORTEST_PROOF_NS
+from picluster.services.rules.crash_loops import LONG_RUN_NS, MOST_CRASHES, SHORTEST_PROOF_NS
 
 FIRST_PAUSE_NS, LONGEST_PAUSE_NS = 100 * NS_PER_MS, 60 * NS_PER_S
 GOOD_RUN_NS = 10 * NS_PER_S

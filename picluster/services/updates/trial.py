@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from picluster.core.model.service_notes import exit_code
 from picluster.core.model.services import Service
-from picluster.services.rules.endings import told_result
+from picluster.services.rules.crash_loops import told_result
 
 CHECKED_S, UNCHECKED_S = 2, 10
 """A database may still refuse clients for so long after its port has opened; and after its start, if it has no check."""

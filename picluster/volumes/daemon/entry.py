@@ -28,10 +28,10 @@ from picluster.core.system.request_socket import RequestSocket
 from picluster.errors import ControlError, VolumeError
 from picluster.volumes import requests
 from picluster.volumes.daemon.daemon import LOOK_S, Replicator
-from picluster.volumes.daemon.damage_checks import CheckParts, DamageChecks, Data
 from picluster.volumes.daemon.handovers import Handovers
 from picluster.volumes.daemon.mirror_comparison import MirrorComparison
 from picluster.volumes.daemon.node import LocalNode
+from picluster.volumes.daemon.scrub import CheckParts, DamageChecks, Data
 from picluster.volumes.daemon.stalls import TICK_S, Stall
 from picluster.volumes.daemon.storage_watch import StorageWatch
 from picluster.volumes.daemon.warm_starts import WarmStarts

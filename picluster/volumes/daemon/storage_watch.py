@@ -9,9 +9,9 @@ from picluster.core.conditions.reasons import Code, reason
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_notes import fault_note, wear_note
 from picluster.core.texts.copies import damage_reason
-from picluster.volumes.daemon.damage_checks import DamageChecks
 from picluster.volumes.daemon.mirror_comparison import Blocks
 from picluster.volumes.daemon.node import LocalNode
+from picluster.volumes.daemon.scrub import DamageChecks
 from picluster.volumes.daemon.stalls import Stall
 from picluster.volumes.rules.damage import CopyHealth
 from picluster.volumes.rules.messages import AskHealth, Digest, DigestBlock

@@ -2,7 +2,7 @@
 
 import pytest
 
-from picluster.services.rules.endings import Endings, ending_reason
+from picluster.services.rules.crash_loops import Endings, ending_reason
 
 S = 1_000_000_000
 

@@ -6,7 +6,7 @@ import pytest
 
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.executor_messages import Task
-from picluster.services.rules.endings import Endings, ending_reason
+from picluster.services.rules.crash_loops import Endings, ending_reason
 from picluster.services.rules.lifecycle import Kill, Reset, Start, Tenancies, UnitView
 
 WIKI = Task("wiki", "wiki.service", stop_s=20)

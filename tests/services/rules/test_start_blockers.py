@@ -4,7 +4,7 @@ import pytest
 
 from picluster.core.conditions.reasons import Code, Reason, reason
 from picluster.core.model.volume_notes import opening_text
-from picluster.services.rules.obstacles import Obstacles
+from picluster.services.rules.start_blockers import Obstacles
 
 NOW_NS = 1_000 * 10**9
 FULL, REFUSED = Reason(Code.CARD_FULL), reason(Code.VOLUME_REFUSED, "no majority")

@@ -2,7 +2,7 @@
 
 from picluster.core.model.volume_notes import opening_note
 from picluster.core.system.clock import BootClock
-from picluster.services.rules.obstacles import Obstacles
+from picluster.services.rules.start_blockers import Obstacles
 from picluster.volumes.system.opening_note import note_answer, note_request
 from picluster.volumes.system.replicator_socket import read_note
 
