@@ -133,6 +133,22 @@ def test_a_service_goes_on_with_its_versions_on_another_node(desk):
     assert len(other.versions([desk.service])) == 2
 
 
+def test_the_percentage_never_goes_back_while_restic_finds_more_files(desk, monkeypatch):
+    (desk.data / "file").write_text("one")
+    shown, restic = [], desk.job._node.restic
+    run = restic.run
+
+    def finding_more(*words, **options):
+        for share in (0.9, 0.2) if words[0] == "backup" else ():
+            options["heard"]({"percent_done": share})
+        return run(*words, **options)
+
+    monkeypatch.setattr(restic, "run", finding_more)
+    job = Job(replace(desk.job._node, emit=lambda _name, share: shown.append(share)), Backup("pi3"))
+    assert not job.back_up(desk.service).failure
+    assert (0.9 in shown, shown) == (True, sorted(shown))
+
+
 def test_files_that_change_meanwhile_are_read_again_while_the_service_pauses(desk):
     (desk.data / "file").write_text("one")
     assert not desk.job.back_up(desk.service).failure

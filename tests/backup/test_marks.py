@@ -19,7 +19,7 @@ from picluster.core.model.containers import Volume
 from picluster.core.model.serialization import plain
 from picluster.core.model.services import Run, Service
 from picluster.errors import BackupError, DoesNotFitError
-from picluster.services.rules.obstacles import Obstacles
+from picluster.services.rules.start_blockers import Obstacles
 from picluster.volumes.system.btrfs import VolumeFiles
 from tests.backup.test_job import Desk, Unpausable
 from tests.loops import MISSING, small_file_system

@@ -5,6 +5,7 @@ from dataclasses import replace
 from picluster.core.conditions.cluster import of_kind
 from picluster.core.conditions.condition import Kind
 from picluster.core.model.services import ServiceState
+from picluster.core.model.snapshot import BackupState
 from picluster.core.texts.workloads import workloads
 from picluster.dashboard.navigation import Navigation, Page, row_key
 from picluster.dashboard.screen import View
@@ -39,6 +40,28 @@ def test_the_row_has_the_state_of_the_worst_part_and_its_page_has_all():
     page = screen(snapshot, 100, 50, View(browsing=Navigation(page=Page.NODE, chosen=row_key("news"))))
     assert "news-web, 900 MB" in page
     assert "news-db, 300 MB" in page
+
+
+def thirty(failed=()):
+    address, services = HOUSE.floating(DATABASE.address), []
+    names = [f"app{number:02}" for number in range(30)]
+    for name in names:
+        reports = tuple(replace(one, state=ServiceState.FAILED) for one in WEB.nodes) if name in failed else WEB.nodes
+        services.append(replace(DATABASE, name=f"{name}-db", app=name, address=name, memory_mb=20))
+        services.append(replace(WEB, name=f"{name}-web", app=name, address=name, nodes=reports, memory_mb=20))
+    return replace(HOUSE, services=tuple(services), addresses=tuple(replace(address, name=name) for name in names))
+
+
+def test_thirty_apps_are_usable_in_80_by_24():
+    assert "21 more, all well" in screen(thirty(), 80, 24)
+    assert "✕ app27   failed" in screen(thirty({"app27"}), 80, 24)
+    for browsing in (Navigation(chosen=row_key("app25")), Navigation(filter="app2")):
+        assert "● app25" in screen(thirty(), 80, 24, View(browsing=browsing))
+
+
+def test_the_mark_for_a_missing_backup_has_a_line():
+    never = replace(DATABASE, data=replace(DATABASE.data, backup=BackupState.NEVER))
+    assert "No backup yet of news" in screen(replace(HOUSE, services=(WEB, never)), 80, 24)
 
 
 def test_a_successor_without_the_memory_is_named():

@@ -107,7 +107,9 @@ class Story:
         said = self.edit(*self.app.edit)
         assert (f"✓ {self.name} updated" in said, "be rehearsed" in said) == (True, False)
         self.reads("spring", "summer", "autumn")
-        return "✓ edit" if "=" in self.app.edit[0] else f"✓ {' → '.join(self.app.edit)}"
+        tags = "" if "=" in self.app.edit[0] else " → ".join(self.app.edit)
+        assert tags in said
+        return f"✓ {tags or 'edit'}"
 
     def restore(self):
         self.owner.asks(f"restore {self.name} --yes", 0)

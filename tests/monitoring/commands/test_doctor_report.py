@@ -9,6 +9,7 @@ import pytest
 
 from picluster.backup.system.service_data import ServiceData
 from picluster.cli.main import main
+from picluster.cli.verbs import only_looks
 from picluster.controller.commands.up import backup_secrets, volume_key
 from picluster.core.conditions.cluster import conditions
 from picluster.core.conditions.reasons import Code, reason
@@ -108,6 +109,15 @@ def test_no_secret_is_in_it(inventory_path):
     assert [secret for secret in secrets if secret in text] == []
     assert text.count("✗ a check node=pi1: ") == len(secrets) + 1
     assert (text.count("failed with"), "62 °C" in text) == (1, True), "the words around a gap would show what it hides"
+
+
+def test_with_an_invalid_inventory_it_has_no_sentences_since_some_secrets_are_unknown(inventory_path):
+    (broken := inventory_path.with_name("broken.toml")).write_text(inventory_path.read_text() + "servise = 1\n")
+    findings = (bad("failed with hunter2", "", "", "pi1"),)
+    evidence = Evidence([ExaminedNode("pi1", TRIXIE)], read_inventory(inventory_path))
+    text = report_text(broken, evidence, [Diagnosis(Check("a check", "boards", "why", list), findings)], {})
+    assert ("✗ a check node=pi1: left out" in text, "failed with" in text) == (True, False)
+    assert only_looks("doctor", {"report": True})
 
 
 def test_no_sentence_about_services_is_in_it(inventory_path):

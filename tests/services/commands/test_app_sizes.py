@@ -5,13 +5,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from picluster.controller.plan.preflight import too_full
+from picluster.controller.plan.preflight import TIMES_UNPACKED, too_full
 from picluster.core.conditions.reasons import Code, reason
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import DataView, ServiceNodeView, ServiceView
+from picluster.inventory import load
 from picluster.inventory.files import read_inventory
 from picluster.provision.facts import Facts
 from picluster.provision.plan import Change
+from picluster.provision.steps import LoadImage
 from picluster.services.commands.app_sizes import fill_of, offers, resized
 from tests.provision.example_nodes import BOOKWORM, INVENTORY
 from tests.services.compose.test_apps import APP, Desk
@@ -66,3 +68,15 @@ def test_a_card_without_the_room_names_the_key_of_the_app(tmp_path):
     facts = replace(BOOKWORM, space={"/var/lib/picluster-volumes": GB})
     context = SimpleNamespace(inventory=read_inventory(desk.path), node=SimpleNamespace(name="pi1"), facts=facts)
     assert "Lower size in [apps.news]" in too_full(context, [Change("services", "news", "missing", ())])
+
+
+def test_a_layer_counts_once_and_not_if_the_node_has_it():
+    layer = SimpleNamespace(digest="a" * 64, size=GB)
+    changes = [Change("services", name, "missing", (LoadImage(name, name, name, b"", (layer,)),)) for name in "abc"]
+    node, inventory = SimpleNamespace(name="pi1"), load(INVENTORY, "home.toml")
+
+    def said(**facts):
+        return too_full(SimpleNamespace(inventory=inventory, node=node, facts=replace(BOOKWORM, **facts)), changes)
+
+    assert said(free_bytes=TIMES_UNPACKED * GB) == said(free_bytes=GB, blobs={layer.digest}) == ""
+    assert "MB are needed" in said(free_bytes=GB)

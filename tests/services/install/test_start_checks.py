@@ -11,7 +11,7 @@ from picluster.core.model.backup import REFILLING, RESTORING
 from picluster.core.model.containers import Volume
 from picluster.core.model.services import Run, Service
 from picluster.services.install.service_resources import drop_in_text
-from picluster.services.rules.obstacles import Obstacles
+from picluster.services.rules.start_blockers import Obstacles
 
 WORD = re.compile(r'"((?:\\.|[^"\\])*)"|(\S+)')
 """In systemd's dump of a unit."""
