@@ -148,6 +148,10 @@ def test_every_module_keeps_the_rules(package: str) -> None:
     assert not broken, "\n".join(broken)
 
 
+def test_no_verb_makes_up_the_arguments_of_another() -> None:
+    assert [place(path) for path in MODULES if "argparse.Namespace(" in path.read_text(encoding="utf-8")] == []
+
+
 def test_no_modules_import_each_other_in_a_circle() -> None:
     """Imports inside functions count too."""
     modules = {".".join(("picluster", *parts_of(path))).removesuffix(".__init__"): path for path in MODULES}

@@ -94,8 +94,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     path = find_inventory(arguments.inventory)
     with alone(path, f"node {arguments.do}"):
-        if arguments.do != "replace":
-            return (add_node if arguments.do == "add" else remove_node)(path, arguments)
+        if arguments.do == "remove":
+            return remove_node(path, arguments)
+        if arguments.do == "add":
+            if not confirmed(f"Add {arguments.node} to {path}?", arguments):
+                show_message(NOTHING_DONE)
+                return 0
+            options = UpOptions(arguments.yes, limit=(arguments.node,), wheels=arguments.wheels)
+            return add_node(path, options, settings_of(arguments), voter=arguments.voter, with_edits=arguments.with_edits)
         retired = retire_board(path, arguments)
     return 0 if retired is None else set_up_board(path, arguments, *retired)
 
@@ -103,23 +109,21 @@ def run(arguments: argparse.Namespace) -> int:
 # ── add ─────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def add_node(path: Path, arguments: argparse.Namespace) -> int:
-    name = arguments.node
-    if not confirmed(f"Add {name} to {path}?", arguments):
-        show_message(NOTHING_DONE)
-        return 0
+def add_node(path: Path, options: UpOptions, settings: Mapping[str, Setting], *, voter: bool, with_edits: bool) -> int:
+    """Adds the one node that `options` are limited to."""
+    [name] = options.limit
     with at_work(path, newcomer=name) as place:
-        is_known = place.keep_services(name, arguments)
+        is_known = place.keep_services(name, with_edits=with_edits)
         place.members.settle()
-        show_kept(place, path, arguments)
-        place.members.announce(name, settings_of(arguments))
+        show_kept(place, path, name, settings)
+        place.members.announce(name, settings)
         missed = place.show_missed(name)
         make_host_key(path, name)
-        if code := bring_up(place, arguments, expects_data=is_known):
-            vote = " It does not vote yet." if arguments.voter else ""
+        if code := bring_up(place, name, replace(options, expects_data=is_known)):
+            vote = " It does not vote yet." if voter else ""
             show_message(f"{name} is in {path}, but not set up.{vote} When it can be reached, run this again")
             return code
-        if arguments.voter and not arguments.witness:
+        if voter and settings.get("role") != Role.WITNESS.value:
             place.members.settle()
             place.members.give_vote(name)
             missed = place.show_missed()
@@ -129,13 +133,13 @@ def add_node(path: Path, arguments: argparse.Namespace) -> int:
     return 1 if missed else 0
 
 
-def show_kept(place: Place, path: Path, arguments: argparse.Namespace) -> None:
+def show_kept(place: Place, path: Path, name: str, settings: Mapping[str, Setting]) -> None:
     """For a node that is in the inventory already: report options that differ from it, since they are not written."""
-    node = place.members.edition.inventory.node(arguments.node)
+    node = place.members.edition.inventory.node(name)
     if node is None:
         return
     known = {"address": str(node.address or ""), "user": node.access.user, "role": node.role.value}
-    others = {key: value for key, value in settings_of(arguments).items() if str(value) != known[key]}
+    others = {key: value for key, value in settings.items() if str(value) != known[key]}
     for key, value in others.items():
         has = f"{key} = {known[key]}" if known[key] else f"no {key}"
         place.session.watcher.leave()
@@ -148,11 +152,9 @@ def settings_of(arguments: argparse.Namespace) -> Mapping[str, Setting]:
     return {key: value for key, value in given.items() if value is not None}
 
 
-def bring_up(place: Place, arguments: argparse.Namespace, *, expects_data: bool) -> int:
+def bring_up(place: Place, name: str, options: UpOptions) -> int:
     """Set the node up; returns the exit code of that, or 0 if only other nodes have problems."""
-    name = arguments.node
-    options = UpOptions(arguments.yes, limit=(name,), wheels=arguments.wheels, installed=place.members.installed)
-    work = UpRun(place.session, replace(options, expects_data=expects_data))
+    work = UpRun(place.session, replace(options, installed=place.members.installed))
     done = work.once([name])
     if done.report is None:
         return 0
@@ -197,7 +199,7 @@ def retire_board(path: Path, arguments: argparse.Namespace) -> tuple[int, Instal
     """The exit code, and the services for the new card; None if the user declines."""
     name = arguments.node
     with at_work(path) as place:
-        place.keep_services(name, arguments)
+        place.keep_services(name, with_edits=arguments.with_edits)
         place.members.settle()
         node = place.members.node(name)
         place.session.watcher.leave()
@@ -229,9 +231,8 @@ def set_up_board(path: Path, arguments: argparse.Namespace, code: int, installed
     show_message(f"Put the new card into {name}, and switch it on.")
     options = UpOptions(yes=True, limit=(name,), wait=arguments.wait or FIRST_BOOT_S, wheels=arguments.wheels)
     up.set_up(path, replace(options, installed=installed, expects_data=True))
-    as_it_was = {"yes": True, "address": None, "user": None, "voter": False, "witness": False}
     with alone(path, "node replace"):
-        return add_node(path, argparse.Namespace(**vars(arguments) | as_it_was))
+        return add_node(path, replace(options, wait=None), {}, voter=False, with_edits=arguments.with_edits)
 
 
 def refuse_to_break(place: Place, node: Node) -> None:
@@ -253,7 +254,7 @@ class Place:
     members: Membership
     dispatch: Dispatch
 
-    def keep_services(self, name: str, arguments: argparse.Namespace) -> bool:
+    def keep_services(self, name: str, *, with_edits: bool) -> bool:
         """A node that the Pis know gets the services that they run. Returns whether it may have had a card before."""
         there = self.session
         if there.inventory.node(name) is None:
@@ -261,7 +262,7 @@ class Place:
         asked = there.pool.each(there.inventory.nodes, lambda _node, shell: ask_holdings(shell), ANSWER_S, quietly=True)
         seen = [outcome.value for outcome in asked.values() if outcome.value and outcome.value.inventory]
         is_known = any(has.inventory and has.inventory.node(name) for has in seen)
-        if is_known and not arguments.with_edits:
+        if is_known and not with_edits:
             self.members.installed = installed_on(seen, read(there.path)[1])
             there.watcher.leave()
             for line in self.members.installed.told:

@@ -36,8 +36,10 @@ def typed(question: str, *, secret: bool) -> str:
 
 def confirmed(question: str, arguments: argparse.Namespace) -> bool:
     """Whether `--yes` is given or the user agrees. Raises PiclusterError without a terminal."""
-    if arguments.yes:
-        return True
+    return arguments.yes or ask_yes_or_no(question)
+
+
+def ask_yes_or_no(question: str) -> bool:
     try:
         return typed(f"{question} [y/N] ", secret=False).lower() in {"y", "yes"}
     except AccessError as error:

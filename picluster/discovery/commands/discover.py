@@ -23,7 +23,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.core.console.dialogue import confirmed, show_message
+from picluster.core.console.dialogue import ask_yes_or_no, show_message
 from picluster.core.console.time_arguments import length_s
 from picluster.core.model.inventory import Inventory
 from picluster.core.portable.console import has_keyboard
@@ -124,7 +124,7 @@ def write(path: Path, offered: Sequence[Offer], arguments: argparse.Namespace) -
     text = before.text
     for offer in offered:
         question = f"Write {offer.words} of {offer.node}, recognised by {offer.sign.value}, into {path}?"
-        if confirmed(question, argparse.Namespace(yes=arguments.write)):
+        if arguments.write or ask_yes_or_no(question):
             text = with_board(text, str(path), offer.node, offer.settings)
             show_message(f"{path}: {offer.node} has {offer.words}")
     if text == before.text:

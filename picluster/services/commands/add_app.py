@@ -44,7 +44,7 @@ from picluster.services.compose.proxy_labels import Route
 from picluster.services.compose.stack import Imported, proposed_name
 from picluster.services.containers.image import Reference, read_exposed_ports
 from picluster.services.containers.inventory import full_reference
-from picluster.services.recipes.commands.answers import answered
+from picluster.services.recipes.commands.answers import collect_answers, given_answers, may_ask
 from picluster.services.recipes.question import FREE_ADDRESS, NODES, RecipeQuestion, members
 from picluster.services.recipes.recipe import ServiceRecipe
 from picluster.services.system.image_registry import ImageRegistry, layer_directory
@@ -94,7 +94,7 @@ class Added:
 def add_app(arguments: argparse.Namespace) -> int:
     project = ComposeProject(compose_file(Path(arguments.service)))
     path = find_inventory(arguments.inventory)
-    document, asks = read_document(path), not (arguments.yes or arguments.json or arguments.dry_run)
+    document, asks = read_document(path), may_ask(arguments)
     added = added_app(project, document.text, path, answers_of(arguments), Known(), asks=asks)
     name, after, services = added.name, added.after, services_named(added.after, added.name)
     old = None if arguments.dry_run else replace_file(path, document.encode(added.text))
@@ -117,7 +117,7 @@ def add_app(arguments: argparse.Namespace) -> int:
 
 def answers_of(arguments: argparse.Namespace) -> dict[str, str]:
     """Those of `--set`. Raises PiclusterError."""
-    given = dict(word.partition("=")[::2] for word in arguments.set)
+    given = given_answers(arguments)
     if unknown := [key for key in given if key not in SETTINGS]:
         raise PiclusterError(f"--set {unknown[0]}: an app has {', '.join(SETTINGS)}")
     return given
@@ -245,9 +245,9 @@ def _place(inventory: Inventory, path: Path, given: Mapping[str, str], *, asks: 
     )
 
     def answer(question: RecipeQuestion) -> str:
-        words = [f"{name}={answer}" for name, answer in given.items() if name == question.name]
-        own = argparse.Namespace(set=words, yes=not asks, json=False, dry_run=False)
-        return answered(ServiceRecipe("app", "", "", "", (question,), {}, {}), inventory, place_of(path), own)[question.name]
+        own = {name: answer for name, answer in given.items() if name == question.name}
+        recipe = ServiceRecipe("app", "", "", "", (question,), {}, {})
+        return collect_answers(recipe, inventory, place_of(path), own, asks=asks)[question.name]
 
     address = given["address"] if inventory.configuration.floating(given.get("address", "")) else answer(questions[0])
     floating = next(

@@ -16,7 +16,7 @@ from picluster.inventory.files import read_document
 from picluster.inventory.survival import told_survival
 from picluster.provision.secrets import place_of
 from picluster.services.commands.app_sizes import reserved_bytes, space_lines
-from picluster.services.recipes.commands.answers import answered
+from picluster.services.recipes.commands.answers import collect_answers, given_answers, may_ask
 from picluster.services.recipes.commands.catalogue import (
     listed,
     own_recipes,
@@ -55,7 +55,7 @@ def add_service(arguments: argparse.Namespace) -> int:
     inventory = load(document.text, str(path))
     refuse_existing(inventory, recipe, str(path))
     secrets = place_of(path)
-    answers = answered(recipe, inventory, secrets, arguments)
+    answers = collect_answers(recipe, inventory, secrets, given_answers(arguments), asks=may_ask(arguments))
     filled = recipe.filled({**facts(inventory), **answers}, os.urandom(SALT_BYTES))
     text = with_service(document.text, str(path), filled)
     after = load(text, str(path))

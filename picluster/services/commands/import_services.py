@@ -28,7 +28,7 @@ from picluster.services.compose.inventory_text import written
 from picluster.services.compose.project import ComposeProject, compose_file
 from picluster.services.compose.stack import Imported, proposed_name
 from picluster.services.containers.container_mounts import option_values
-from picluster.services.recipes.commands.answers import answered
+from picluster.services.recipes.commands.answers import collect_answers, given_answers, may_ask
 from picluster.services.recipes.commands.files import write
 from picluster.services.recipes.question import FREE_ADDRESS, NODE, RecipeQuestion, members
 from picluster.services.recipes.recipe import Filled, ServiceRecipe, with_service
@@ -80,7 +80,7 @@ def import_services(arguments: argparse.Namespace) -> int:
 
 def _answers(project: ComposeProject, inventory: Inventory, path: Path, arguments: argparse.Namespace) -> Mapping[str, str]:
     """A file that was imported before keeps its address and its node."""
-    given = dict(word.partition("=")[::2] for word in arguments.set)
+    given = given_answers(arguments)
     name = proposed_name(project.whole, project.folder.name)
     has_data = bool(project.converted(Target(name, ""), path).volumes)
     known: dict[str, str] = {}
@@ -88,9 +88,8 @@ def _answers(project: ComposeProject, inventory: Inventory, path: Path, argument
     if floating is not None and _imported_before(project, inventory, path, floating.name):
         known = {"name": floating.name, "address": str(floating.address)}
         known |= {"node": (floating.homes or floating.candidate_names)[0]} if has_data else {}
-    settings = argparse.Namespace(**vars(arguments) | {"set": [f"{key}={value}" for key, value in (known | given).items()]})
     recipe = ServiceRecipe("import", "", "", "", tuple(asked_for(name, with_data=has_data)), {}, {})
-    return answered(recipe, inventory, place_of(path), settings)
+    return collect_answers(recipe, inventory, place_of(path), known | given, asks=may_ask(arguments))
 
 
 def _imported_before(project: ComposeProject, inventory: Inventory, path: Path, name: str) -> list[Service]:

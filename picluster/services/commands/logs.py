@@ -39,13 +39,13 @@ def run(arguments: argparse.Namespace) -> int:
     _, inventory = opened(arguments)
     name = arguments.nodes[0] if len(arguments.nodes) == 1 else ""
     if name and inventory.node(name) is None and services_named(inventory, name):
-        return show_logs(argparse.Namespace(**vars(arguments), service=name))
+        return show_logs(arguments, name)
     return agent_logs.run(arguments)
 
 
-def show_logs(arguments: argparse.Namespace) -> int:
+def show_logs(arguments: argparse.Namespace, name: str = "") -> int:
     path, inventory = opened(arguments)
-    names = [service.name for service in known(inventory, arguments.service, path)]
+    names = [service.name for service in known(inventory, name or arguments.service, path)]
     with session(path, inventory, (JournalLines if arguments.all else _OwnLines)(inventory.nodes)) as there:
         return print_logs(Cluster(there.pool, inventory), arguments, names)
 

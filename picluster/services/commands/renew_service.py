@@ -17,7 +17,7 @@ from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document, read_file
 from picluster.inventory.toml.syntax import plain
 from picluster.provision.secrets import place_of
-from picluster.services.recipes.commands.answers import answered
+from picluster.services.recipes.commands.answers import collect_answers, given_answers, may_ask
 from picluster.services.recipes.commands.catalogue import added_recipes
 from picluster.services.recipes.commands.files import OPEN, SALT_BYTES, facts, new_secrets, write
 from picluster.services.recipes.recipe import ServiceRecipe
@@ -81,9 +81,8 @@ def _answers(
     for question in recipe.questions:
         if question.secret and not (secrets / question.secret).exists():
             raise PiclusterError(f"{secrets / question.secret} is missing. Run: picluster services password {recipe.key}")
-    given = [f"{question.name}={found[question.name]}" for question in recipe.questions if question.name in found]
-    again = argparse.Namespace(**{**vars(arguments), "set": [*given, *arguments.set]})
-    return answered(recipe, inventory, secrets, again)
+    given = {question.name: found[question.name] for question in recipe.questions if question.name in found}
+    return collect_answers(recipe, inventory, secrets, given | given_answers(arguments), asks=may_ask(arguments))
 
 
 def _differences(name: str, old: str, new: str) -> Iterator[str]:

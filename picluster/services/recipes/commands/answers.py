@@ -46,11 +46,19 @@ RANDOM_BYTES = 10
 """Of a password that is made up: sixteen letters and digits."""
 
 
-def answered(recipe: ServiceRecipe, inventory: Inventory, secrets: Path, arguments: argparse.Namespace) -> Mapping[str, str]:
+def given_answers(arguments: argparse.Namespace) -> dict[str, str]:
+    return dict(word.partition("=")[::2] for word in arguments.set)
+
+
+def may_ask(arguments: argparse.Namespace) -> bool:
+    return not (arguments.yes or arguments.json or arguments.dry_run)
+
+
+def collect_answers(
+    recipe: ServiceRecipe, inventory: Inventory, secrets: Path, given: Mapping[str, str], *, asks: bool
+) -> Mapping[str, str]:
     """By the names of the questions. Raises PiclusterError where an answer is wrong, or nobody can answer."""
-    given = dict(word.partition("=")[::2] for word in arguments.set)
     _check_names(recipe, given, secrets)
-    asks = not (arguments.yes or arguments.json or arguments.dry_run)
     terminal = asks and has_keyboard()
     answers: dict[str, str] = {}
     for question in recipe.questions:
