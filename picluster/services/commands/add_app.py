@@ -158,7 +158,20 @@ def added_app(
     whole, more_sections = sites.added_to(whole, str(path), is_reached=is_reached(plain, services_named(plain, name)))
     notes = [*sites.notes, *_share_lines(shares, () if known.origin else _maybe_shared(imported))]
     notes += _told_replaced(replaced) if replaced else () if known.origin else _told_twin(inventory, imported)
-    return Added(name, whole, load(whole, str(path)), sections + more_sections, keys, imported, data_bytes, notes)
+    after = load(whole, str(path))
+    copied = _seed_notes(services_named(after, name), path, str(keys["compose"]))
+    imported = replace(imported, changed=(*imported.changed, *copied))
+    return Added(name, whole, after, sections + more_sections, keys, imported, data_bytes, notes)
+
+
+def _seed_notes(services: Sequence[Service], inventory: Path, compose: str) -> list[Mistake]:
+    """For what the containers only read. What they write is data."""
+    sources = dict.fromkeys(seed.source for service in services for seed in service.seeds if seed.read_only)
+    return [
+        Mistake(compose, None, source, "the Pis get a copy", "After an edit there, run picluster up")
+        for source in sources
+        if (inventory.parent / source).exists()
+    ]
 
 
 def _ports_of_image(imported: Imported, known: Known, path: Path, part: str) -> Sequence[int]:

@@ -290,6 +290,8 @@ def _advice(snapshot: ClusterSnapshot, name: str, service: ServiceView) -> Itera
         yield f"{failure.cure[0].lower()}{failure.cure[1:]}"
     if service.sites:
         yield f"open it: {', '.join(service.sites)}"
+    elif name == service.app and (floating := snapshot.floating(service.address)):
+        yield f"open it: {service.link}" if service.link else f"its address is {floating.address}"
 
 
 def _failover_of(snapshot: ClusterSnapshot, service: ServiceView) -> tuple[str, ...]:

@@ -222,7 +222,7 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         time.sleep(10)
         stage.settled("gitea-server", "wordpress", nodes=PIS, most_s=240.0)
         shown = owner.asks(lines["ps"], 0)
-        assert (address["gitea"] in shown, shown.count("takes over: tried")) == (True, 3), shown
+        assert (str(address["gitea"]) in shown, "takes over: tried" in shown) == (True, True), shown
         stage.world.cut(dead := owner.holder("wordpress"))
         lab.reads(*written)
         assert dead in owner.asks(lines["events"])

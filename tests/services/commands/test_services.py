@@ -26,7 +26,7 @@ from picluster.services.commands.services import lines_of, show
 from picluster.services.commands.start_stop import finish
 from tests.agent.support.workbench import Bench
 from tests.controller.shells import Answering, inventory_of, nodes_of
-from tests.dashboard.example import HEALTHY, SCENES
+from tests.dashboard.example import HEALTHY, HOUSE, SCENES
 
 HOME = '[services.home]\nunit = "home.service"\naddress = "web"\n'
 
@@ -77,6 +77,12 @@ def test_a_service_is_listed_stopped_and_started(node, capsys):
     assert "picluster services start home" in capsys.readouterr().err
     assert node.type("start", "home") == 0
     assert "✓ home runs on pi1" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("link", "line"), [("http://a/", "open it: http://a/"), ("", "its address is 192.168.1.61")])
+def test_an_app_without_a_site_shows_where_it_answers(link, line):
+    service = replace(HOUSE.services[2], app="broker", link=link)
+    assert line in "\n".join(lines_of(replace(HOUSE, services=(service,))))
 
 
 def test_its_sites_are_listed(capsys):
