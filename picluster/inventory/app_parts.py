@@ -16,9 +16,11 @@ class App:
     @property
     def main(self) -> tuple[Service, ...]:
         """The parts without which it is down: those that clients use, and all that these wait for. Only they can make it
-        move, and the others are its side parts."""
+        move, and the others are its side parts. If clients use none, the first lasting one counts that none waits for."""
         used = [part for part in self.parts if part.essential or (part.is_used_by_clients and part.essential is None)]
-        names = {other.name for part in used or self.parts for other in (part, *self.needs_of(part))}
+        awaited = {name for part in self.parts for name in part.after}
+        lasting = [part for part in self.parts if part.name not in awaited and _is_lasting(part)]
+        names = {other.name for part in used or lasting[:1] or self.parts for other in (part, *self.needs_of(part))}
         return tuple(part for part in self.parts if part.name in names and part.essential is not False)
 
     def needs_of(self, part: Service) -> Iterator[Service]:
@@ -28,6 +30,11 @@ class App:
             if other := waiting.pop(ahead.pop(), None):
                 ahead += other.after
                 yield other
+
+
+def _is_lasting(part: Service) -> bool:
+    is_job = part.restart.startswith(("no", "on-failure")) or bool(part.container and part.container.oneshot)
+    return not is_job and part.essential is not False
 
 
 def apps_in(services: Iterable[Service]) -> dict[str, App]:

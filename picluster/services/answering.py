@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import shlex
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from picluster.agent.clients.agents import FAILED_S
 from picluster.agent.clients.waiting import Wait
@@ -28,6 +28,8 @@ JOINING_S = 10.0
 MARGIN_S = 30.0
 CRASHING_S, LONGEST_S = 45.0, 3_600.0
 """How long an app's container may go on crashing, and go on with its start."""
+SIDE_CHECK_S = 60.0
+"""How long the check of a side container is waited for, if that runs and nothing waits for it."""
 JOURNAL_S = 30.0
 
 
@@ -39,6 +41,8 @@ class Silent:
     text: str
     node: str
     """Where it was tried last; empty: nowhere."""
+    is_minor: bool = False
+    """Whether its app works all the same."""
 
 
 def until_all_answer(
@@ -71,6 +75,10 @@ def until_all_answer(
                     waiting.append(service.name)
                 continue
             states = {there.state for there in view.nodes}
+            is_due = wait.waited_s >= (JOINING_S if ServiceState.UNWELL in states else SIDE_CHECK_S)
+            if is_due and _lacks_only_a_side_check(view, services):
+                silent.append(replace(_silent(service, view, None), is_minor=True))
+                continue
             is_blocked = not given_up.isdisjoint(service.after)
             is_blocked |= bool(view.nodes) and all(there.because(*LASTING, *FOR_THE_OWNER) for there in view.nodes)
             is_busy = bool(states & {ServiceState.STARTING, ServiceState.STOPPING})
@@ -133,6 +141,11 @@ class _LateStarts:
         if is_unwell and waited_s < JOINING_S:
             self._ill.add(service.name)
         return service.name not in self._given_up
+
+
+def _lacks_only_a_side_check(view: ServiceView, services: Sequence[Service]) -> bool:
+    is_running = any(there.because(Code.CHECK_PENDING, Code.CHECK_FAILED) for there in view.nodes)
+    return view.is_side_part and is_running and not any(view.name in service.after for service in services)
 
 
 def _answers(view: ServiceView) -> bool:

@@ -61,6 +61,15 @@ def test_a_node_whose_executor_has_not_reported_yet_is_waited_for(reports_s, wai
     assert waited_s <= sum(pauses) < waited_s + 1
 
 
+@pytest.mark.parametrize("is_side_part", [True, False])
+def test_the_check_of_a_side_container_is_waited_for_a_minute_and_then_only_told(is_side_part):
+    there = ServiceNodeView("pi1", STARTING, reasons=(Reason(Code.CHECK_PENDING),))
+    view, pauses = ServiceView("home", HOME.unit, HOME.run, "web", (there,), is_side_part=is_side_part), []
+    seen, service = replace(SCENES["services"], services=(view,)), replace(HOME, app="home", start_s=300)
+    [silent] = until_all_answer([service], lambda: seen, str, pauses.append, lambda: sum(pauses))
+    assert (silent.is_minor, sum(pauses) < 62) == (is_side_part, is_side_part)
+
+
 @pytest.mark.parametrize(("runs_again", "is_given_up"), [(True, False), (False, True)])
 def test_a_container_that_has_stopped_crashing_gets_the_time_to_prove_that(runs_again, is_given_up):
     def snapshot():

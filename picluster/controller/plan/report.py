@@ -51,6 +51,8 @@ class Report:
     """Whether services stay stopped until a run has succeeded on all of their nodes."""
     takeovers: tuple[str, ...] = ()
     """Lines about the successors of apps."""
+    warnings: tuple[str, ...] = ()
+    """Of side containers, without which their apps work."""
 
     @property
     def failed(self) -> tuple[NodeReport, ...]:
@@ -94,6 +96,7 @@ class Report:
         holders = dict(self.standing.holders) if self.standing else {}
         told = {"troubles": list(self.troubles), **({"updates": list(self.updates)} if self.updates else {})}
         told |= {"takeovers": list(self.takeovers)} if self.takeovers else {}
+        told |= {"warnings": list(self.warnings)} if self.warnings else {}
         return {"nodes": nodes, "took_s": round(self.took_s, 2), "holders": holders, **told}
 
 
@@ -103,6 +106,7 @@ def lines(report: Report) -> list[str]:
     if report.standing is not None:
         told += _holders({address: holder for address, holder in report.standing.holders.items() if holder})
     told += (*report.updates, *report.takeovers)
+    told += [f"! {warning}".replace("\n", "\n    ") for warning in report.warnings]
     told += [f"✗ {trouble}".replace("\n", "\n    ") for trouble in (*report.troubles, *report.unmet)]
     return [*told, f"{_summary(report)} in {report.took_s:.1f} s"]
 

@@ -343,9 +343,9 @@ class Up:
         seen = self._snapshot(node)
         holders = {floating.name: floating.holder for floating in seen.addresses if floating.holder} if seen else {}
         standing = replace(report.standing, holders={**report.standing.holders, **holders})
-        return Report(
-            report.nodes, time.monotonic() - self._began_s, standing, (*map(self._explained, silent), *uncertified)
-        )
+        troubles = (*(self._explained(one) for one in silent if not one.is_minor), *uncertified)
+        warnings = tuple(self._explained(one) for one in silent if one.is_minor)
+        return Report(report.nodes, time.monotonic() - self._began_s, standing, troubles, warnings=warnings)
 
     def _with_takeovers(self, report: Report, new: Collection[str]) -> Report:
         """Of the new apps, and of those that lack a successor."""

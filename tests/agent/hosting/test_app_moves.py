@@ -173,7 +173,9 @@ def test_a_failure_ends_with_the_version_on_every_pi():
     "more, main",
     {
         "those with ports, and what they wait for": ({}, ["db", "server"]),
-        "all, if none has any": ({"server": ""}, ["db", "server", "learning"]),
+        "if none has any, the first that none waits for": ({"server": 'after = ["db"]'}, ["db", "server"]),
+        "but no job": ({"db": 'restart = "no"', "server": ""}, ["server"]),
+        "all, if all are jobs": (dict.fromkeys(PARTS, 'restart = "no"'), ["db", "server", "learning"]),
         "one on the node's network": ({"server": 'network = "host"'}, ["server"]),
         "the owner adds one": ({"learning": "essential = true"}, ["db", "server", "learning"]),
         "the owner takes one out": ({"learning": 'ports = ["81"]\nessential = false'}, ["db", "server"]),
