@@ -28,16 +28,21 @@ def fresh_pis(hosts: Iterable[Host]) -> tuple[Host, ...]:
 
 def settled_hosts(scan: Callable[[], tuple[Host, ...]]) -> tuple[Host, ...]:
     """Scan until two scans agree. New Pis all have one name, and mDNS shows each only when it has found a free one (RFC 6762
-    section 9). So while there are too few for a cluster, or one name has several addresses, more may appear."""
+    section 9). So while there are too few for a cluster, or one name has several addresses, more may appear. A Pi that
+    has just changed its name may have announced only its IPv6 address so far."""
     best = scan()
     for _ in range(MOST_SCANS - 1):
         hosts = scan()
         pis, count_before = fresh_pis(hosts), len(fresh_pis(best))
-        best = hosts if len(pis) >= count_before else best
+        best = max(hosts, best, key=lambda found: (len(fresh_pis(found)), -_count_without_ipv4(found)))
         is_shared = any(pi.name in UNNAMED and sum("." in address for address in pi.addresses) > 1 for pi in pis)
-        if len(pis) == count_before and not 0 < len(pis) < FEWEST and not is_shared:
+        if len(pis) == count_before and not 0 < len(pis) < FEWEST and not is_shared and not _count_without_ipv4(best):
             break
     return best
+
+
+def _count_without_ipv4(hosts: Sequence[Host]) -> int:
+    return sum(":" in pi.address for pi in fresh_pis(hosts))
 
 
 def nodes_of(pis: Sequence[Host]) -> tuple[NewNode, ...]:
@@ -80,4 +85,8 @@ def proposed(cluster: str, uplink: Uplink | None, hosts: Sequence[Host], time_zo
     draft = Draft(cluster, nodes=nodes, time_zone=time_zone)
     if uplink is None:
         return draft
-    return replace(draft, subnet=str(uplink.address.network), gateway=str(uplink.gateway))
+    unknown = "write its IPv4 address here; it has shown only"
+    nodes = tuple(
+        replace(one, address="", remark=f"{unknown} {one.address}") if ":" in one.address else one for one in nodes
+    )
+    return replace(draft, nodes=nodes, subnet=str(uplink.address.network), gateway=str(uplink.gateway))

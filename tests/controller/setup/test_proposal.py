@@ -1,8 +1,12 @@
 """`new` scans until mDNS has settled."""
 
+from dataclasses import replace
+from ipaddress import IPv4Interface
+from types import SimpleNamespace
+
 import pytest
 
-from picluster.controller.setup.proposal import MOST_SCANS, settled_hosts
+from picluster.controller.setup.proposal import MOST_SCANS, proposed, settled_hosts
 from picluster.discovery.scan.hosts import DEFAULT_NAMES, Host
 
 
@@ -17,3 +21,11 @@ def test_pis_that_are_still_choosing_their_names_are_found(counts, found, scans)
         return tuple(Host(name, (f"192.168.1.{20 + number}",)) for number, name in enumerate(DEFAULT_NAMES[: left.pop(0)]))
 
     assert (len(settled_hosts(scan)), len(counts) - len(left)) == (found, scans)
+
+
+def test_a_pi_that_has_shown_only_its_ipv6_address_is_asked_again_and_never_proposed_with_that():
+    others = [Host(f"raspberrypi-{number}", (f"10.0.0.{number}",), model="Raspberry Pi 5") for number in (2, 3)]
+    early, late = ((*others, replace(others[0], name="raspberrypi-4", addresses=(one,))) for one in ("fd77::4", "10.0.0.4"))
+    assert settled_hosts(iter([early, early, late, late]).__next__) == late
+    way = SimpleNamespace(address=IPv4Interface("10.0.0.9/24"), gateway="10.0.0.1")
+    assert [node.address for node in proposed("home", way, early, "UTC").nodes] == ["10.0.0.2", "10.0.0.3", ""]
