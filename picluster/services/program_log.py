@@ -1,9 +1,11 @@
-"""Picks a program's own lines from the journal of its unit."""
+"""Picks a program's own lines from the journal of its unit, or from the log of its second copy."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from datetime import datetime
 
 from picluster.services.containers.image import page_size_advice
 
@@ -14,6 +16,17 @@ MANAGERS = ("systemd", "podman")
 """They write to the journal of a unit, too."""
 NOISE = re.compile(r"conmon \w+ <.*|[0-9a-f]{64}|\S+: (open already|turn \d+, .*|1: printf: printf: I/O error)")
 """Podman's monitor, the ID of a container, the opening of a volume, and a health check that came too late."""
+COPY_LOGS = "/run/picluster-rehearsal/logs"
+"""In memory. In the journal, a rehearsal's lines would wear the card, and pass for those of the app."""
+
+
+def as_journal(log: str, since_s: float, until_s: float = 0.0) -> Iterator[str]:
+    """From the format of Podman's driver `k8s-file`: `2026-01-31T09:00:00.123456789+00:00 stdout F text`."""
+    for line in log.split("\n"):
+        with suppress(ValueError):  # it is still being written
+            time, _stream, _part, text = line.split(" ", 3)
+            if since_s <= (time_s := datetime.fromisoformat(time).timestamp()) <= (until_s or time_s):
+                yield f"{time_s:.6f} copy: {text}"
 
 
 def program_lines(journal: Sequence[str], *, only_own: bool = False, most: int = LINES) -> list[str]:

@@ -188,12 +188,17 @@ def packages_of(container: Container) -> tuple[str, ...]:
 
 
 def unit_text(
-    service: Service, container: Container, number: str, declared: Sequence[str] = (), health: Sequence[str] = ()
+    service: Service,
+    container: Container,
+    number: str,
+    declared: Sequence[str] = (),
+    health: Sequence[str] = (),
+    log: str = "",
 ) -> str:
     """The unit that runs the container. `number` is the ID of its image, which declares volumes at the paths `declared`, and
-    has the health check `health`."""
+    has the health check `health`. `log` is a file that takes its output in place of the journal."""
     limits = limits_of(container.options)
-    run = _run_command(service, replace(container, options=limits.options), number, declared)
+    run = _run_command(service, replace(container, options=limits.options), number, declared, log)
     ready = health if container.ready == IMAGE_CHECK else container.ready
     everywhere = service.run is Run.EVERYWHERE
     lines = [
@@ -285,7 +290,7 @@ def _network_options(service: Service, container: Container) -> Iterator[str]:
         yield f"--mac-address=02:70:{':'.join(f'{int(number):02x}' for number in fixed.split('.'))}"
 
 
-def _run_command(service: Service, container: Container, number: str, declared: Sequence[str]) -> tuple[str, ...]:
+def _run_command(service: Service, container: Container, number: str, declared: Sequence[str], log: str) -> tuple[str, ...]:
     mounts = mounts_of(service, container, declared)
     user = ["", *option_values(container.options, "--user", "-u")][-1]
     moved = [mount for mount in mounts.filled if service.app and mount.target in declared]
@@ -297,7 +302,7 @@ def _run_command(service: Service, container: Container, number: str, declared: 
     asks_podman = service.check is not None and "healthcheck" in " ".join(service.check.target).split()
     uses_health = asks_podman or any(option.startswith("--health") for option in container.options)
     waiting = ("--sdnotify=ignore",) if container.oneshot else ("--detach", "--sdnotify=conmon")
-    log = "none" if container.oneshot else "journald"  # in the foreground its output is the unit's
+    driver = "none" if container.oneshot else "k8s-file" if log else "journald"  # in the foreground its output is the unit's
     options = with_name_server(container.options) if has_name_server(service) else container.options
     return (
         *([STARTER, service.name, number, user, *folders, "--"] if folders else []),
@@ -310,7 +315,8 @@ def _run_command(service: Service, container: Container, number: str, declared: 
             *waiting,
             "--cgroups=disabled",
         ),
-        *("--pull=never", f"--log-driver={log}", "--image-volume=ignore"),
+        *("--pull=never", f"--log-driver={driver}", "--image-volume=ignore"),
+        *([f"--log-opt=path={log}", "--log-opt=max-size=4mb"] if driver == "k8s-file" else []),
         # Podman would run the image's check by a timer, and write each result to the card.
         *([] if uses_health else ["--no-healthcheck"]),
         *_network_options(service, container),

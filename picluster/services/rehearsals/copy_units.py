@@ -23,7 +23,8 @@ GUARD = "[Service]\n" + "".join(
 DIRECTORIES = ("RuntimeDirectory", "StateDirectory", "CacheDirectory", "LogsDirectory", "ConfigurationDirectory")
 """systemd would make these on the node itself, and remove the first one when the copy ends (man 5 systemd.exec)."""
 REACHING = re.compile(
-    r"--(ip6?|mac-address|net|network|network-alias|publish|device\S*|privileged|pid|ipc|uts|volume|mount|read-only|sysctl)\b"
+    r"--(ip6?|mac-address|net|network|network-alias|publish|device\S*|privileged|pid|ipc|uts|volume|mount|read-only|sysctl"
+    r"|log-driver|log-opt)\b"
 )
 """Options of Podman by which a container would reach the node, or the first copy. The copy also has to write where
 the first one has a folder of the node for a volume of its image."""

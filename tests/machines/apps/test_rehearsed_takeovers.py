@@ -97,6 +97,7 @@ def test_a_successor_that_could_not_start_an_app_is_named_until_it_is_mended(sta
         assert ("| not enough free space for …" in said, "Make room on pi2" in said) == (True, True)
         assert "open-sesame" not in owner.asks("services --json") + owner.asks("doctor")
         assert "/mnt/nas" in owner.read[-6_000:]
+        assert "not enough free space for open" not in second.run("journalctl"), "a rehearsal's lines stay off the card"
 
         second.run("sh", "-ec", f"rm /var/log/old; {NAS_IS_ON}; touch /usr/lib/processor/atomics")
         stage.until(lambda: proofs(stage)["photos"] == "tried", "the share is mounted, and the app is tried", 120.0)

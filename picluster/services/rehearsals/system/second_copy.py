@@ -25,6 +25,7 @@ from picluster.services.containers.container_mounts import option_values
 from picluster.services.containers.docker_defaults import SYSCTLS
 from picluster.services.containers.image import read_health_check
 from picluster.services.containers.install import unit_text
+from picluster.services.program_log import COPY_LOGS
 from picluster.services.rehearsals.copy_units import (
     GUARD,
     NAME,
@@ -185,7 +186,8 @@ class SecondCopy:
     def _install(self, spaces: Mapping[str, NetworkNamespace]) -> None:
         SCRATCH.mkdir(mode=0o755)
         _run("mount", "-t", "tmpfs", "-o", f"mode=755,size={SCRATCH_BYTES}", "tmpfs", str(SCRATCH))
-        (SCRATCH / "files").mkdir(mode=0o700)
+        for folder in (SCRATCH / "files", Path(COPY_LOGS)):
+            folder.mkdir(mode=0o700)
         if not all(service.container for service in self._services):
             _cover("/", ROOT)
         for number, source in enumerate(dict.fromkeys(path for one in self._services for path in _written_shares(one))):
@@ -216,7 +218,7 @@ class SecondCopy:
         health: tuple[str, ...] = ()
         with suppress(OSError):  # Podman's store keeps an image's configuration under its digest, in base64
             health = read_health_check((image / f"={base64.b64encode(f'sha256:{number}'.encode()).decode()}").read_bytes())
-        return unit_text(second, replace(container, mounts=mounts), number, health=health)
+        return unit_text(second, replace(container, mounts=mounts), number, health=health, log=f"{COPY_LOGS}/{second.unit}")
 
     def _unit_text(self, service: Service) -> str:
         """From the files of the first copy's unit, without those that tie it to its lease and to an update."""

@@ -15,7 +15,7 @@ from picluster.core.model.service_notes import end_note, note_path
 from picluster.core.model.services import Check, Service
 from picluster.core.system.programs import run
 from picluster.errors import ProvisionError
-from picluster.services.program_log import LINES, SEARCHED_LINES, program_lines
+from picluster.services.program_log import COPY_LOGS, LINES, SEARCHED_LINES, as_journal, program_lines
 from picluster.services.system.health_checks import problem_of
 from picluster.services.updates.system.data import written_since
 from picluster.services.updates.trial import Trial, UnitState
@@ -173,5 +173,8 @@ def journal_since(
         journal = run("journalctl", f"--unit={unit}", "--all", *options, kind=ProvisionError)
     except ProvisionError as error:
         return (str(error),)
+    with suppress(FileNotFoundError):
+        log = Path(COPY_LOGS, unit).read_text(encoding="utf-8", errors="replace")
+        journal = "\n".join((journal, *as_journal(log, since_s, until_s)))
     lines = [plain_line(line) for line in journal.split("\n") if line]
     return tuple(program_lines(lines, only_own=not is_final, most=shown))
