@@ -7,8 +7,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from picluster.core.model.serialization import rebuilt
-from picluster.errors import ProvisionError
-from picluster.provision.nodes.node_client import WORDLESS, refuse
+from picluster.provision.nodes.calls import ask_for
 from picluster.provision.nodes.shell import Shell
 
 
@@ -57,13 +56,4 @@ def ask_updates(
     shell: Shell, action: Literal["list", "download", "install", "clean"], who: str, report: Callable[[str], None]
 ) -> Updates:
     """The updates that wait after the action. Raises ProvisionError if apt fails, or another controller is at work there."""
-    found = None
-    for answer in shell.talk({"do": "updates", "action": action, "who": who}):
-        refuse(answer)
-        if answer.get("kind") == "wait":
-            report(str(answer.get("text", "")))
-        elif answer.get("kind") == "updates":
-            found = rebuilt(Updates, answer["updates"])
-    if found is None:
-        raise ProvisionError(WORDLESS)
-    return found
+    return rebuilt(Updates, ask_for(shell, {"do": "updates", "action": action, "who": who}, "updates", report)["updates"])

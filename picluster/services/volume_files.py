@@ -20,7 +20,7 @@ from picluster.core.model.containers import VOLUME_CLIENT, Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Run, Service
 from picluster.errors import PiclusterError, ProvisionError
-from picluster.provision.nodes.node_client import WORDLESS, refuse
+from picluster.provision.nodes.calls import ask_for
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Answer, Shell
 from picluster.services.control import change, view_of
@@ -57,12 +57,7 @@ def locate(service: Service, written: str) -> VolumeFile:
 def ask_file(shell: Shell, file: VolumeFile, more: Mapping[str, object]) -> Answer:
     """The answer of `picluster.provision.remote.volume_file`. Raises ProvisionError."""
     request = {"do": "volume_file", "volume": file.volume.path, "copied": file.volume.is_copied, "path": file.path}
-    answers = list(shell.talk({**request, "most_bytes": MOST_BYTES, **more}))
-    for answer in answers:
-        refuse(answer)
-    if not answers:
-        raise ProvisionError(WORDLESS)
-    return answers[-1]
+    return ask_for(shell, {**request, "most_bytes": MOST_BYTES, **more})
 
 
 class VolumeFiles:

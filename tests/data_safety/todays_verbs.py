@@ -15,7 +15,8 @@ from picluster.controller.recovery.found import NOT_YET, asked_of, found_with, w
 from picluster.controller.recovery.text import findings
 from picluster.errors import BackupError, PiclusterError, ProvisionError
 from picluster.inventory.editing import with_copy
-from picluster.provision.nodes.edit_steps import ask, hold_request
+from picluster.provision.nodes.calls import ask
+from picluster.provision.nodes.edit_steps import hold_request
 from picluster.provision.remote.edits import folders
 from picluster.provision.versions import CONSENT, Version
 from picluster.volumes.rules.folders import plain_volumes

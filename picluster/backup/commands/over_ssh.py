@@ -6,8 +6,6 @@ systemd runs it there, so it completes its work if the connection is lost.
 from __future__ import annotations
 
 import argparse
-import json
-import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -22,41 +20,29 @@ from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import Session, session
+from picluster.provision.nodes.calls import PICLUSTER, Call, call_each, results_of
 from picluster.provision.nodes.progress import Kind, Progress
-from picluster.provision.nodes.run_command import run_everywhere
 
 RUN = ("systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--property=Nice=10", "--property=IOSchedulingClass=idle")
-PROGRAM = "/opt/picluster/bin/picluster"
 Answers = Mapping[str, Mapping[str, Any]]
 """By node."""
 
 
 class Listening(Quiet):
-    """Shows what nodes say meanwhile, and keeps their results."""
-
-    def __init__(self, nodes: Sequence[Node]) -> None:
-        super().__init__(nodes)
-        self.found: dict[str, Mapping[str, Any]] = {}
-        self.last: dict[str, str] = {}
+    """Shows what nodes say meanwhile."""
 
     def hear(self, progress: Progress) -> None:
         super().hear(progress)
-        if progress.kind is not Kind.OUTPUT:
-            return
-        if progress.text.startswith("{"):
-            self.found[progress.node] = json.loads(progress.text)
-        else:
-            self.last[progress.node] = progress.text
+        if progress.kind is Kind.OUTPUT:
             show_message(f"{progress.node}: {progress.text}")
 
 
 class Cluster:
     """The nodes that have data of services."""
 
-    def __init__(self, opened_session: Session, listening: Listening, nodes: Sequence[Node], *, looks: bool = False) -> None:
+    def __init__(self, opened_session: Session, nodes: Sequence[Node], *, looks: bool = False) -> None:
         """`looks`: the command changes nothing. Others ask for sudo's password at once, before they stop a service."""
-        self._looks = looks
-        self._session, self._listening, self.nodes = opened_session, listening, tuple(nodes)
+        self._looks, self.nodes = looks, tuple(nodes)
         self.inventory, self.pool = opened_session.inventory, opened_session.pool
 
     def named(self, names: Collection[str]) -> list[Node]:
@@ -64,16 +50,8 @@ class Cluster:
 
     def run(self, words: Sequence[str], nodes: Sequence[Node] = ()) -> tuple[Answers, dict[str, str]]:
         """The results by node, and why others gave none."""
-        self._listening.found = {}
-        words = [*words, "--here", "--json"]
-        line, question = shlex.join([*RUN, PROGRAM, *words]), words if self._looks and "--list" in words else ()
-        outcomes = run_everywhere(self._session.pool, nodes or self.nodes, line, root=True, question=question)
-        failures = {
-            name: str(outcome.failure or self._listening.last.get(name, f"exit code {outcome.value}"))
-            for name, outcome in outcomes.items()
-            if name not in self._listening.found
-        }
-        return self._listening.found, failures
+        wanted = Call((*words, "--here", "--json"), (*RUN, *PICLUSTER), only_reads=self._looks and "--list" in words)
+        return results_of(call_each(self.pool, nodes or self.nodes, wanted))
 
     def run_in_turn(self, words: Sequence[str], nodes: Sequence[Node]) -> tuple[Answers, dict[str, str]]:
         """As `run`, for work that two nodes must not do in one repository at once."""
@@ -96,9 +74,8 @@ def cluster(arguments: argparse.Namespace, services: Sequence[str], *, former: b
 def cluster_at(path: Path, inventory: Inventory, services: Sequence[str] = (), *, looks: bool = False) -> Iterator[Cluster]:
     """Raises BackupError like `cluster`."""
     nodes = concerned(inventory, services)
-    listening = Listening(nodes)
-    with session(path, inventory, listening) as there:
-        yield Cluster(there, listening, nodes, looks=looks)
+    with session(path, inventory, Listening(nodes)) as opened_session:
+        yield Cluster(opened_session, nodes, looks=looks)
 
 
 def relist_backups(path: Path, inventory: Inventory, names: Sequence[str]) -> None:

@@ -25,8 +25,8 @@ from picluster.core.model.serialization import plain
 from picluster.core.model.services import Run
 from picluster.errors import ControlError, PiclusterError, ProvisionError
 from picluster.power.last_copies import await_copies, stop_running
-from picluster.provision.nodes.edit_steps import ask, edit_step
-from picluster.provision.nodes.node_client import WORDLESS
+from picluster.provision.nodes.calls import ask_for
+from picluster.provision.nodes.edit_steps import edit_step
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
@@ -271,7 +271,4 @@ class EditGuard:
 
 def ask_holdings(shell: Shell, **more: object) -> Holdings:
     """Raises ProvisionError."""
-    answers = ask(shell, {"do": "holdings", **more})
-    if not answers:
-        raise ProvisionError(WORDLESS)
-    return read_holdings(answers[-1])
+    return read_holdings(ask_for(shell, {"do": "holdings", **more}))

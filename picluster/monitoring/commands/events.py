@@ -79,7 +79,7 @@ def run(arguments: argparse.Namespace) -> int:
     with session(path, inventory, printer) as opened:
         outcomes = run_everywhere(opened.pool, nodes, command, enough=READS_JOURNAL)
     printer.end()
-    return worst(outcomes.values())
+    return worst(outcome.value for outcome in outcomes.values())
 
 
 def choice(most: int | None, since: datetime | None, *, follow: bool) -> Iterator[str]:

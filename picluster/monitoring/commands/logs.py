@@ -28,7 +28,8 @@ def run(arguments: argparse.Namespace) -> int:
     nodes = chosen(inventory, arguments.nodes)
     with session(path, inventory, JournalLines(nodes)) as opened_session:
         command = journal(arguments, ["--unit=picluster"])
-        return worst(run_everywhere(opened_session.pool, nodes, command, enough=READS_JOURNAL).values())
+        outcomes = run_everywhere(opened_session.pool, nodes, command, enough=READS_JOURNAL)
+    return worst(outcome.value for outcome in outcomes.values())
 
 
 def journal(arguments: argparse.Namespace, matches: Sequence[str]) -> str:

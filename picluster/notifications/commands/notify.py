@@ -11,15 +11,13 @@ from __future__ import annotations
 import argparse
 import json
 import os
-from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from picluster.core.console.dialogue import show_lines, show_message
 from picluster.core.console.parts import Part
-from picluster.core.model.inventory import Inventory, Node
-from picluster.core.model.serialization import rebuilt
-from picluster.errors import PiclusterError
+from picluster.core.model.inventory import Inventory
+from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory.commands.inventory_option import add_inventory_option
 from picluster.inventory.value_reader import suggestion
 from picluster.notifications.commands.new_receiver import new_receiver, show_subscription
@@ -29,9 +27,10 @@ from picluster.notifications.places import SETTINGS
 from picluster.notifications.settings import Kind, Receiver, Settings
 from picluster.notifications.status import Status
 from picluster.provision.commands.chosen_nodes import opened
-from picluster.provision.commands.run import Kept
+from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import add_yes, alone, session
-from picluster.provision.nodes.run_command import run_everywhere
+from picluster.provision.nodes.calls import PICLUSTER, Call, Reply, call_each
+from picluster.provision.nodes.pool import Outcome
 
 KINDS = [kind.value for kind in Kind]
 VERB_PARTS = {
@@ -52,38 +51,29 @@ VERB_PARTS = {
 }
 TEST_S = 60
 NOT_INSTALLED = "it has no notifier. Install it: picluster up"
-ASK = f"if test -e {SETTINGS}; then /opt/picluster/bin/picluster notifier {{option}} 2>&1; else echo '{NOT_INSTALLED}'; fi"
+IF_INSTALLED = ("sh", "-c", f"""if test -e {SETTINGS}; then exec "$0" "$@"; else echo '{NOT_INSTALLED}'; fi""", *PICLUSTER)
+STATUS = Call(("notifier", "--status"), IF_INSTALLED, only_reads=True, timeout_s=2 * TEST_S)
+TEST = Call(("notifier", "--test", str(TEST_S)), IF_INSTALLED, timeout_s=2 * TEST_S)
 
 
 def ask_notifiers(path: Path, inventory: Inventory, *, test: bool) -> tuple[dict[str, Status | str], str]:
     """By node its status or why it gave none, and the node that sent the test."""
-    output = Kept(inventory.nodes)
-    with session(path, inventory, output) as opened:
-
-        def ask(nodes: Sequence[Node], option: str) -> dict[str, Status | str]:
-            output.lines.clear()
-            line, question = ASK.format(option=option), ("notifier", option) if option == "--status" else ()
-            outcomes = run_everywhere(opened.pool, nodes, line, root=True, question=question, timeout_s=2 * TEST_S)
-            return {
-                name: str(outcome.failure) if outcome.failure else _read(output.lines.get(name, ["no answer"])[-1])
-                for name, outcome in outcomes.items()
-            }
-
-        tested: dict[str, Status | str] = {}
-        tester = ""
+    statuses, tester = dict[str, Status | str](), ""
+    with session(path, inventory, Quiet(inventory.nodes)) as opened:
         for node in inventory.nodes if test else ():
-            tested |= ask([node], f"--test {TEST_S}")
-            if isinstance(tested[node.name], Status):
+            statuses[node.name] = _read_status(call_each(opened.pool, [node], TEST)[node.name])
+            if isinstance(statuses[node.name], Status):
                 tester = node.name
                 break
-        return tested | ask([node for node in inventory.nodes if node.name not in tested], "--status"), tester
+        others = call_each(opened.pool, [node for node in inventory.nodes if node.name not in statuses], STATUS)
+    return statuses | {name: _read_status(outcome) for name, outcome in others.items()}, tester
 
 
-def _read(line: str) -> Status | str:
+def _read_status(outcome: Outcome[Reply]) -> Status | str:
     try:
-        return rebuilt(Status, json.loads(line))
-    except (TypeError, ValueError):
-        return line.removeprefix("picluster notifier: ")
+        return outcome.value.read(Status) if outcome.value else str(outcome.failure)
+    except ProvisionError as error:
+        return str(error).removeprefix("picluster notifier: ")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

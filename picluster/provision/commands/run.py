@@ -62,7 +62,7 @@ def run(arguments: argparse.Namespace) -> int:
     else:
         for text in failures(outcomes):
             show_message(text)
-    return worst(outcomes.values())
+    return worst(outcome.value for outcome in outcomes.values())
 
 
 def line_of(words: Sequence[str]) -> str:

@@ -10,19 +10,11 @@ from picluster.core.model.inventory import Node
 from picluster.core.model.service_notes import start_check
 from picluster.core.model.services import Service
 from picluster.errors import ProvisionError
-from picluster.provision.nodes.node_client import refuse
+from picluster.provision.nodes.calls import ask
 from picluster.provision.nodes.pool import NodePool
-from picluster.provision.nodes.shell import Answer, Shell
+from picluster.provision.nodes.shell import Shell
 
 AWAITED = "/var/lib/picluster/awaited"
-
-
-def ask(shell: Shell, request: Mapping[str, object]) -> list[Answer]:
-    """Raises ProvisionError."""
-    answers = list(shell.talk(request))
-    for answer in answers:
-        refuse(answer)
-    return answers
 
 
 def edit_step(

@@ -8,20 +8,16 @@ from __future__ import annotations
 
 import hashlib
 import json
-import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from functools import partial
-from itertools import dropwhile
 from typing import Any
 
 from picluster import __version__
 from picluster.core.units import MEGABYTE
 from picluster.errors import ProvisionError
 from picluster.provision.facts import Facts, Question, read_facts
-from picluster.provision.lock import busy
-from picluster.provision.nodes.privileges import inspect
+from picluster.provision.nodes.calls import NO_RESULT, Call, ask, ask_for, call_without_password, raise_if_refused
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.plan import Change
@@ -32,7 +28,6 @@ FACTS_S = 90.0
 cards."""
 
 Emit = Callable[[Progress], None]
-WORDLESS = "the program there ended without a result; run this again"
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,14 +53,7 @@ def labelled(changes: Iterable[Change]) -> tuple[Labelled, ...]:
 
 def ask_facts(shell: Shell, question: Question) -> Facts:
     """All requested facts in one round trip. Raises AccessError, and ProvisionError without an answer."""
-    facts: Facts | None = None
-    for answer in shell.talk({"do": "facts", "question": asdict(question)}):
-        refuse(answer)
-        if answer.get("kind") == "facts":
-            facts = read_facts(answer["facts"])
-    if facts is None:
-        raise ProvisionError(WORDLESS)
-    return facts
+    return read_facts(ask_for(shell, {"do": "facts", "question": asdict(question)}, "facts")["facts"])
 
 
 def digest_of(question: Question) -> str:
@@ -76,19 +64,15 @@ def digest_of(question: Question) -> str:
 def ask_signs(shell: Shell, question: Question, **more: Sequence[str]) -> tuple[Facts, Mapping[str, Any]]:
     """The facts, and the signs for `picluster doctor` (`picluster.provision.remote.diagnostics`, which documents `more`), in
     one round trip. The node's own software answers if it has the same question, which needs no password. Raises as above."""
-    lines: list[str] = []
     request = json.dumps({"question": digest_of(question), **more}, separators=(",", ":"))
-    if inspect(shell, ("examine", request), lines.append) == 0:
-        with suppress(ValueError):  # a warning of sudo may stand in between
-            told: dict[str, Any] = json.loads("".join(dropwhile("{".__ne__, lines)))
-            return read_facts(told["facts"]), told["signs"]
-    told = {}
-    for answer in shell.talk({"do": "examine", "question": asdict(question), **more}):
-        refuse(answer)
-        told.update({kind: answer[kind] for kind in ("facts", "signs") if answer.get("kind") == kind})
-    if len(told) < 2:
-        raise ProvisionError(WORDLESS)
-    return read_facts(told["facts"]), told["signs"]
+    reply = call_without_password(shell, Call(("examine", request)))
+    result = reply.result if reply and not reply.code else None
+    if result is None:
+        answers = ask(shell, {"do": "examine", "question": asdict(question), **more})
+        result = {kind: answer[kind] for answer in answers if (kind := answer.get("kind")) in ("facts", "signs")}
+    if not {"facts", "signs"} <= result.keys():
+        raise ProvisionError(NO_RESULT)
+    return read_facts(result["facts"]), result["signs"]
 
 
 def apply_steps(shell: Shell, node: str, steps: Sequence[Labelled], there: Collection[str], who: str, emit: Emit) -> Applied:
@@ -150,7 +134,7 @@ class _Listener:
         self.changed = 0
 
     def hear(self, answer: Answer) -> None:
-        refuse(answer)
+        raise_if_refused(answer)
         text = str(answer.get("text", ""))
         match answer.get("kind"):
             case "begin":
@@ -181,11 +165,3 @@ class _Listener:
 
     def _say(self, kind: Kind, text: str) -> None:
         self._emit(Progress(self._node, kind, text, self.done, len(self._labels)))
-
-
-def refuse(answer: Answer) -> None:
-    """Raise ProvisionError if the node is busy, or the whole request failed."""
-    if answer.get("kind") == "busy":
-        raise ProvisionError(busy(str(answer.get("who", "")), float(answer.get("since", 0)), time.time()))
-    if answer.get("kind") == "failed" and "step" not in answer:
-        raise ProvisionError(str(answer.get("error", "no reason was given")))

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 
 from picluster.core.model.inventory import Node
 from picluster.provision.nodes.pool import NodePool, Outcome
-from picluster.provision.nodes.privileges import inspect, run_with_rights
+from picluster.provision.nodes.privileges import run_with_rights
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.shell import Shell
 
@@ -19,19 +19,16 @@ def run_everywhere(
     *,
     root: bool = False,
     enough: str = "",
-    question: Sequence[str] = (),
     timeout_s: float | None = None,
 ) -> dict[str, Outcome[int]]:
     """Run a shell line on all nodes; the values are exit codes. Lines are sent as OUTPUT. A command may be silent up to
     `timeout_s`: a lost connection is detected anyway. `enough`: run it as root only if the login user may not
-    (`picluster.provision.nodes.privileges`). `question`: words that give the same answer without a password."""
+    (`picluster.provision.nodes.privileges`)."""
 
     def task(node: Node, shell: Shell) -> int:
         def emit(line: str) -> None:
             pool.prompts.emit(Progress(node.name, Kind.OUTPUT, line))
 
-        if question and (code := inspect(shell, question, emit, timeout_s)) is not None:
-            return code
         if enough:
             return run_with_rights(shell, command, emit, enough, timeout_s=timeout_s)
         return shell.run(command, emit, root=root, timeout_s=timeout_s)
@@ -39,7 +36,7 @@ def run_everywhere(
     return pool.each(nodes, task, math.inf)
 
 
-def worst(outcomes: Iterable[Outcome[int]]) -> int:
+def worst(codes: Iterable[int | None]) -> int:
     """0 if all commands ended with 0, 2 if none did, otherwise 1."""
-    good = [outcome.value == 0 for outcome in outcomes]
+    good = [code == 0 for code in codes]
     return 0 if all(good) else 1 if any(good) else 2

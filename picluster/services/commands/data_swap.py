@@ -20,7 +20,7 @@ from picluster.core.model.inventory import Node
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory.groups import group_of
 from picluster.provision.commands.ssh_session import Session, who
-from picluster.provision.nodes.edit_steps import ask
+from picluster.provision.nodes.calls import ask
 from picluster.provision.nodes.shell import Shell
 from picluster.services import incoming_data
 from picluster.services.commands.start_stop import change_all, finish_all

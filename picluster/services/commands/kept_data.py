@@ -21,16 +21,16 @@ from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import Session, alone, session, who
 from picluster.provision.facts import Question
-from picluster.provision.nodes.edit_steps import ask
+from picluster.provision.nodes.calls import Call, ask, ask_for, call
 from picluster.provision.nodes.node_client import ask_facts
 from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.versions import Version, stamp_name
-from picluster.services.commands.data_swap import must, swap_data
+from picluster.services.commands.data_swap import swap_data
 from picluster.services.commands.start_stop import known
 from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, admit
 
 ANSWER_S = 600.0
-LIST_BACKUPS = "/opt/picluster/bin/picluster backup --list --here --json 2>&1"
+LIST_BACKUPS = Call(("backup", "--list", "--here", "--json"), only_reads=True)
 KINDS = {
     "before-update": "from before an update",
     "failed-update": "what a failed update wrote",
@@ -111,7 +111,7 @@ def _listed(there: Session) -> tuple[list[Piece], list[str]]:
     """The newest first; and what was not seen."""
 
     def task(node: Node, shell: Shell) -> Answer:
-        return ask(shell, {**_request(there.inventory, node.name), "step": "list"})[-1]
+        return ask_for(shell, {**_request(there.inventory, node.name), "step": "list"})
 
     pieces, unseen, outcomes = [], [], there.pool.each(there.inventory.nodes, task, ANSWER_S, quietly=True)
     listing = [node for node, outcome in outcomes.items() if outcome.ok]
@@ -133,7 +133,9 @@ def _listed(there: Session) -> tuple[list[Piece], list[str]]:
 
 def _before_restores(node: Node, shell: Shell) -> list[Piece]:
     """A restore keeps what it replaces as a backup."""
-    versions = (one for one in json.loads(must(shell, LIST_BACKUPS)[-1])["versions"] if one["before_restore"])
+    if (reply := call(shell, LIST_BACKUPS)).code or reply.result is None:
+        raise ProvisionError(reply.problem)
+    versions = (one for one in reply.result["versions"] if one["before_restore"])
     sizes = ((one, sum(content["bytes"] for content in one.get("contents", ())) or None) for one in versions)
     return [
         Piece(one["id"][:8], node.name, one["service"], "before-restore", "the backups", one["time_s"], size, (), "")

@@ -18,7 +18,7 @@ from picluster.inventory import load
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import alone, session, who
-from picluster.provision.nodes.node_client import WORDLESS, refuse
+from picluster.provision.nodes.calls import NO_RESULT, ask
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Answer, Shell
 
@@ -130,16 +130,13 @@ def _refuse_unless_left(name: str, holdings: Holdings, left: Mapping[str, Volume
 def _holdings(pool: NodePool, inventory: Inventory, paths: list[str]) -> Holdings:
     """Raises PiclusterError unless all nodes answer: one that kept its copy would bring it back."""
     outcomes = pool.each(inventory.nodes, partial(_ask, {"do": "holdings", "paths": paths}), ANSWER_S, quietly=True)
-    if silent := [f"{node}: {outcome.failure or WORDLESS}" for node, outcome in outcomes.items() if not outcome.value]:
+    if silent := [f"{node}: {outcome.failure or NO_RESULT}" for node, outcome in outcomes.items() if not outcome.value]:
         raise ProvisionError(f"all nodes have to answer, so nothing was done. {'; '.join(silent)}")
     return {node: outcome.value for node, outcome in outcomes.items() if outcome.value}
 
 
 def _ask(request: Mapping[str, Any], _node: Node, shell: Shell) -> Answer:
-    answers = list(shell.talk(request))
-    for answer in answers:
-        refuse(answer)
-    return answers[-1] if answers else {}
+    return [{}, *ask(shell, request)][-1]
 
 
 def _volumes(inventory: Inventory) -> set[str]:

@@ -57,7 +57,7 @@ def print_logs(cluster: Cluster, arguments: argparse.Namespace, parts: Sequence[
     names = [node for view in views for node in places(view)] or [report.node for report in views[0].nodes]
     command = agent_logs.journal(arguments, list(_matches([view.unit for view in views], is_whole=arguments.all)))
     chosen = [node for node in cluster.inventory.nodes if node.name in names]
-    return worst(run_everywhere(cluster.pool, chosen, command, enough=READS_JOURNAL).values())
+    return worst(outcome.value for outcome in run_everywhere(cluster.pool, chosen, command, enough=READS_JOURNAL).values())
 
 
 def _matches(units: Sequence[str], *, is_whole: bool) -> Iterator[str]:

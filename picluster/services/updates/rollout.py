@@ -6,8 +6,6 @@ that, and the node on which it happened has put itself back.
 
 from __future__ import annotations
 
-import json
-import shlex
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -24,9 +22,9 @@ from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.errors import ControlError, ProvisionError
 from picluster.inventory.groups import Group
 from picluster.provision.facts import Question
+from picluster.provision.nodes.calls import Call, call
 from picluster.provision.nodes.node_client import Labelled, apply_steps, ask_facts
 from picluster.provision.nodes.pool import NodePool, Task, Value
-from picluster.provision.nodes.privileges import inspect
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.steps import Stamp
@@ -175,24 +173,16 @@ class Rollout:
             raise ProvisionError("; ".join(failures))
         return {name: outcome.value for name, outcome in outcomes.items()}
 
-    def call(self, node: Node, shell: Shell, *words: str) -> Any:
+    def call(self, node: Node, shell: Shell, *arguments: str) -> Any:
         """The result of the node's program. In the node's thread."""
-        last: dict[str, Any] = {"error": "the program for updates wrote nothing"}
 
-        def hear(line: str) -> None:
-            nonlocal last
-            if not line.startswith("{"):
-                last = {"error": line} if line.strip() and "result" not in last else last
-            elif "say" in (message := json.loads(line)):
-                self._pool.prompts.emit(Progress(node.name, Kind.STAGE, message["say"]))
-            else:
-                last = message
+        def report(text: str) -> None:
+            self._pool.prompts.emit(Progress(node.name, Kind.STAGE, text))
 
-        if words[0] != "previous" or inspect(shell, words, hear) is None:  # looking needs no password
-            shell.run(f"{shlex.join((*PROGRAM, *words))} 2>&1", hear, root=True)
-        if "error" in last:
-            raise ProvisionError(last["error"])
-        return last["result"]
+        reply = call(shell, Call(arguments, PROGRAM, only_reads=arguments[0] == "previous"), on_progress=report)
+        if reply.result is None or "error" in reply.result:
+            raise ProvisionError(reply.result["error"] if reply.result else reply.problem)
+        return reply.result["result"]
 
     def snapshot(self, nodes: Sequence[str]) -> ClusterSnapshot | None:
         for name in nodes:

@@ -9,12 +9,10 @@ import shlex
 from picluster.core.console.dialogue import show_message
 from picluster.errors import PiclusterError
 from picluster.provision.commands.chosen_nodes import chosen, opened
-from picluster.provision.commands.console import Prefixed
-from picluster.provision.commands.run import Kept
+from picluster.provision.commands.console import Prefixed, Quiet
 from picluster.provision.commands.ssh_session import session
-from picluster.provision.nodes.run_command import run_everywhere, worst
-
-PROGRAM = "/opt/picluster/bin/picluster"
+from picluster.provision.nodes.calls import Call, call_each, results_of
+from picluster.provision.nodes.run_command import worst
 
 
 def run_on_nodes(arguments: argparse.Namespace) -> int:
@@ -29,18 +27,11 @@ def run_on_nodes(arguments: argparse.Namespace) -> int:
         print("{}" if arguments.json else "no copied volumes")
         return 0
     nodes, words = chosen(inventory, names), [*words, "--json"] if arguments.json else words
-    output = Kept(nodes) if arguments.json else Prefixed(nodes)
-    with session(path, inventory, output) as there:
-        line = shlex.join([PROGRAM, *words])
-        outcomes = run_everywhere(there.pool, nodes, line, root=True, question=() if arguments.do else words)
-    if isinstance(output, Kept):
-        answers = {}
-        for name, outcome in outcomes.items():
-            lines = output.lines.get(name, [])
-            begin = next((number for number, line in enumerate(lines) if line.startswith("{")), len(lines))
-            try:
-                answers[name] = json.JSONDecoder().raw_decode("\n".join(lines[begin:]))[0]
-            except ValueError:
-                show_message(f"{name}: {outcome.failure or ' '.join(lines)}")
-        print(json.dumps(answers, indent=2))
-    return worst(outcomes.values())
+    with session(path, inventory, Quiet(nodes) if arguments.json else Prefixed(nodes)) as opened_session:
+        outcomes = call_each(opened_session.pool, nodes, Call(tuple(words), only_reads=not arguments.do))
+    if arguments.json:
+        results, problems = results_of(outcomes)
+        for name, problem in problems.items():
+            show_message(f"{name}: {problem}")
+        print(json.dumps(results, indent=2))
+    return worst(outcome.value.code if outcome.value else None for outcome in outcomes.values())

@@ -129,7 +129,7 @@ def test_other_lines_do_not_hide_the_result_of_a_node():
     assert called("a warning", '{"result": 7}', "another one") == 7
 
 
-@pytest.mark.parametrize(("lines", "said"), [((), "wrote nothing"), (("Traceback", "MemoryError", " "), "^MemoryError$")])
+@pytest.mark.parametrize(("lines", "said"), [((), "without a result"), (("Traceback", "MemoryError", " "), "^MemoryError$")])
 def test_without_a_result_its_last_words_are_the_error(lines, said):
     with pytest.raises(ProvisionError, match=said):
         called(*lines)

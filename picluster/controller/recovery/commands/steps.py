@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import shlex
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -12,7 +11,7 @@ from picluster.agent.clients.agents import CHANGE_S
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.waiting import Wait
 from picluster.agent.requests import StartService
-from picluster.backup.commands.over_ssh import PROGRAM, cluster_at, relist_backups
+from picluster.backup.commands.over_ssh import cluster_at, relist_backups
 from picluster.backup.commands.restore import bring_address, restore_on
 from picluster.backup.restoring import targets_of
 from picluster.controller.cluster.config_push import Dispatch, PushedFiles
@@ -43,6 +42,7 @@ from picluster.failover.configuration_step import recovered_epoch
 from picluster.inventory.editing import with_copy, with_recovery
 from picluster.inventory.files import read_document
 from picluster.provision.commands.ssh_session import Session, who
+from picluster.provision.nodes.calls import Call, call
 from picluster.provision.nodes.edit_steps import edit_step, hold_request
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan
@@ -206,9 +206,8 @@ class Recovery:
         """The node goes on with what it has of the volume. The lease reaches the replicator a moment after the address."""
 
         def task(_node: Node, shell: Shell) -> str:
-            said: list[str] = []
-            line = f"{shlex.join([PROGRAM, 'volumes', how, volume.name])} 2>&1"
-            return "" if shell.run(line, said.append, root=True, timeout_s=ASK_S) == 0 else " ".join(said) or "it failed"
+            reply = call(shell, Call(("volumes", how, volume.name), timeout_s=ASK_S))
+            return (" ".join(reply.lines) or reply.problem) if reply.code else ""
 
         if not volume.is_copied:
             edit_step(self._there.pool, self._nodes([name]), who(), "give_up", lambda _node: {"paths": [volume.path]})
