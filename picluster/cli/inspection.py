@@ -1,7 +1,7 @@
 """Runs on a node as root, for the controller's login and without its password: the questions that only read.
 
 sudo lets that login start this program with any words (`picluster.agent.install.sudo_rules`). So the words are untrusted.
-Only those listed here are accepted; none of them names a file, changes anything, or prints a secret.
+Only those listed here are accepted; none of them names a file, prints a secret, or changes anything but apt's lists.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ ALLOWED = re.compile(
     rf"backup(?: {NAME})* --list(?: --also)? --here --json"
     r"|notifier --status"
     r"|volumes(?: --json)?"
+    r"|updates"
     r"|previous(?: [a-z0-9][a-z0-9-]*)+"
     r"|examine \S+"
 )
@@ -37,6 +38,8 @@ def main(words: Sequence[str]) -> int:
         return NOT_ENOUGH
     if words[0] == "examine":
         return _examine(words[1])
+    if words[0] == "updates":
+        return _list_updates()
     if words[0] == "previous":
         from picluster.services.updates.system import program  # noqa: PLC0415  each question loads only its own code
 
@@ -44,6 +47,19 @@ def main(words: Sequence[str]) -> int:
     from picluster.cli.main import main as run_verb  # noqa: PLC0415  as above
 
     return INSPECTED + min(run_verb(words), 2)
+
+
+def _list_updates() -> int:
+    """After any problem the controller asks as root, and hears the reason."""
+    from picluster.provision.remote import failure, lock, node, step_context, updates  # noqa: PLC0415  as above
+
+    work = step_context.Work(node.Node(), lambda _line: None, lambda _line: None, lambda: False)
+    try:
+        with lock.alone(work.node, {"who": "system-update --dry-run"}):
+            print(json.dumps(updates.list_updates(work)))
+    except (failure.Failure, failure.Busy, OSError):
+        return NOT_ENOUGH
+    return INSPECTED
 
 
 def _examine(request: str) -> int:

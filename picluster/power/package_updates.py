@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from picluster.core.model.serialization import rebuilt
-from picluster.provision.nodes.calls import ask_for
+from picluster.provision.nodes.calls import Call, ask_for, call_without_password
 from picluster.provision.nodes.shell import Shell
 
 
@@ -56,4 +56,6 @@ def ask_updates(
     shell: Shell, action: Literal["list", "download", "install", "clean"], who: str, report: Callable[[str], None]
 ) -> Updates:
     """The updates that wait after the action. Raises ProvisionError if apt fails, or another controller is at work there."""
+    if action == "list" and (reply := call_without_password(shell, Call(("updates",)))):
+        return reply.read(Updates)
     return rebuilt(Updates, ask_for(shell, {"do": "updates", "action": action, "who": who}, "updates", report)["updates"])

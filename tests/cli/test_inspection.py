@@ -32,6 +32,7 @@ def test_questions_that_only_read_are_allowed(line):
         ["notifier", "--test", "1"],
         ["volumes", "discard", "photos"],
         ["volumes\n"],
+        ["updates", "install"],
         ["previous", "../photos"],
         ["examine", "no-json"],
         ["examine", '{"question":"another","addresses":[],"floating":[],"ranged":[]}'],

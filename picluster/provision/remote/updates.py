@@ -41,20 +41,23 @@ REBOOT_REQUIRED = "/run/reboot-required"
 def serve(talk: Talk, node: Node, request: dict[str, Any]) -> None:
     """The request `updates`. Its `action` is `list`, `download`, `install` or `clean`. Answers with the state after it."""
     with alone(node, request):
-        work, stale = Work(node, talk.output, talk.wait, talk.gone), ""
-        wait_for_lock(work)
+        work = Work(node, talk.output, talk.wait, talk.gone)
         if request["action"] == "list":
-            try:
-                _apt_get(work, "--error-on=any", "update")
-            except Failure as failure:
-                stale = str(failure)
-        elif request["action"] == "download":
-            _download(work)
-        elif request["action"] == "clean":
-            _remove_old_kernels(work)
+            talk.say("updates", updates=list_updates(work))
         else:
-            _install(work)
-        talk.say("updates", updates={**_waiting(work), "stale_lists": stale})
+            wait_for_lock(work)
+            {"download": _download, "clean": _remove_old_kernels, "install": _install}[request["action"]](work)
+            talk.say("updates", updates=_waiting(work))
+
+
+def list_updates(work: Work) -> dict[str, Any]:
+    """Refreshes the package lists first, as apt's own timer does each day."""
+    wait_for_lock(work)
+    try:
+        _apt_get(work, "--error-on=any", "update")
+    except Failure as failure:
+        return {**_waiting(work), "stale_lists": str(failure)}
+    return _waiting(work)
 
 
 def _download(work: Work) -> None:
@@ -118,6 +121,7 @@ def _waiting(work: Work) -> dict[str, Any]:
         "interrupted": broken or node.at(STANDBY_MARK).exists(),
         "on_our_standby": node.at(STANDBY_MARK).exists(),
         "reboot": _reason_to_reboot(node),
+        "stale_lists": "",
     }
 
 

@@ -110,6 +110,7 @@ def check_looking(stage, app, server):
     )
     assert SECRET not in report
     assert "no earlier version" in type_line(stage, "services", "rollback", app, "--dry-run", codes=(2,))
+    assert "pi3" in type_line(stage, "system-update", "--dry-run", codes=(0, 2))  # the lab's sources may be out of reach
     inventory.write_text(inventory.read_text() + '[sites."photos.home"]\nservise = "x"\n')
     assert "last backup" in type_line(stage, "backup", "--list")
     assert "in use here" in type_line(stage, "volumes")
