@@ -22,6 +22,7 @@
 #   make bench-planned-work     DNS queries lost in restart, up, upgrade, reboot and system-update; needs root
 #   make bench-app-edit         an up that changes one variable of an app, beside Docker Compose; needs root
 #   make bench-apps             1, 10 and 30 apps: takeover, processor and card, beside Docker Compose; needs root
+#   make bench-idle             what each daemon starts, asks and writes while nothing happens; needs root
 #   make bench-provisioning     fresh Pis: measured beside Ansible, Mitogen and pyinfra in the same run; needs root
 #   make bench-cards            ten cards from one image: time and disk beside ten plain decompressing copies
 #   make bench-jobs             one big job on 2 to 8 virtual Pis, beside GNU parallel by hand; needs root
@@ -58,7 +59,7 @@ WITHOUT_ENSUREPIP := $(PYTHON) -m venv --without-pip $(VENV) && cd $(VENV) && ap
 # Programs are started here by the hundred: Python is to keep what it has compiled, whatever this shell says.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: release-check bench-planned-work bench-app-edit bench-apps programs cuts zoo household data-safety help demo quick test scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
+.PHONY: release-check bench-idle bench-planned-work bench-app-edit bench-apps programs cuts zoo household data-safety help demo quick test scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
 help:
 	@sed -n 's/^#   //p' Makefile
 
@@ -147,6 +148,10 @@ bench-planned-work: $(VENV)/dev
 bench-apps: $(VENV)/dev
 	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd dnsmasq
 	@$(BIN)/python -m benchmarks.programs.many_apps $(ARGS)
+
+bench-idle: $(VENV)/dev
+	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd strace
+	@$(BIN)/python -m benchmarks.programs.idle $(ARGS)
 
 bench-app-edit: $(VENV)/dev
 	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd dnsmasq

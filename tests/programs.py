@@ -68,6 +68,7 @@ FOR_LONGER_TARGETS = {
     "certutil": "libnss3-tools",
     "chromium": "chromium",
     "crun": "crun",
+    "strace": "strace",
     "mmdebstrap": "mmdebstrap",
     "podman": "podman",
     "npm": "npm",
