@@ -34,7 +34,7 @@ def is_sentence(node, names):
         case ast.Call(func=ast.Name(id="str"), args=[ast.Name(id=name)]):
             return name in ("reason", "cause", "report", "condition")
         case ast.Call(func=ast.Name(id=name)):
-            return name == "told" or name.startswith("told_")
+            return name.startswith("describe_")
         case ast.Call(func=ast.Attribute(value=inner, attr="lower" | "strip")) | ast.NamedExpr(value=inner):
             return is_sentence(inner, names)
     return False
@@ -111,8 +111,8 @@ def test_no_decision_reads_a_sentence():
         "return DAMAGE_FOUND in report.note",
         "return report.note.startswith(LASTING)",
         'return re.search(r"is \\d+ % full", report.note)',
-        'return told_successor(cluster, service).startswith("nobody")',
-        'said = told_place(service); return "nowhere" in said',
+        'return describe_successor(cluster, service).startswith("nobody")',
+        'said = describe_place(service); return "nowhere" in said',
         "return workload.hindrance == NO_MAJORITY",
         'return any("datagrams" in line for line in snapshot.notices)',
         'return "has failed" in event.text',

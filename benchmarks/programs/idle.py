@@ -64,7 +64,9 @@ def measure(world: FreshWorld, registry: images.Registry, watch_s: float) -> int
         with subscribed(home):
             time.sleep(SETTLING_S)
             traces = {(node, unit, pid): stage.desk / f"{pid}.trace" for node, unit, pid in daemons(stage)}
-            tracers = [subprocess.Popen([*STRACE, TRACED, f"--output={file}", f"-p{key[2]}"]) for key, file in traces.items()]
+            tracers = [
+                subprocess.Popen([*STRACE, TRACED, f"--output={file}", f"-p{key[2]}"]) for key, file in traces.items()
+            ]
             time.sleep(watch_s)
             for tracer in tracers:
                 tracer.terminate()

@@ -28,7 +28,7 @@ from picluster.provision.nodes.progress import Progress
 from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
-from picluster.provision.plan_text import told
+from picluster.provision.plan_text import describe_plan
 from picluster.provision.resources import Resource
 from picluster.provision.ssh.host_keys import Trust
 from picluster.provision.ssh.login import Credentials
@@ -123,7 +123,7 @@ class JobNodes:
 
     def _survey(self) -> tuple[dict[str, Seen], dict[str, str]]:
         seen, failures = self._look(self._nodes)
-        print("\n".join(told(Plan(tuple(one.plan for one in seen.values())), diff=True)))
+        print("\n".join(describe_plan(Plan(tuple(one.plan for one in seen.values())), diff=True)))
         return seen, failures
 
     def _look(self, nodes: Sequence[Node]) -> tuple[dict[str, Seen], dict[str, str]]:

@@ -163,8 +163,8 @@ def read_keyring(path: Path) -> Keyring:
     except OSError as error:
         raise unreadable(path, error, "Copy the cluster's key file there, with mode 600") from error
     if open_to_others:
-        mend = f"Run: {how_to_close(path)}; and if others use this machine, make a new key"
-        raise InventoryError([Mistake(str(path), None, "", "users other than its owner can read the cluster key", mend)])
+        fix = f"Run: {how_to_close(path)}; and if others use this machine, make a new key"
+        raise InventoryError([Mistake(str(path), None, "", "users other than its owner can read the cluster key", fix)])
     return Keyring.parse(decode(content, str(path), lenient=True).text, str(path))
 
 

@@ -54,7 +54,7 @@ from picluster.core.ports import (
     Observation,
     TcpClients,
 )
-from picluster.core.texts.services import told_refusal
+from picluster.core.texts.services import describe_refusal
 from picluster.errors import KernelError, TransitionError
 from picluster.failover.effects import Effect
 from picluster.failover.member import Member
@@ -112,7 +112,7 @@ class Agent:
         self._terms = Terms(ports.boot, self.emit)
         self.services = LocalServices(ports.executor, ports.boot, identity.node, settings.inventory)
         self.data = LocalData()
-        self._told_data = False
+        self._describe_data = False
         """Whether peers have had a report on data, which an empty one has to replace."""
         self._succession = LastTakeovers()
         self._greetings = Greetings(self.messenger)
@@ -306,7 +306,7 @@ class Agent:
             return f"no other node can take {address} over"
         if away := next((service for service in services if service.data_elsewhere(heir)), None):
             return f"{heir} cannot run {away.name}: {away.data_elsewhere(heir)}"
-        return told_refusal(self.snapshot(""), address, heir)
+        return describe_refusal(self.snapshot(""), address, heir)
 
     def power_is_off(self, node: str, problem: str) -> None:
         """The companion has switched that node off, as an event had asked it to; or why it could not."""
@@ -442,8 +442,8 @@ class Agent:
         self.member.maintained = self.services.maintained
         self._carry_out(self.member.set_unable(now_ns, self.services.unable(now_ns)))
         data = self._data_reports(now_ns)
-        if data != DataReports() or self._told_data:  # first, since `status` waits only for the services
-            self._told_data = True
+        if data != DataReports() or self._describe_data:  # first, since `status` waits only for the services
+            self._describe_data = True
             self.messenger.send_data(now_ns, data)
         self.messenger.send_services(now_ns, self.services.summary(now_ns))
 

@@ -72,5 +72,5 @@ def line_of(event: Event) -> str:
         "previous": event.previous,
         "service": event.service,
     }
-    told = "".join(f" {key}={value}" for key, value in fields.items() if value)
-    return f"{event.severity.value} {event.kind.value}{told}: {' '.join(event.text.split())}"
+    text = "".join(f" {key}={value}" for key, value in fields.items() if value)
+    return f"{event.severity.value} {event.kind.value}{text}: {' '.join(event.text.split())}"

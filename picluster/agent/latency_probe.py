@@ -273,14 +273,14 @@ class LatencyProbe:
     def _report(self, now_ns: int) -> None:
         self._report_ns = now_ns + REPORT_NS
         passed_s = min((now_ns - self._began_ns) / 1e9, self._seconds)
-        words: dict[str, Plain] = {
+        data: dict[str, Plain] = {
             "seconds": round(passed_s, 1),
             "of": self._seconds,
             "rounds": self._rounds,
             "failed": self._failed,
             "longest_us": max(self._waits.longest_us, self._wait_ns // 1_000),
         }
-        if not self._listener({"measuring": words}):
+        if not self._listener({"measuring": data}):
             self.finished = True
 
     def _conclude(self) -> None:

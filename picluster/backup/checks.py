@@ -35,11 +35,11 @@ def look(evidence: Evidence) -> Iterator[Finding]:
     for damage in {
         place: noted.damage for place, noted in places if noted.damage and place in inventory.backup.places
     }.values():
-        wrong, _, mend = damage.rpartition(". ")
-        yield warning(wrong, mend)
+        wrong, _, fix = damage.rpartition(". ")
+        yield warning(wrong, fix)
     if inventory.backup.node and not inventory.backup.also:
-        mend = 'A surge, fire or theft would take all. Add also = "rest:https://nas.lan/home" or a disk to [backup]'
-        yield hint("every copy of the data and every backup is in these Pis", mend)
+        fix = 'A surge, fire or theft would take all. Add also = "rest:https://nas.lan/home" or a disk to [backup]'
+        yield hint("every copy of the data and every backup is in these Pis", fix)
     now_s = median_low([patient.asked_s or patient.facts.clock_s for patient in evidence.patients] or [0.0])
     views = [view for patient in evidence.patients if patient.snapshot for view in patient.snapshot.services]
     for service in services:
@@ -51,11 +51,11 @@ def look(evidence: Evidence) -> Iterator[Finding]:
         yield from _judged(service.name, record, now_s, on)
         second = {node: records[service.name + ALSO] for node, records in known.items() if service.name + ALSO in records}
         if inventory.backup.also and (failure := newest_record(second, now_s, holders).failure):
-            told = f"the last backup of {service.name} to {inventory.backup.also} failed: {failure}"
-            yield warning(told, "Then try again", f"picluster backup {service.name}{on}")
+            text = f"the last backup of {service.name} to {inventory.backup.also} failed: {failure}"
+            yield warning(text, "Then try again", f"picluster backup {service.name}{on}")
         if _is_beside(inventory, service) and not inventory.backup.also:
-            told = f"the backup of {service.name} is on the node that has its data, {inventory.backup.node}"
-            yield warning(told, "If that card fails, both are lost. Name another node, or a disk, in [backup]")
+            text = f"the backup of {service.name} is on the node that has its data, {inventory.backup.node}"
+            yield warning(text, "If that card fails, both are lost. Name another node, or a disk, in [backup]")
 
 
 def _judged(name: str, record: Record, now_s: float, on: str) -> Iterator[Finding]:
@@ -72,12 +72,12 @@ def _judged(name: str, record: Record, now_s: float, on: str) -> Iterator[Findin
             f"the last backup of {name} is {duration(age_s)} old", "See systemctl status picluster-backup", command
         )
     elif record.doubts:
-        told = f"the last backup of {name} is marked: {', '.join(record.doubts)}"
-        yield warning(told, "If data is missing, restore an earlier version", f"picluster backup {name} --list{on}")
+        text = f"the last backup of {name} is marked: {', '.join(record.doubts)}"
+        yield warning(text, "If data is missing, restore an earlier version", f"picluster backup {name} --list{on}")
     elif not record.rehearsed_s or now_s - record.rehearsed_s > REHEARSAL_S:
         ago = f"{duration(now_s - record.rehearsed_s)} ago" if record.rehearsed_s else "never"
-        told = f"{name}: last backup {duration(age_s)} ago, rehearsed {ago}"
-        yield hint(told, "Try whether a restore would work", f"picluster rehearse {name}{on}")
+        text = f"{name}: last backup {duration(age_s)} ago, rehearsed {ago}"
+        yield hint(text, "Try whether a restore would work", f"picluster rehearse {name}{on}")
     elif not record.rehearsed_well:
         yield warning(
             f"{name} would not run with its restored data: {record.rehearsal}", "", f"picluster rehearse {name}{on}"
@@ -93,8 +93,8 @@ def _is_beside(inventory: Inventory, service: Service) -> bool:
 
 
 def _records(patient: ExaminedNode) -> tuple[dict[str, Record], dict[str, PlaceRecord]]:
-    found = patient.facts.files.get(RECORDS)
-    return read_records((found and found.content) or b"")
+    file = patient.facts.files.get(RECORDS)
+    return read_records((file and file.content) or b"")
 
 
 PART = Checks((Check("backups", "services", "a file that is deleted here is deleted in every copy", look),))

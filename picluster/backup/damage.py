@@ -54,8 +54,8 @@ class Damage:
         versions = self._job.all_versions()
         lost = {version.id for version in versions if error and not self._is_whole(version)}
         if error and not lost:
-            mend = "If others use it too, see restic check. Else move it aside and run picluster backup --new-repository"
-            raise BackupError(f"{self._job.place} has damage outside of picluster's versions. {mend}")
+            fix = "If others use it too, see restic check. Else move it aside and run picluster backup --new-repository"
+            raise BackupError(f"{self._job.place} has damage outside of picluster's versions. {fix}")
         for change, wanted in (("add", True), ("remove", False)):
             if ids := [version.id for version in versions if (version.id in lost) is wanted != version.damaged]:
                 self._restic.run("tag", f"--{change}={DAMAGED}", *ids)

@@ -49,8 +49,8 @@ def read_backup(section: Table | None, nodes: Sequence[str], services: Sequence[
         _check_target(section, "to", to, nodes)
     also = section.text("also", '"rest:https://nas.lan/home"') or ""
     if also and (also == to or Backup(also).node):
-        mend = 'Name a disk such as "/mnt/usb", or a repository of restic such as "rest:https://nas.lan/home"'
-        section.add("also", f"{quoted(also)} is {'the first place too' if also == to else 'not a disk or a server'}", mend)
+        fix = 'Name a disk such as "/mnt/usb", or a repository of restic such as "rest:https://nas.lan/home"'
+        section.add("also", f"{quoted(also)} is {'the first place too' if also == to else 'not a disk or a server'}", fix)
     elif also:
         _check_target(section, "also", also, nodes)
     _warn_of_places(section, {"to": to or "", "also": also}, services)
@@ -65,8 +65,8 @@ def read_backup(section: Table | None, nodes: Sequence[str], services: Sequence[
     names = list(dict.fromkeys(name for service in services for name in (service.app, service.name) if name))
     for name in without:
         if name not in names:
-            mend = suggestion(name, names) if names else "Delete the line"
-            section.add("without", f"{quoted(name)} names no service", mend)
+            fix = suggestion(name, names) if names else "Delete the line"
+            section.add("without", f"{quoted(name)} names no service", fix)
     parts = {name: [service.name for service in services if service.app == name] for name in without}
     without = tuple(part for name in without for part in parts[name] or [name])
     return Backup(to, at, days, weeks, months, without, also) if to else None
@@ -81,13 +81,13 @@ def _check_target(section: Table, key: str, to: str, nodes: Sequence[str]) -> No
         if not is_path(to) or not to.strip("/"):
             section.add(key, f"{quoted(to)} is not a directory path", 'Write one such as "/mnt/usb"')
     elif kind not in KINDS or not rest or not to.isprintable() or " " in to:
-        mend = 'Name a node, a directory such as "/mnt/usb", or a repository of restic such as "rest:https://nas.lan/home"'
-        section.add(key, f"{quoted(to)} is not a place for backups", mend)
+        fix = 'Name a node, a directory such as "/mnt/usb", or a repository of restic such as "rest:https://nas.lan/home"'
+        section.add(key, f"{quoted(to)} is not a place for backups", fix)
     elif (host := _host(rest)) is None:
         section.add(key, f"{quoted(to)} has no valid host", "Write an IPv6 address in brackets, such as [fd00::1]")
     elif ":" in host.rpartition("@")[0] or (kind == "rest" and UNESCAPED_LOGIN.match(rest)):
-        mend = "Leave it out here, and write RESTIC_REPOSITORY=… with it into backup/environment in the directory of secrets"
-        section.add(key, "it contains a password, and every node has a copy of this file", mend)
+        fix = "Leave it out here, and write RESTIC_REPOSITORY=… with it into backup/environment in the directory of secrets"
+        section.add(key, "it contains a password, and every node has a copy of this file", fix)
     elif not FORMS[kind][0].fullmatch(rest):
         section.warn(key, "restic cannot read this place", f"Write one such as {quoted(f'{kind}:{FORMS[kind][1]}')}")
 

@@ -366,8 +366,8 @@ class Job:
         except NoRepositoryError as error:
             if self.place not in places and (places or not node.has_backups()):
                 return {}
-            mend = "Bring it back, or begin an empty one with picluster backup --new-repository"
-            raise BackupError(f"the repository at {self.place} has vanished, with all its versions. {mend}") from error
+            fix = "Bring it back, or begin an empty one with picluster backup --new-repository"
+            raise BackupError(f"the repository at {self.place} has vanished, with all its versions. {fix}") from error
         if self.place not in places:
             node.write_place(self.place, PlaceRecord())
         found: dict[tuple[str, str], list[Message]] = {}

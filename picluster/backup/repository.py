@@ -152,10 +152,10 @@ def _is_fault(line: str) -> bool:
 def error_of(said: str, place: str) -> BackupError:
     """What restic's last words mean, and what to do."""
     lines = _lines(said)
-    for pattern, kind, wrong, mend in ERRORS:
+    for pattern, kind, wrong, fix in ERRORS:
         for line in lines:
             if re.search(pattern, line, re.IGNORECASE):
-                error = kind(f"{wrong.format(place=place)} ({line.removeprefix('Fatal: ')}). {mend}")
+                error = kind(f"{wrong.format(place=place)} ({line.removeprefix('Fatal: ')}). {fix}")
                 if isinstance(error, DamagedRepositoryError):
                     error.files = frozenset(re.findall(r"\b[0-9a-f]{64}\b", "\n".join(filter(_is_fault, lines))))
                 return error

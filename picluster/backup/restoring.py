@@ -55,8 +55,8 @@ def targets_of(service: Service, version: Version, into: Mapping[str, str] | Non
     if left and len(paths) == len(named) == 1:
         return {left[0]: free[0]}
     if left and free:
-        mend = f"Name its volume with --into {left[0]}={free[0].name}, or leave it out with --into {left[0]}="
-        raise DoesNotFitError(f"this version has {left[0]}, which is no volume of {service.name} any more. {mend}")
+        fix = f"Name its volume with --into {left[0]}={free[0].name}, or leave it out with --into {left[0]}="
+        raise DoesNotFitError(f"this version has {left[0]}, which is no volume of {service.name} any more. {fix}")
     if not found:
         raise DoesNotFitError(f"nothing of this version goes into a volume of {service.name}. Extract it with --to DIR")
     return found
@@ -84,8 +84,8 @@ class Restoring:
         """Write the version's files below `target`, which exists, at the paths that they had. Returns how many they are."""
         plan = self._measured(version, dict.fromkeys(version.data_paths, target))
         if not plan.beside:
-            wrong = f"{target} has {_mb(self._data.room(target))} free, and the data needs {_mb(sum(plan.bytes.values()))}"
-            raise BackupError(f"{wrong}. Free space there, or name a larger disk")
+            problem = f"{target} has {_mb(self._data.room(target))} free, and the data needs {_mb(sum(plan.bytes.values()))}"
+            raise BackupError(f"{problem}. Free space there, or name a larger disk")
         for path in plan.bytes:
             self._write(plan, path, target)
         return sum(self._data.content(Volume("", f"{target}{path}", ())).files for path in plan.bytes)
@@ -165,9 +165,9 @@ class Restoring:
             volumes = [plan.targets[path] for path in paths]
             if (size := sum(plan.bytes[path] for path in paths)) > (room := self._data.room_without(volumes)):
                 where = " and ".join(volume.path for volume in volumes)
-                wrong = f"{what} needs {_mb(size)} in {where}, where {_mb(room)} would be free"
+                problem = f"{what} needs {_mb(size)} in {where}, where {_mb(room)} would be free"
                 elsewhere = f"picluster restore {service.name} --to DIR"
-                raise DoesNotFitError(f"{wrong}. Make more room there (size_mb), or extract it elsewhere: {elsewhere}")
+                raise DoesNotFitError(f"{problem}. Make more room there (size_mb), or extract it elsewhere: {elsewhere}")
 
     def _by_file_system(self, places: Mapping[str, str]) -> list[list[str]]:
         found: dict[str, list[str]] = {}

@@ -59,9 +59,9 @@ def backup_material(inventory: Inventory, path: Path, secrets: Secrets, makers: 
         cluster = makers.encrypt(_archive(inventory, path, secrets), " ".join(words))
         if len(cluster) > MOST_PARTS * SMALL_BYTES:
             largest = max(_entries(inventory, path, secrets).values(), key=lambda file: file.stat().st_size)
-            wrong = f"the inventory, its files and its secrets take {len(cluster) // 1024} KiB in a backup"
+            problem = f"the inventory, its files and its secrets take {len(cluster) // 1024} KiB in a backup"
             most = f"at most {MOST_PARTS * SMALL_BYTES // 1024} KiB fit"
-            raise PiclusterError(f"{wrong}, and {most}. Move large files elsewhere, such as {largest}")
+            raise PiclusterError(f"{problem}, and {most}. Move large files elsewhere, such as {largest}")
         return BackupMaterial(
             password=f"{words[0]}\n".encode(),
             key=text_in(place / "key").encode(),

@@ -230,10 +230,10 @@ def chosen(versions: Iterable[Version], service: str, until_s: float | None = No
     if id_start and own:
         if len(named := [version for version in own if version.id.startswith(id_start)]) == 1:
             return named[0]
-        wrong = (
+        problem = (
             f"{'several versions' if named else 'no version'} of {service} {'have' if named else 'has'} the ID {id_start}"
         )
-        raise BackupError(f"{wrong}. See picluster backup {service} --list")
+        raise BackupError(f"{problem}. See picluster backup {service} --list")
     fitting = own
     if until_s is not None:
         named = [version for version in own if 0 <= until_s - version.time_s < 2e-3]  # as a controller of 0.4.0 names one

@@ -47,9 +47,9 @@ class Kept:
     def read(cls, text: str) -> tuple[Kept, dict[str, Any]]:
         """Returns the record, and the other keys of the text. Raises ValueError where the text is no record."""
         try:
-            words = json.loads(text)
-            words["date"] = datetime.date.fromisoformat(words["date"])
-            kept = cls(**{name: words.pop(name) for name in cls.__slots__})
+            data = json.loads(text)
+            data["date"] = datetime.date.fromisoformat(data["date"])
+            kept = cls(**{name: data.pop(name) for name in cls.__slots__})
         except (KeyError, TypeError, RecursionError) as error:
             raise ValueError(f"no record of an image: {error!r}") from None
         texts = (kept.name, kept.recipe)
@@ -61,4 +61,4 @@ class Kept:
             and all(type(digest) is str and DIGEST.fullmatch(digest) for digest in digests)
         ):
             raise ValueError("no record of an image")
-        return kept, words
+        return kept, data

@@ -142,8 +142,8 @@ def card_for(
     there is no such file.
     """
     if node.access.port != SSH_PORT:
-        mend = "Remove ssh_port until the node has been provisioned"
-        raise ImageError(f"ssh_port of {node.name} is {node.access.port}, but a fresh card listens on {SSH_PORT}. {mend}")
+        fix = "Remove ssh_port until the node has been provisioned"
+        raise ImageError(f"ssh_port of {node.name} is {node.access.port}, but a fresh card listens on {SSH_PORT}. {fix}")
     wifi = inventory.system.wifi
     return Card(
         cluster=inventory.cluster,

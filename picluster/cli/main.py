@@ -123,9 +123,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         # Nodes have no pip, and need none.
         there = importlib.util.find_spec("pip") is not None
         name, purpose = CONSOLE_LIBRARIES[library]
-        mend = f"{sys.executable} -m pip install {name}" if there else f"picluster {words[0]}, on your own machine"
+        fix = f"{sys.executable} -m pip install {name}" if there else f"picluster {words[0]}, on your own machine"
         what = f"the Python library {name} is missing, {purpose}"
-        print(f"{program}: {what}; run: {mend}", file=sys.stderr)
+        print(f"{program}: {what}; run: {fix}", file=sys.stderr)
         return 2
     except KeyboardInterrupt:
         return 130

@@ -32,8 +32,8 @@ def lines_of(text: str) -> list[tuple[int, str]]:
 
 def value_of(written: str) -> str:
     """Without the blanks and quotes around it, and a comment after it."""
-    if found := QUOTED.fullmatch(written.strip()):
-        return "".join(filter(None, found.groups()))
+    if match := QUOTED.fullmatch(written.strip()):
+        return "".join(filter(None, match.groups()))
     return COMMENT.sub("", written).strip()
 
 
@@ -41,7 +41,7 @@ def variables_in(content: bytes, source: str, example: str) -> dict[str, str]:
     """A line `NAME=value` each. Raises PiclusterError."""
     variables = {}
     for number, line in lines_of(decode(content, source).text):
-        if not (found := VARIABLE.fullmatch(line)):
+        if not (match := VARIABLE.fullmatch(line)):
             raise PiclusterError(f"line {number} of {source} is not NAME=value. Write it like {example}")
-        variables[found[1]] = value_of(found[2])
+        variables[match[1]] = value_of(match[2])
     return variables

@@ -14,7 +14,7 @@ from typing import Protocol
 
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView
 from picluster.core.texts.amounts import listed
-from picluster.core.texts.services import told_refusal
+from picluster.core.texts.services import describe_refusal
 from picluster.core.texts.workloads import Workload, workloads
 from picluster.dashboard.navigation import row_key
 from picluster.dashboard.panels.footer import Key
@@ -229,7 +229,7 @@ def _move_row(row: Workload, snapshot: ClusterSnapshot) -> Confirmation | str:
     floating = row.floating
     if floating is None or floating.holder is None:
         return f"{row.name} cannot move: {'nobody holds its address' if floating else 'it has no floating address'}"
-    refusals = {node: told_refusal(snapshot, floating.name, node) for node in floating.successors}
+    refusals = {node: describe_refusal(snapshot, floating.name, node) for node in floating.successors}
     targets = [node for node, refusal in refusals.items() if not refusal][:9]
     if not targets:
         return next(iter(refusals.values()), f"no other node can take {row.name} over")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from picluster.core.conditions.cluster import problems
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.core.texts.services import told_place
+from picluster.core.texts.services import describe_place
 from picluster.dashboard.summary_sentence import sentence
 
 
@@ -14,7 +14,7 @@ def summary(snapshot: ClusterSnapshot) -> str:
     rows += [(node.name, node.endpoint.rpartition(":")[0], node.state.value) for node in snapshot.nodes]
     widths = [max(len(row[column]) for row in rows) for column in range(2)]
     lines = (f"  {name:<{widths[0]}}  {address:<{widths[1]}}  {state}" for name, address, state in rows)
-    services = (f"  {service.name}: {told_place(service)}" for service in snapshot.services)
+    services = (f"  {service.name}: {describe_place(service)}" for service in snapshot.services)
     head = sentence(snapshot)
     others = (f"! {found}" for found in problems(snapshot) if str(found) != head)
     return "\n".join([f"{snapshot.cluster}: {head}", *lines, *services, *others, *snapshot.notices]) + "\n"

@@ -33,7 +33,7 @@ def sentence(snapshot: ClusterSnapshot) -> str:
     return f"every address is held, {may_fail}" if snapshot.addresses else may_fail
 
 
-def told_reserve(quorum: QuorumView) -> str:
+def describe_reserve(quorum: QuorumView) -> str:
     """How many more voters may fail: `one more may fail`."""
     if not quorum.held:
         return "no quorum"

@@ -30,11 +30,11 @@ def _read(section: Table, port: str, default: Access) -> Access:
 
 
 def _read_user(section: Table, default: str) -> str:
-    found = section.text("user", quoted(default))
-    if found is None:
+    value = section.text("user", quoted(default))
+    if value is None:
         return default
-    if not USER.fullmatch(found):
+    if not USER.fullmatch(value):
         rule = "letters, digits, dots, hyphens and underscores, 32 at most, a letter or an underscore first"
-        section.add("user", f"{quoted(found)} is not a login", f"Write the login on the card: {rule}")
+        section.add("user", f"{quoted(value)} is not a login", f"Write the login on the card: {rule}")
         return default
-    return found
+    return value

@@ -55,8 +55,8 @@ def _check_candidates(section: Table, names: tuple[str, ...], nodes: Mapping[str
         if name not in nodes:
             section.add("candidates", f"{quoted(name)} names no node", suggestion(name, members))
         elif nodes[name].role is Role.WITNESS:
-            wrong = f"{name} is a witness: it votes and never holds an address"
-            section.add("candidates", wrong, f'Remove {name}, or delete role = "witness" in [nodes.{name}]')
+            problem = f"{name} is a witness: it votes and never holds an address"
+            section.add("candidates", problem, f'Remove {name}, or delete role = "witness" in [nodes.{name}]')
 
 
 def check_unique_addresses(
@@ -66,20 +66,20 @@ def check_unique_addresses(
 
     Nodes on a loopback address may share it with different ports, as in a lab on one machine. A node may be the gateway.
     """
-    mend = "Give each its own address; a node needs none, since mDNS finds it"
+    fix = "Give each its own address; a node needs none, since mDNS finds it"
     owners: dict[tuple[IPAddress, int], str] = {}
     for name, (node, section) in nodes.items():
         if node.address is None:
             continue
         place = (node.address, node.port if node.address.is_loopback else 0)
         if place in owners:
-            section.add("address", f"{node.address} belongs to {owners[place]} already", mend)
+            section.add("address", f"{node.address} belongs to {owners[place]} already", fix)
         owners.setdefault(place, f"node {name}")
     if gateway is not None:
         owners.setdefault((gateway, 0), "the gateway")
     for name, (address, section) in floating.items():
         place = (address.address, 0)
         if place in owners:
-            wrong = f"{address.address} belongs to {owners[place]} already"
-            section.add("address", wrong, "A floating address must not be in use: write a free one")
+            problem = f"{address.address} belongs to {owners[place]} already"
+            section.add("address", problem, "A floating address must not be in use: write a free one")
         owners.setdefault(place, f"floating address {name}")

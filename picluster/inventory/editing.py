@@ -133,8 +133,8 @@ class _Change:
                 self._draft.set(("nodes", name, key), spelled(value))
                 self._wanted["nodes"][name][key] = value
             elif known[key] != value:
-                wrong = f"the inventory has {known[key]}, but the board reports {value}"
-                raise self._mistake(("nodes", name, key), wrong, "Check which board it is, and correct this by hand")
+                problem = f"the inventory has {known[key]}, but the board reports {value}"
+                raise self._mistake(("nodes", name, key), problem, "Check which board it is, and correct this by hand")
         self._by_hand["board"] = ", ".join(f"{key} = {spelled(value)}" for key, value in settings.items())
 
     def remove_node(self, name: str) -> None:
@@ -145,8 +145,10 @@ class _Change:
         self._by_hand["node"] = f"no [nodes.{name}], and no {name} in candidates and priorities"
         for app, section in self._wanted.get("apps", {}).items():
             if name in section.get("nodes", ()):
-                wrong = f"{name} has the data of {app}"
-                raise self._mistake(("apps", app, "nodes"), wrong, "Write another node there, and run `picluster up` first")
+                problem = f"{name} has the data of {app}"
+                raise self._mistake(
+                    ("apps", app, "nodes"), problem, "Write another node there, and run `picluster up` first"
+                )
         for address, section in self._wanted.get("addresses", {}).items():
             path = ("addresses", address)
             if name in section.get("candidates", ()):
@@ -160,8 +162,8 @@ class _Change:
         before = self.inventory.configuration.voters
         come, gone = [name for name in voters if name not in before], [name for name in before if name not in voters]
         if len(come) + len(gone) > 1:
-            wrong = f"{' and '.join([*come, *gone])} cannot be changed at once"
-            raise self._mistake(VOTERS, wrong, "Add or remove one voter at a time, and run `picluster up` in between")
+            problem = f"{' and '.join([*come, *gone])} cannot be changed at once"
+            raise self._mistake(VOTERS, problem, "Add or remove one voter at a time, and run `picluster up` in between")
         if not come and not gone:
             return
         self.name_voters(before)
@@ -202,8 +204,8 @@ class _Change:
             quorum["voters"] = list(voters)
             self._by_hand["voters"] = f"voters = {_spelled_list(voters)}"
 
-    def _mistake(self, path: KeyPath, wrong: str, mend: str) -> InventoryError:
-        return InventoryError([Mistake(self._source, self._lines.line_of(path), spelled_out(path), wrong, mend)])
+    def _mistake(self, path: KeyPath, problem: str, fix: str) -> InventoryError:
+        return InventoryError([Mistake(self._source, self._lines.line_of(path), spelled_out(path), problem, fix)])
 
 
 def _spelled_list(names: Sequence[str]) -> str:
@@ -217,6 +219,6 @@ def _read_again(draft: TomlEditor, source: str, wanted: dict[str, Any], key: str
     except InventoryError:
         found = {}
     if found != wanted:
-        wrong = "this section is written in a way that cannot be edited safely"
-        raise InventoryError([Mistake(source, None, key, wrong, f"Add these by hand: {', '.join(by_hand)}")])
+        problem = "this section is written in a way that cannot be edited safely"
+        raise InventoryError([Mistake(source, None, key, problem, f"Add these by hand: {', '.join(by_hand)}")])
     return draft.text

@@ -42,21 +42,21 @@ def read_timing(failover: Table) -> Timing:
 def _check_together(failover: Table, timing: Timing, preset: str) -> None:
     step_ms = timing.lease_ms // STEPS_PER_LEASE
 
-    def complain(timer: str, other: str, wrong: str, mend: str) -> None:
+    def complain(timer: str, other: str, problem: str, fix: str) -> None:
         """Notes the mistake at the key that the user wrote, and tells where the other value comes from."""
         inherited = "" if timer in failover else f" ({timer} comes from preset {preset})"
-        failover.add(timer if timer in failover or other not in failover else other, wrong + inherited, mend)
+        failover.add(timer if timer in failover or other not in failover else other, problem + inherited, fix)
 
     if timing.renewal_ms > timing.longest_renewal_ms:
-        wrong = f"a lease of {timing.lease_ms} ms is too short for renewals every {timing.renewal_ms} ms"
+        problem = f"a lease of {timing.lease_ms} ms is too short for renewals every {timing.renewal_ms} ms"
         enough_ms = -(-timing.renewal_ms * 5 // 2)
-        mend = f"Write renewal_ms = {timing.longest_renewal_ms} or less, or lease_ms = {enough_ms} or more"
-        complain("renewal_ms", "lease_ms", wrong, mend)
+        fix = f"Write renewal_ms = {timing.longest_renewal_ms} or less, or lease_ms = {enough_ms} or more"
+        complain("renewal_ms", "lease_ms", problem, fix)
     if timing.retry_ms > timing.renewal_ms:
-        wrong = f"a retry after {timing.retry_ms} ms comes later than the next renewal, after {timing.renewal_ms} ms"
-        mend = f"Write retry_ms = {timing.renewal_ms} or less, but more than a round trip"
-        complain("retry_ms", "renewal_ms", wrong, mend)
+        problem = f"a retry after {timing.retry_ms} ms comes later than the next renewal, after {timing.renewal_ms} ms"
+        fix = f"Write retry_ms = {timing.renewal_ms} or less, but more than a round trip"
+        complain("retry_ms", "renewal_ms", problem, fix)
     if timing.rank_step_ms > step_ms:
-        wrong = f"steps of {timing.rank_step_ms} ms between candidates are too large for a lease of {timing.lease_ms} ms"
-        mend = f"Write rank_step_ms = {step_ms} or less, but more than two round trips"
-        complain("rank_step_ms", "lease_ms", wrong, mend)
+        problem = f"steps of {timing.rank_step_ms} ms between candidates are too large for a lease of {timing.lease_ms} ms"
+        fix = f"Write rank_step_ms = {step_ms} or less, but more than two round trips"
+        complain("rank_step_ms", "lease_ms", problem, fix)

@@ -57,13 +57,13 @@ def read_document(path: Path) -> Document:
     return read_file(path, "Name the inventory of the cluster; docs/reference/inventory.md shows how to write one")
 
 
-def read_file(path: Path, mend: str) -> Document:
-    """The text of a file that a user saved. Raises InventoryError with the advice `mend` if it cannot be read."""
+def read_file(path: Path, fix: str) -> Document:
+    """The text of a file that a user saved. Raises InventoryError with the advice `fix` if it cannot be read."""
     try:
         return decode(path.read_bytes(), str(path))
     except OSError as error:
-        raise unreadable(path, error, mend) from error
+        raise unreadable(path, error, fix) from error
 
 
-def unreadable(path: Path, error: OSError, mend: str) -> InventoryError:
-    return InventoryError([Mistake(str(path), None, "", f"cannot be read: {error.strerror or error}", mend)])
+def unreadable(path: Path, error: OSError, fix: str) -> InventoryError:
+    return InventoryError([Mistake(str(path), None, "", f"cannot be read: {error.strerror or error}", fix)])

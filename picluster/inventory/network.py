@@ -65,21 +65,21 @@ def read_network(section: Table) -> Network:
 
 
 def read_interface(section: Table, default: str) -> str:
-    found = section.text("interface", quoted("eth0"))
-    if found is None:
+    value = section.text("interface", quoted("eth0"))
+    if value is None:
         return default
-    if not INTERFACE.fullmatch(found) or found in {".", ".."} or len(found.encode()) > 15:
+    if not INTERFACE.fullmatch(value) or value in {".", ".."} or len(value.encode()) > 15:
         section.add(
             "interface",
-            f"{quoted(found)} is not an interface name",
+            f"{quoted(value)} is not an interface name",
             'Write one that "ip link" shows, such as "eth0" or "wlan0"',
         )
-    return found
+    return value
 
 
 def _read_subnet(section: Table) -> IPNetwork | None:
-    found = section.text("subnet", EXAMPLE_SUBNET)
-    return None if found is None else as_subnet(section, "subnet", found)
+    value = section.text("subnet", EXAMPLE_SUBNET)
+    return None if value is None else as_subnet(section, "subnet", value)
 
 
 def as_subnet(section: Table, key: str, found: str) -> IPNetwork | None:
@@ -118,13 +118,13 @@ def _is_unicast(section: Table, key: str, address: IPAddress) -> bool:
 
 def _fits(section: Table, key: str, address: IPAddress, subnet: IPNetwork) -> bool:
     if address.version != subnet.version:
-        wrong = f"{address} is an IPv{address.version} address, but network.subnet {subnet} is IPv{subnet.version}"
-        section.add(key, wrong, f"Write an address of {subnet}, or make network.subnet an IPv{address.version} one")
+        problem = f"{address} is an IPv{address.version} address, but network.subnet {subnet} is IPv{subnet.version}"
+        section.add(key, problem, f"Write an address of {subnet}, or make network.subnet an IPv{address.version} one")
     elif address not in subnet:
-        wrong = f"{address} is outside network.subnet {subnet}"
+        problem = f"{address} is outside network.subnet {subnet}"
         section.add(
             key,
-            wrong,
+            problem,
             f"Write an address of that subnet, such as {subnet[subnet.num_addresses // 2]}, or correct network.subnet",
         )
     elif subnet.num_addresses > 2 and address == subnet[0]:

@@ -65,38 +65,38 @@ def _read_address(section: Table, network: Network) -> IPAddress | None:
 def _read_serial(section: Table) -> str | None:
     """Pis have hexadecimal serial numbers; they are compared in lower case, as the kernel prints them."""
     example = '"10000000abcdef01"'
-    found = section.text("serial", example)
-    if found is None:
+    value = section.text("serial", example)
+    if value is None:
         return None
-    if not SERIAL.fullmatch(found):
-        mend = f"Write the content of /proc/device-tree/serial-number on that Pi, such as serial = {example}"
-        section.add("serial", f"{quoted(found)} is not a serial number", mend)
+    if not SERIAL.fullmatch(value):
+        fix = f"Write the content of /proc/device-tree/serial-number on that Pi, such as serial = {example}"
+        section.add("serial", f"{quoted(value)} is not a serial number", fix)
         return None
-    return found.lower().removeprefix("0x")
+    return value.lower().removeprefix("0x")
 
 
 def _read_mac(section: Table) -> str | None:
     """MACs as the kernel prints them: in lower case, with colons."""
     example = '"dc:a6:32:01:02:03"'
-    found = section.text("mac", example)
-    if found is None:
+    value = section.text("mac", example)
+    if value is None:
         return None
-    mac = found.lower().replace("-", ":")
+    mac = value.lower().replace("-", ":")
     if not MAC.fullmatch(mac):
         digits = re.sub(r"[^0-9a-f]", "", mac)
         meant = quoted(":".join(re.findall("..", digits))) if len(digits) == MAC_DIGITS else ""
-        mend = f"Write mac = {meant}" if meant else f"Write the one that `ip link` shows on that Pi, such as mac = {example}"
-        section.add("mac", f"{quoted(found)} is no MAC", mend)
+        fix = f"Write mac = {meant}" if meant else f"Write the one that `ip link` shows on that Pi, such as mac = {example}"
+        section.add("mac", f"{quoted(value)} is no MAC", fix)
         return None
     return mac
 
 
 def _read_label(section: Table, key: str, example: str) -> str | None:
     """A user's label of a device, which is only compared and shown."""
-    found = section.text(key, quoted(example))
-    if found is None or (found.strip() and found.isprintable() and len(found) <= LONGEST_LABEL):
-        return found
-    section.add(key, f"{quoted(found)} is not a name", f"Write {key} = {quoted(example)}, the same for all nodes on it")
+    value = section.text(key, quoted(example))
+    if value is None or (value.strip() and value.isprintable() and len(value) <= LONGEST_LABEL):
+        return value
+    section.add(key, f"{quoted(value)} is not a name", f"Write {key} = {quoted(example)}, the same for all nodes on it")
     return None
 
 
@@ -109,9 +109,9 @@ def _check_unique(sections: Mapping[str, Table], nodes: Mapping[str, Node]) -> N
     _check_different(sections, "mac", "MAC", macs, f"{where} `ip link`")
 
 
-def _check_different(sections: Mapping[str, Table], key: str, what: str, values: Mapping[str, str], mend: str) -> None:
+def _check_different(sections: Mapping[str, Table], key: str, what: str, values: Mapping[str, str], fix: str) -> None:
     owners: dict[str, str] = {}
     for name, value in values.items():
         if value in owners:
-            sections[name].add(key, f"{owners[value]} has the same {what}", mend)
+            sections[name].add(key, f"{owners[value]} has the same {what}", fix)
         owners.setdefault(value, name)

@@ -124,8 +124,8 @@ def _check_option(power: Table, name: str, value: str) -> None:
     elif name.lower() in ACTIONS:
         power.add("options", "picluster sets the action itself", f"Delete {name}")
     elif PASSWORD.fullmatch(name.lower()):
-        mend = f"Put {name}=… into a file in the cluster's secrets, and write its name as secret"
-        power.add("options", "every node gets a copy of this file, so it must not contain a password", mend)
+        fix = f"Put {name}=… into a file in the cluster's secrets, and write its name as secret"
+        power.add("options", "every node gets a copy of this file, so it must not contain a password", fix)
     elif not value.isprintable():
         power.add("options", f"{name} contains a line end or another control character", "Delete it")
 

@@ -53,33 +53,33 @@ def _check_number(section: Table, voters: tuple[str, ...], *, by_default: bool, 
     if not voters:
         section.add("voters", "there are no voters", "Name three or five nodes; or delete the key: then all nodes vote")
     elif number > MOST_VOTERS:
-        wrong = f"{source}{number} voters are too many: each renewal waits for a majority of them"
-        section.add("voters", wrong, f"Name {MOST_VOTERS} at most, such as voters = [{example}]")
+        problem = f"{source}{number} voters are too many: each renewal waits for a majority of them"
+        section.add("voters", problem, f"Name {MOST_VOTERS} at most, such as voters = [{example}]")
     elif on_the_way:
         return
     elif number == 2:
-        wrong = f"{source}two voters have no majority if one of them fails"
-        mend = 'Add a witness ([nodes.NAME] with role = "witness") as the third, or write two_node = "gateway"'
-        section.add("voters", wrong, mend)
+        problem = f"{source}two voters have no majority if one of them fails"
+        fix = 'Add a witness ([nodes.NAME] with role = "witness") as the third, or write two_node = "gateway"'
+        section.add("voters", problem, fix)
     elif number % 2 == 0:
-        wrong = f"{source}{number} voters tolerate no more failures than {number - 1}"
-        section.add("voters", wrong, f"Name an odd number, such as voters = [{example}], or add a witness")
+        problem = f"{source}{number} voters tolerate no more failures than {number - 1}"
+        section.add("voters", problem, f"Name an odd number, such as voters = [{example}], or add a witness")
 
 
 def _check_two_node(section: Table, voters: tuple[str, ...], nodes: Mapping[str, Node], network: Network) -> None:
     if len(voters) != 2:
-        wrong = f"it needs exactly two voters, but there are {len(voters)}"
-        section.add("two_node", wrong, "Delete it, or name two voters")
+        problem = f"it needs exactly two voters, but there are {len(voters)}"
+        section.add("two_node", problem, "Delete it, or name two voters")
         return
     witnesses = [name for name in voters if name in nodes and nodes[name].role is Role.WITNESS]
     if witnesses:
-        wrong = f"{witnesses[0]} is a witness, so only one candidate is left, and there is no tie"
-        section.add("two_node", wrong, "Delete two_node, and let both Pis and the witness vote")
+        problem = f"{witnesses[0]} is a witness, so only one candidate is left, and there is no tie"
+        section.add("two_node", problem, "Delete two_node, and let both Pis and the witness vote")
     if not network.names_gateway:
         section.add(
             "two_node", "there is no gateway to break the tie", 'Add a line such as gateway = "192.168.1.1" to [network]'
         )
     for name in voters:
         if name in nodes and network.gateway is not None and nodes[name].address == network.gateway:
-            wrong = f"the gateway {network.gateway} is the voter {name}, which cannot break its own tie"
-            section.add("two_node", wrong, "Name another machine as network.gateway, or add a witness as third voter")
+            problem = f"the gateway {network.gateway} is the voter {name}, which cannot break its own tie"
+            section.add("two_node", problem, "Name another machine as network.gateway, or add a witness as third voter")

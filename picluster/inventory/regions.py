@@ -66,12 +66,12 @@ def misplaced(text: str, source: str, zones: Collection[str]) -> list[Mistake]:
     findings = Findings(source, plain(text), all_keys())
     if system.wifi_country is not None and system.wifi_country not in COUNTRIES.split():
         code, name = MEANT.get(system.wifi_country, ("", ""))
-        mend = f'{name[:1].upper()}{name[1:]} is "{code}"' if code else 'Write the code of ISO 3166, such as "DE" or "GB"'
-        findings.add(("system", "wifi_country"), f"{quoted(system.wifi_country)} is not a country code", mend)
+        fix = f'{name[:1].upper()}{name[1:]} is "{code}"' if code else 'Write the code of ISO 3166, such as "DE" or "GB"'
+        findings.add(("system", "wifi_country"), f"{quoted(system.wifi_country)} is not a country code", fix)
     if system.time_zone is not None and zones and system.time_zone not in zones:
         near = " or ".join(quoted(zone) for zone in _near(system.time_zone, zones))
-        mend = f"Write {near}" if near else "`timedatectl list-timezones` lists all"
-        findings.add(("system", "time_zone"), f"there is no time zone {quoted(system.time_zone)}", mend)
+        fix = f"Write {near}" if near else "`timedatectl list-timezones` lists all"
+        findings.add(("system", "time_zone"), f"there is no time zone {quoted(system.time_zone)}", fix)
     return findings.mistakes
 
 

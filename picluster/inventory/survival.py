@@ -46,7 +46,7 @@ def survives(inventory: Inventory, name: str, services: Sequence[Service]) -> bo
     return not _objection(inventory, name, services)
 
 
-def told_survival(inventory: Inventory, name: str, services: Sequence[Service]) -> str:
+def describe_survival(inventory: Inventory, name: str, services: Sequence[Service]) -> str:
     """One line for these services, which have that name together. Only a rehearsal can promise more of an app."""
     if objection := _objection(inventory, name, services):
         return f"! {name} {objection}."
@@ -65,7 +65,7 @@ def survival_lines(inventory: Inventory) -> list[str]:
     for service in inventory.services:
         groups.setdefault(service.title, []).append(service)
     names = sorted(groups, key=lambda name: not survives(inventory, name, groups[name]))
-    return [told_survival(inventory, name, groups[name]) for name in names]
+    return [describe_survival(inventory, name, groups[name]) for name in names]
 
 
 def _objection(inventory: Inventory, name: str, services: Sequence[Service]) -> str:

@@ -43,16 +43,16 @@ def _read(
     section: Table, key: str, pattern: re.Pattern[str], what: str, example: str, meant: Callable[[str], str]
 ) -> str | None:
     """`meant` returns the probable spelling of a wrong value. It is only suggested, since agents accept no other form."""
-    found = section.text(key, example)
-    if found is not None and not pattern.fullmatch(found):
-        spelling = meant(unicodedata.normalize("NFKC", found).strip().rstrip("."))
+    value = section.text(key, example)
+    if value is not None and not pattern.fullmatch(value):
+        spelling = meant(unicodedata.normalize("NFKC", value).strip().rstrip("."))
         section.add(
             key,
-            f"{quoted(found)} is not a {what}",
+            f"{quoted(value)} is not a {what}",
             f"Write {key} = {quoted(spelling) if pattern.fullmatch(spelling) else example}",
         )
         return None
-    return found
+    return value
 
 
 def _zone_meant(found: str) -> str:
@@ -87,7 +87,7 @@ def _read_wifi(section: Table) -> WifiNetwork | None:
         wifi.add("ssid", f"{quoted(ssid)} is no Wi-Fi name", f"Write the network's name, 1 to {LONGEST_SSID} bytes")
     secret = wifi.text("secret", '"wifi"')
     if secret is not None and not SECRET.fullmatch(secret):
-        mend = 'Write the passphrase into a file in the cluster\'s secrets, and its name here, secret = "wifi"'
-        wifi.add("secret", f"{quoted(secret)} is not a file name", mend)
+        fix = 'Write the passphrase into a file in the cluster\'s secrets, and its name here, secret = "wifi"'
+        wifi.add("secret", f"{quoted(secret)} is not a file name", fix)
     hidden = wifi.flag("hidden", default=False)
     return None if ssid is None else WifiNetwork(ssid, secret, hidden)

@@ -66,24 +66,24 @@ class Findings:
         """Computed only after the first mistake."""
         return KeyLines(self._text)
 
-    def add(self, path: KeyPath, wrong: str, mend: str) -> None:
+    def add(self, path: KeyPath, problem: str, fix: str) -> None:
         """Note a mistake, once even if several features read its section. Neither sentence ends with a full stop."""
-        self._mistakes[self._placed(path, wrong, mend)] = None
+        self._mistakes[self._placed(path, problem, fix)] = None
 
     def include(self, mistakes: Iterable[Mistake]) -> None:
         """Note the mistakes of a file that this one names."""
         self._mistakes.update(dict.fromkeys(mistakes))
 
-    def warn(self, path: KeyPath, wrong: str, mend: str) -> None:
+    def warn(self, path: KeyPath, problem: str, fix: str) -> None:
         """Note a setting that has no effect, or cannot work. It is no mistake, since a running cluster may have it."""
-        self._warnings[path, wrong, mend] = None
+        self._warnings[path, problem, fix] = None
 
-    def _placed(self, path: KeyPath, wrong: str, mend: str) -> Mistake:
+    def _placed(self, path: KeyPath, problem: str, fix: str) -> Mistake:
         if length := next((length for length in (3, 2) if path[:length] in self._origins), 0):
             path = (*self._origins[path[:length]], *path[length:])
-        for made, origin in self._origins.items() if "[" in mend else ():
-            mend = mend.replace(f"[{'.'.join(made)}]", f"[{'.'.join(origin)}]")
-        return Mistake(self.source, self._lines.line_of(path), spelled_out(path), wrong, mend)
+        for made, origin in self._origins.items() if "[" in fix else ():
+            fix = fix.replace(f"[{'.'.join(made)}]", f"[{'.'.join(origin)}]")
+        return Mistake(self.source, self._lines.line_of(path), spelled_out(path), problem, fix)
 
     @property
     def warnings(self) -> list[Mistake]:
@@ -115,36 +115,36 @@ class Table:
     def __contains__(self, key: str) -> bool:
         return key in self._content
 
-    def add(self, key: str, wrong: str, mend: str) -> None:
+    def add(self, key: str, problem: str, fix: str) -> None:
         """Note a mistake at one of the section's keys."""
-        self.findings.add((*self.path, key), wrong, mend)
+        self.findings.add((*self.path, key), problem, fix)
 
-    def warn(self, key: str, wrong: str, mend: str) -> None:
+    def warn(self, key: str, problem: str, fix: str) -> None:
         """Note a warning at one of the section's keys."""
-        self.findings.warn((*self.path, key), wrong, mend)
+        self.findings.warn((*self.path, key), problem, fix)
 
     def _report_unknown(self, key: str, known: Sequence[str]) -> None:
         elsewhere = [section for section, keys in self.findings.schema.items() if key in keys and section != self._pattern]
         if elsewhere:
-            mend = (
+            fix = (
                 f"It belongs in [{elsewhere[0].replace('*', 'NAME')}]"
                 if elsewhere[0]
                 else "It belongs at the top of the file"
             )
         elif near := nearest(key, known):
-            mend = f"Perhaps you mean {near}"
+            fix = f"Perhaps you mean {near}"
         else:
-            mend = f"Known here: {', '.join(known)}"
-        self.add(key, "unknown section" if isinstance(self._content[key], dict) else "unknown key", mend)
+            fix = f"Known here: {', '.join(known)}"
+        self.add(key, "unknown section" if isinstance(self._content[key], dict) else "unknown key", fix)
 
-    def _take(self, key: str, kind: type[Value], mend: str) -> Value | None:
+    def _take(self, key: str, kind: type[Value], fix: str) -> Value | None:
         """The value if it has exactly this type: in TOML, `true` is not a number and 1.0 is no whole number."""
         if key not in self._content:
             return None
         found = self._content[key]
         if type(found) is kind:
             return found
-        self.add(key, f"expected {KINDS[kind]}, found {KINDS.get(type(found), 'something else')}", mend)
+        self.add(key, f"expected {KINDS[kind]}, found {KINDS.get(type(found), 'something else')}", fix)
         return None
 
     def missing(self, key: str, example: str) -> None:
@@ -157,54 +157,54 @@ class Table:
 
     def choice(self, key: str, options: Sequence[str], default: str) -> str:
         """One of the options."""
-        found = self.text(key, quoted(default))
-        if found is None or found in options:
-            return default if found is None else found
-        self.add(key, f"{quoted(found)} is not known here", suggestion(found, options))
+        value = self.text(key, quoted(default))
+        if value is None or value in options:
+            return default if value is None else value
+        self.add(key, f"{quoted(value)} is not known here", suggestion(value, options))
         return default
 
     def whole(self, key: str, low: int, high: int, default: int) -> int:
         """A whole number from low to high, both included."""
-        found = self._take(key, int, f"Write a whole number without quotes, such as {key} = {default}")
-        if found is None:
+        value = self._take(key, int, f"Write a whole number without quotes, such as {key} = {default}")
+        if value is None:
             return default
-        if low <= found <= high:
-            return found
-        self.add(key, *out_of_range(found, low, high))
+        if low <= value <= high:
+            return value
+        self.add(key, *out_of_range(value, low, high))
         return default
 
     def flag(self, key: str, *, default: bool) -> bool:
-        found = self._take(key, bool, f"Write {key} = true or {key} = false, without quotes")
-        return default if found is None else found
+        value = self._take(key, bool, f"Write {key} = true or {key} = false, without quotes")
+        return default if value is None else value
 
     def names(self, key: str, example: str = '["pi1", "pi2", "pi3"]') -> tuple[str, ...] | None:
         """A list of unique texts; None where it is missing or not valid."""
-        mend = f"Write a list of texts in quotes, {key} = {example}"
-        found = self._take(key, list, mend)
-        if found is None:
+        fix = f"Write a list of texts in quotes, {key} = {example}"
+        value = self._take(key, list, fix)
+        if value is None:
             return None
-        if not all(isinstance(name, str) for name in found):
-            self.add(key, "the list contains something other than text in quotes", mend)
+        if not all(isinstance(name, str) for name in value):
+            self.add(key, "the list contains something other than text in quotes", fix)
             return None
-        unique = tuple(dict.fromkeys(found))
+        unique = tuple(dict.fromkeys(value))
         for name in unique:
-            if found.count(name) > 1:
-                self.add(key, f"{quoted(name)} is named {found.count(name)} times", "Name it once")
+            if value.count(name) > 1:
+                self.add(key, f"{quoted(name)} is named {value.count(name)} times", "Name it once")
         return unique
 
     def address(self, key: str, example: str, *, required: bool = False) -> IPAddress | None:
         """A single IP address, without prefix length and zone."""
-        found = self.text(key, quoted(example), required=required)
-        if found is None:
+        value = self.text(key, quoted(example), required=required)
+        if value is None:
             return None
-        bare, slash, _ = found.partition("/")
+        bare, slash, _ = value.partition("/")
         try:
             address = ipaddress.ip_address(bare)
         except ValueError:
-            self.add(key, f"{quoted(found)} is not an IP address", f"Write one such as {quoted(example)}")
+            self.add(key, f"{quoted(value)} is not an IP address", f"Write one such as {quoted(example)}")
             return None
         if slash:
-            self.add(key, f"{quoted(found)} has a prefix length", f"Write {quoted(bare)}: only network.subnet has one")
+            self.add(key, f"{quoted(value)} has a prefix length", f"Write {quoted(bare)}: only network.subnet has one")
             return None
         return self._without_zone(key, address)
 
@@ -212,8 +212,8 @@ class Table:
         zone = address.scope_id if isinstance(address, ipaddress.IPv6Address) else None
         if zone is None:
             return address
-        wrong = f"{quoted(str(address))} has the zone {quoted(zone)}, which is only valid on one machine"
-        self.add(key, wrong, "Write an address that is valid in the whole network, without % and what follows")
+        problem = f"{quoted(str(address))} has the zone {quoted(zone)}, which is only valid on one machine"
+        self.add(key, problem, "Write an address that is valid in the whole network, without % and what follows")
         return None
 
     def table(self, key: str) -> Table | None:
@@ -230,13 +230,13 @@ class Table:
 
     def named_sections(self, key: str, example: str) -> dict[str, Table]:
         """The sections `[KEY.NAME]` by name. Names are checked."""
-        mend = f"Give each its own section, [{key}.{example}]"
-        content = self._take(key, dict, mend) or {}
+        fix = f"Give each its own section, [{key}.{example}]"
+        content = self._take(key, dict, fix) or {}
         found: dict[str, Table] = {}
         for name, inner in content.items():
             path = (*self.path, key, name)
             if not isinstance(inner, dict):
-                self.findings.add(path, f"expected a section, found {KINDS.get(type(inner), 'something else')}", mend)
+                self.findings.add(path, f"expected a section, found {KINDS.get(type(inner), 'something else')}", fix)
                 continue
             check_name(self.findings, path, name, content)
             found[name] = Table(self.findings, inner, path, f"{key}.*")
@@ -266,37 +266,37 @@ class Table:
         """A list of one or more `valid` texts; empty where it is missing or not valid, which is noted."""
         if key not in self._content:
             self.missing(key, example)
-        mend = f"Write a list of texts in quotes, {key} = {example}"
-        found = self._take(key, list, mend)
-        if found is None:
+        fix = f"Write a list of texts in quotes, {key} = {example}"
+        value = self._take(key, list, fix)
+        if value is None:
             return ()
-        if found and all(isinstance(word, str) and valid(word) for word in found):
-            return tuple(found)
-        self.add(key, "the list is empty, or contains something other than text in quotes", mend)
+        if value and all(isinstance(word, str) and valid(word) for word in value):
+            return tuple(value)
+        self.add(key, "the list is empty, or contains something other than text in quotes", fix)
         return ()
 
     def settings(self, key: str, example: str) -> dict[str, str]:
         """An inline table of texts by name; other values are noted and left out."""
-        mend = f"Write each value in quotes, {key} = {example}"
-        content = self._take(key, dict, mend) or {}
+        fix = f"Write each value in quotes, {key} = {example}"
+        content = self._take(key, dict, fix) or {}
         found: dict[str, str] = {}
         for name, value in content.items():
             if isinstance(value, str):
                 found[name] = value
             else:
-                wrong = f"expected text in quotes, found {KINDS.get(type(value), 'something else')}"
-                self.findings.add((*self.path, key, name), wrong, mend)
+                problem = f"expected text in quotes, found {KINDS.get(type(value), 'something else')}"
+                self.findings.add((*self.path, key, name), problem, fix)
         return found
 
     def numbers(self, key: str, low: int, high: int, example: str) -> dict[str, int]:
         """An inline table of whole numbers by name, each from low to high; others are noted and left out."""
-        mend = f"Write {key} = {example}"
-        content = self._take(key, dict, mend) or {}
+        fix = f"Write {key} = {example}"
+        content = self._take(key, dict, fix) or {}
         found: dict[str, int] = {}
         for name, number in content.items():
             path = (*self.path, key, name)
             if type(number) is not int:
-                self.findings.add(path, f"expected a whole number, found {KINDS.get(type(number), 'something else')}", mend)
+                self.findings.add(path, f"expected a whole number, found {KINDS.get(type(number), 'something else')}", fix)
             elif not low <= number <= high:
                 self.findings.add(path, *out_of_range(number, low, high))
             else:
@@ -305,18 +305,18 @@ class Table:
 
     def row(self, key: str, low: int, high: int, example: str) -> tuple[int, ...]:
         """A list of whole numbers, each from low to high; empty where it is missing or not valid, which is noted."""
-        mend = f"Write a list of numbers, {key} = {example}"
-        found = self._take(key, list, mend)
-        if found is None:
+        fix = f"Write a list of numbers, {key} = {example}"
+        value = self._take(key, list, fix)
+        if value is None:
             return ()
-        if not found or not all(type(number) is int for number in found):
-            self.add(key, "the list is empty, or contains something other than whole numbers", mend)
+        if not value or not all(type(number) is int for number in value):
+            self.add(key, "the list is empty, or contains something other than whole numbers", fix)
             return ()
-        for number in found:
+        for number in value:
             if not low <= number <= high:
                 self.add(key, *out_of_range(number, low, high))
                 return ()
-        return tuple(found)
+        return tuple(value)
 
 
 def check_name(findings: Findings, path: KeyPath, name: str, others: Iterable[str] = ()) -> None:
@@ -327,20 +327,20 @@ def check_name(findings: Findings, path: KeyPath, name: str, others: Iterable[st
     if lower != name and lower in others:
         findings.add(path, f"differs from {lower} only in capital letters", "Names are lower-case: rename one, or delete it")
         return
-    wrong = f"{quoted(name)} is not a name"
+    problem = f"{quoted(name)} is not a name"
     rule = "1 to 32 lower-case letters, digits and hyphens, no hyphen at either end"
-    findings.add(path, wrong, f"Write {lower}" if NAME.fullmatch(lower) else f"Use {rule}")
+    findings.add(path, problem, f"Write {lower}" if NAME.fullmatch(lower) else f"Use {rule}")
 
 
 def check_domain(findings: Findings, path: KeyPath, name: str, example: str) -> bool:
     """Whether devices can ask a name server for this name; if not, that is noted."""
     if not DOMAIN.fullmatch(name) or len(name) > LONGEST_DOMAIN:
         lower = name.lower()
-        mend = f"Write {quoted(lower if DOMAIN.fullmatch(lower) else example)}: lower-case letters, digits, hyphens and dots"
-        findings.add(path, f"{quoted(name)} is not a name", mend)
+        fix = f"Write {quoted(lower if DOMAIN.fullmatch(lower) else example)}: lower-case letters, digits, hyphens and dots"
+        findings.add(path, f"{quoted(name)} is not a name", fix)
     elif name.endswith(".local"):
-        mend = f"Use another ending, such as {quoted(example)}"
-        findings.add(path, "devices look for names in .local by mDNS, and ask no name server", mend)
+        fix = f"Use another ending, such as {quoted(example)}"
+        findings.add(path, "devices look for names in .local by mDNS, and ask no name server", fix)
     else:
         return True
     return False

@@ -19,13 +19,13 @@ JOBS = re.compile(r"(?P<sign>[+-]?)(?P<number>\d{1,4})(?P<percent>%?)")
 
 def asked_for(jobs: str, cores: int) -> int:
     """The number for `--jobs`: `4`, `+1`, `-1` or `50%`. Raises ValueError for other words."""
-    found = JOBS.fullmatch(jobs)
-    if found is None or (found["sign"] and found["percent"]) or jobs == "0":
+    match = JOBS.fullmatch(jobs)
+    if match is None or (match["sign"] and match["percent"]) or jobs == "0":
         raise ValueError(jobs)
-    number = int(found["number"])
-    if found["percent"]:
+    number = int(match["number"])
+    if match["percent"]:
         number = -(-cores * number // 100)
-    elif found["sign"]:
+    elif match["sign"]:
         number = cores + int(jobs)
     return max(1, number)
 

@@ -23,8 +23,8 @@ def with_fencing(
 
 def _read_fence(floating: FloatingAddress, section: Table, nodes: Mapping[str, Node]) -> bool:
     fence = section.flag("fence", default=False)
-    for wrong, mend in _obstacles(floating, nodes) if fence else ():
-        section.add("fence", wrong, mend)
+    for wrong, fix in _obstacles(floating, nodes) if fence else ():
+        section.add("fence", wrong, fix)
     return fence
 
 
@@ -37,14 +37,14 @@ def _obstacles(floating: FloatingAddress, nodes: Mapping[str, Node]) -> Iterator
         if node is None:
             continue
         if not isinstance(node.power, Plug):
-            wrong = f"{name} has no outlet that other nodes could switch"
-            yield wrong, f'Add power = {{ kind = "shelly", host = "…" }} to [nodes.{name}]; "tasmota" works, too'
+            problem = f"{name} has no outlet that other nodes could switch"
+            yield problem, f'Add power = {{ kind = "shelly", host = "…" }} to [nodes.{name}]; "tasmota" works, too'
         elif others := [other.name for other in nodes.values() if other.name != name and _share(other, node)]:
             yield f"{name} shares its outlet with {' and '.join(others)}", "Give each its own outlet"
         interface = node.interface or floating.interface
         if interface != AUTO and interface.startswith(WIRELESS):
-            wrong = f"{name} is connected by Wi-Fi ({interface}), whose pauses look like a failed node"
-            yield wrong, "Connect it by a cable, or delete fence"
+            problem = f"{name} is connected by Wi-Fi ({interface}), whose pauses look like a failed node"
+            yield problem, "Connect it by a cable, or delete fence"
 
 
 def _share(one: Node, other: Node) -> bool:

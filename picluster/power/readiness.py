@@ -8,7 +8,7 @@ from picluster.core.conditions.reasons import Code
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
-from picluster.core.texts.services import told_refusal
+from picluster.core.texts.services import describe_refusal
 
 
 def problems(cluster: ClusterSnapshot) -> dict[str, str]:
@@ -63,7 +63,7 @@ def why_needed(inventory: Inventory, cluster: ClusterSnapshot, node: str) -> str
             continue
         if not floating.successors:
             return f"no other node can take {floating.name} over"
-        if refusal := told_refusal(cluster, floating.name, floating.successors[0]):
+        if refusal := describe_refusal(cluster, floating.name, floating.successors[0]):
             return refusal
     return ""
 

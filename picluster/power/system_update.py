@@ -66,8 +66,8 @@ class SystemUpdate:
         def look(node: Node, shell: Shell) -> Survey:
             updates, status = ask_updates(shell, "list", self._who, lambda _line: None), self._status(node)
             if updates.new_release:
-                wrong = "its package sources name a new release of the system, which this command does not install"
-                raise ProvisionError(f"{wrong}. Name the present release in /etc/apt/sources.list, or write a new card")
+                problem = "its package sources name a new release of the system, which this command does not install"
+                raise ProvisionError(f"{problem}. Name the present release in /etc/apt/sources.list, or write a new card")
             if status and any(view.maintenance_s is not None for view in status.cluster.nodes if view.name == node.name):
                 raise ProvisionError("it is in maintenance, so its services cannot move. End it: picluster maintenance off")
             return Survey(updates, status.cluster if status else None)

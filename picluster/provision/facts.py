@@ -346,9 +346,9 @@ class _Reader:
 
     def _wrong(self, name: str, kind: str, found: object) -> ProvisionError:
         """Names the type and not the value, which may be long or hostile."""
-        mend = "Check that the node's python3 is the distribution's"
-        wrong = f"{self._place}{name} is {type(found).__name__}, expected {kind}"
-        return ProvisionError(f"invalid answer of the node: {wrong}. {mend}")
+        fix = "Check that the node's python3 is the distribution's"
+        problem = f"{self._place}{name} is {type(found).__name__}, expected {kind}"
+        return ProvisionError(f"invalid answer of the node: {problem}. {fix}")
 
 
 def _file(read: _Reader) -> FileFact:

@@ -45,8 +45,8 @@ def _owner(file: TextIO) -> str:
     """Who holds the lock. A process that has just taken it may not have written its name yet."""
     file.seek(0)
     try:
-        words = json.loads(file.read())
-        return busy(str(words["who"]), float(words["since"]), time.time(), str(words["doing"]))
+        data = json.loads(file.read())
+        return busy(str(data["who"]), float(data["since"]), time.time(), str(data["doing"]))
     except (ValueError, KeyError, TypeError):
         return busy("another controller", time.time(), time.time())
 

@@ -194,8 +194,8 @@ def counts_memory(facts: Facts) -> bool:
 
 def text_of(facts: Facts, path: str) -> str:
     """A file's content as text; empty where it does not exist."""
-    found = facts.files.get(path)
-    return (found.content or b"").decode(errors="replace") if found else ""
+    file = facts.files.get(path)
+    return (file.content or b"").decode(errors="replace") if file else ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -110,8 +110,8 @@ def _refused(node: NodePlan) -> NodePlan:
     reason = next((change.reason for change in node.changes if change.downgrade), "")
     if not reason:
         return node
-    mend = "Upgrade picluster on this machine, or use --allow-downgrade"
-    return NodePlan(node.node, problem=f"this would install older software: {reason}. {mend}", notes=node.notes)
+    fix = "Upgrade picluster on this machine, or use --allow-downgrade"
+    return NodePlan(node.node, problem=f"this would install older software: {reason}. {fix}", notes=node.notes)
 
 
 def _node_as_json(node: NodePlan) -> dict[str, object]:

@@ -32,7 +32,7 @@ Shared = Mapping[str, Change]
 """One change, by the nodes that get it."""
 
 
-def told(plan: Plan, *, diff: bool = False) -> list[str]:
+def describe_plan(plan: Plan, *, diff: bool = False) -> list[str]:
     """The lines, without line ends."""
     lines: list[str] = []
     named: set[str] = set()

@@ -74,11 +74,11 @@ class TextFile:
         return f"{self.path} {hashlib.sha256(self.content).hexdigest()}"
 
     def changes(self, facts: Facts) -> Iterator[Change]:
-        found = facts.files.get(self.path)
-        reason = self._reason(found)
+        file = facts.files.get(self.path)
+        reason = self._reason(file)
         if reason:
             step = steps.Write(self.path, self.content, mode=self.mode, owner=self.owner, secret=self.secret)
-            yield Change(self.part, self.path, reason, (step,), self._diff(found), meaning=self.meaning)
+            yield Change(self.part, self.path, reason, (step,), self._diff(file), meaning=self.meaning)
 
     def _reason(self, found: FileFact | None) -> str:
         if found is None:
@@ -115,13 +115,13 @@ class Line:
         return f"{self.path} {self.line}"
 
     def changes(self, facts: Facts) -> Iterator[Change]:
-        found = facts.files.get(self.path)
-        before = _text(self.path, found)
+        file = facts.files.get(self.path)
+        before = _text(self.path, file)
         after = before if self._stands_in(before) else self._with_line(before)
-        reason = "missing" if found is None else "lacks a line" if after != before else self._wrong_rights(found)
+        reason = "missing" if file is None else "lacks a line" if after != before else self._wrong_rights(file)
         if reason:
-            mode = self.mode or (found.mode if found else PLAIN)
-            owner = self.owner or (found.owner if found else ROOT)
+            mode = self.mode or (file.mode if file else PLAIN)
+            owner = self.owner or (file.owner if file else ROOT)
             step = steps.Write(self.path, after.encode(), mode=mode, owner=owner)
             yield Change(self.part, self.path, reason, (step,), difference(self.path, before.encode(), after.encode()))
 
@@ -160,8 +160,8 @@ class Words:
         return f"{self.path} {' '.join(self.words)}"
 
     def changes(self, facts: Facts) -> Iterator[Change]:
-        found = facts.files.get(self.path)
-        before = _text(self.path, found)
+        file = facts.files.get(self.path)
+        before = _text(self.path, file)
         had = before.split()
         if set(self.words) <= set(had):
             if not self.in_force:
@@ -170,8 +170,8 @@ class Words:
         kept = [word for word in had if word in self.words or not (self.instead_of and word.startswith(self.instead_of))]
         lacking = [word for word in self.words if word not in had]
         after = " ".join([*kept, *lacking]) + "\n"
-        reason = "missing" if found is None else f"lacks {' '.join(lacking)}"
-        mode, owner = (found.mode, found.owner) if found else (PLAIN, ROOT)
+        reason = "missing" if file is None else f"lacks {' '.join(lacking)}"
+        mode, owner = (file.mode, file.owner) if file else (PLAIN, ROOT)
         step = steps.Write(self.path, after.encode(), mode=mode, owner=owner)
         diff = difference(self.path, before.encode(), after.encode())
         yield Change(self.part, self.path, reason, (step,), diff, reboot=not self.in_force)
@@ -189,8 +189,8 @@ class Directory:
         return Question(folders=(self.path,))
 
     def changes(self, facts: Facts) -> Iterator[Change]:
-        found = facts.files.get(self.path)
-        reason = "missing" if found is None else _wrong_rights(found, self.mode, self.owner)
+        file = facts.files.get(self.path)
+        reason = "missing" if file is None else _wrong_rights(file, self.mode, self.owner)
         if reason:
             yield Change(self.part, self.path, reason, (steps.MakeDirectory(self.path, mode=self.mode, owner=self.owner),))
 
@@ -232,9 +232,9 @@ class Absent:
         return f"{self.path} absent"
 
     def changes(self, facts: Facts) -> Iterator[Change]:
-        found = facts.files.get(self.path)
-        if found is not None:
-            diff = "" if self.secret else difference(self.path, found.content or b"", b"")
+        file = facts.files.get(self.path)
+        if file is not None:
+            diff = "" if self.secret else difference(self.path, file.content or b"", b"")
             yield Change(self.part, self.path, "is no longer needed", (steps.Remove(self.path),), diff)
 
 

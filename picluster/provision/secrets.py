@@ -94,8 +94,8 @@ def open_secrets(inventory: Path) -> Secrets:
         try:
             require_private(path)
         except OSError as error:
-            mend = f"`picluster new {inventory.stem}` makes what is missing"
-            raise PiclusterError(f"{path} cannot be read: {error.strerror}; {mend}") from error
+            fix = f"`picluster new {inventory.stem}` makes what is missing"
+            raise PiclusterError(f"{path} cannot be read: {error.strerror}; {fix}") from error
     return secrets
 
 

@@ -94,8 +94,8 @@ class TimeZone:
         found = SAME_ZONES.get(facts.time_zone, facts.time_zone)
         if found != SAME_ZONES.get(self.zone, self.zone):
             if "tzdata" in facts.packages and self.file not in facts.files:
-                mend = "Correct [system] time_zone in the inventory: `timedatectl list-timezones` lists all"
-                raise ProvisionError(f"this system has no time zone {self.zone}. {mend}")
+                fix = "Correct [system] time_zone in the inventory: `timedatectl list-timezones` lists all"
+                raise ProvisionError(f"this system has no time zone {self.zone}. {fix}")
             yield Change(self.part, "time zone", f"is {found}", tuple(self._steps(facts)))
 
     def _steps(self, facts: Facts) -> Iterator[Step]:
@@ -311,5 +311,5 @@ def _places(facts: Facts, link: str) -> list[str]:
 
 
 def _content(facts: Facts, path: str) -> bytes:
-    found = facts.files.get(path)
-    return (found.content or b"") if found else b""
+    file = facts.files.get(path)
+    return (file.content or b"") if file else b""

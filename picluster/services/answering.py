@@ -16,7 +16,7 @@ from picluster.core.conditions.services import CHANGING, LOG
 from picluster.core.console.log_lines import plain_line
 from picluster.core.model.services import Run, Service, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
-from picluster.core.texts.services import told_place
+from picluster.core.texts.services import describe_place
 from picluster.provision.nodes.privileges import READS_JOURNAL, run_with_rights
 from picluster.provision.nodes.shell import Shell
 from picluster.services.program_log import SEARCHED_LINES, program_lines
@@ -159,7 +159,7 @@ def _silent(service: Service, view: ServiceView, failure: Condition | None) -> S
     tried = [there for there in view.nodes if there.state.is_trouble or there.state is ServiceState.STARTING]
     last = min(tried, key=lambda there: there.for_s, default=None)
     cure = f". {failure.cure}" if failure and failure.cure and failure.advice != LOG[0] else ""
-    return Silent(service, f"{service.name} {told_place(view)}{cure}", last.node if last else "")
+    return Silent(service, f"{service.name} {describe_place(view)}{cure}", last.node if last else "")
 
 
 def last_lines(shell: Shell, unit: str) -> list[str]:

@@ -11,7 +11,7 @@ from picluster.agent.clients.agents import NOTICE_S, Agents, holder_of
 from picluster.agent.requests import RestartService, StartService, StopService
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceNodeView, ServiceView
-from picluster.core.texts.services import told_state
+from picluster.core.texts.services import describe_state
 from picluster.errors import ControlError, PiclusterError
 
 REQUESTS: Mapping[str, Callable[[str], Mapping[str, str]]] = {
@@ -124,5 +124,6 @@ def broken(snapshot: ClusterSnapshot, changing: Mapping[str, Collection[str]], a
         for report in service.nodes if service.unit in changing else ():
             troubled = report.state in (ServiceState.FAILED, ServiceState.UNWELL)
             if troubled and report.node in asked and report.node not in changing[service.unit]:
-                return f"{service.name} with its new files: {told_state(report)}. See picluster services logs {service.name}"
+                state = describe_state(report)
+                return f"{service.name} with its new files: {state}. See picluster services logs {service.name}"
     return ""

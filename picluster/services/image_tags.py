@@ -28,8 +28,8 @@ def with_version(image: str, version: str) -> str:
 def retagged_section(inventory: str, section: KeyPath, image: str, version: str) -> str:
     """The inventory with that version of the image in this section, in whatever notation it is written."""
 
-    def written(found: re.Match[str]) -> str:
-        return found[1] + (with_version(found[2], version) if _is_same(found[2], image) else found[2])
+    def written(match: re.Match[str]) -> str:
+        return match[1] + (with_version(match[2], version) if _is_same(match[2], image) else match[2])
 
     for statement in reversed(TomlEditor(inventory).statements):
         if statement.path[: len(section)] == section:

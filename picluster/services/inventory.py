@@ -61,8 +61,8 @@ def warn_of_services(
     for service in services:
         section = sections[service.name]
         if service.container and any((port.number, port.protocol) == (SSH, "tcp") for port in service.ports):
-            wrong = "port 22 is that of the node's SSH server, which picluster needs"
-            section.warn("ports", wrong, 'Choose another, such as "2222:22"')
+            problem = "port 22 is that of the node's SSH server, which picluster needs"
+            section.warn("ports", problem, 'Choose another, such as "2222:22"')
         for doubt in doubts_of(service.container) if service.container else ():
             section.warn(*doubt)
         _warn_of_order(section, service, [by_name[name] for name in service.after if name in by_name])
@@ -72,16 +72,16 @@ def warn_of_services(
 def _warn_of_useless_copies(section: Table, service: Service, services: Sequence[Service]) -> None:
     together = (volume for other in services if other.address == service.address for volume in other.volumes)
     if service.moving_volumes and (alone := next((volume for volume in together if len(volume.nodes) == 1), None)):
-        wrong = f"{service.moving_volumes[0]} is copied, but {alone.name} keeps {service.name} on {alone.nodes[0]}"
-        section.warn("volumes", wrong, f'Give [volumes.{alone.name}] the same nodes, and keep = "10 s"')
+        problem = f"{service.moving_volumes[0]} is copied, but {alone.name} keeps {service.name} on {alone.nodes[0]}"
+        section.warn("volumes", problem, f'Give [volumes.{alone.name}] the same nodes, and keep = "10 s"')
 
 
 def _warn_of_order(section: Table, service: Service, earlier: Sequence[Service]) -> None:
     """A unit from a package may have an order of its own."""
     for other in earlier if service.container else ():
         if {service.run, other.run} != {Run.ONCE} or other.address != service.address:
-            wrong = f"{service.name} does not wait for {other.name}"
-            section.warn("after", wrong, "Only services that run once, with the same address, start in order")
+            problem = f"{service.name} does not wait for {other.name}"
+            section.warn("after", problem, "Only services that run once, with the same address, start in order")
 
 
 def read_services(
@@ -103,9 +103,9 @@ def read_services(
     check_places(sections, {service: candidates[service.address] if service.address else members for service in found})
     for service in found:
         if gateway_decides and service.run is Run.ONCE:
-            wrong = 'two_node = "gateway" cannot prevent two copies: the gateway may answer both Pis'
-            mend = 'Add a witness as the third voter ([nodes.NAME] with role = "witness") and delete two_node'
-            sections[service.name].add("run", wrong, mend)
+            problem = 'two_node = "gateway" cannot prevent two copies: the gateway may answer both Pis'
+            fix = 'Add a witness as the third voter ([nodes.NAME] with role = "witness") and delete two_node'
+            sections[service.name].add("run", problem, fix)
     return tuple(found)
 
 
@@ -157,8 +157,8 @@ def _own_timing(floating: FloatingAddress, section: Table, alone: Collection[str
     once = floating.name in alone
     lease_ms = section.whole("lease_ms", SHORTEST_LEASE_MS, LONGEST_LEASE_MS, ONCE_LEASE_MS if once else timing.lease_ms)
     if once and lease_ms < SHORTEST_ONCE_LEASE_MS:
-        wrong = f"{lease_ms} ms is too short to stop a service that must not run twice"
-        section.add("lease_ms", wrong, f"Write {SHORTEST_ONCE_LEASE_MS} or more, or delete it: default {ONCE_LEASE_MS}")
+        problem = f"{lease_ms} ms is too short to stop a service that must not run twice"
+        section.add("lease_ms", problem, f"Write {SHORTEST_ONCE_LEASE_MS} or more, or delete it: default {ONCE_LEASE_MS}")
     return own_timing(timing, lease_ms) if lease_ms != timing.lease_ms else None
 
 
@@ -172,12 +172,12 @@ def _read_service(
     run = Run(section.choice("run", tuple(run.value for run in Run), Run.ONCE.value))
     address = section.text("address", quoted(addresses[0] if addresses else "web"))
     if address is not None and address not in addresses:
-        mend = suggestion(address, addresses) if addresses else f"Add a section [addresses.{address}]"
-        section.add("address", f"{quoted(address)} is not a floating address", mend)
+        fix = suggestion(address, addresses) if addresses else f"Add a section [addresses.{address}]"
+        section.add("address", f"{quoted(address)} is not a floating address", fix)
         return None
     if address is None and run is Run.ONCE and "address" not in section:
-        wrong = "a service that runs once needs a floating address"
-        section.add("address", wrong, 'Add a line such as address = "web", or write run = "everywhere"')
+        problem = "a service that runs once needs a floating address"
+        section.add("address", problem, 'Add a line such as address = "web", or write run = "everywhere"')
     check, health = _read_check(section, name)
     paths = _read_files(section, "files"), _read_secrets(section)
     used, mounts = read_data(section, volumes)
@@ -250,18 +250,18 @@ def _check_networks(sections: Mapping[str, Table], services: Sequence[Service]) 
     for service in services:
         other = service.container.network_of if service.container else ""
         if other and (service.run is not Run.ONCE or (other, service.address, Run.ONCE) not in containers):
-            wrong = f"{quoted(other)} is not a container that moves with {service.name}"
-            sections[service.name].add("network", wrong, "Name one with the same address; both have to run once")
+            problem = f"{quoted(other)} is not a container that moves with {service.name}"
+            sections[service.name].add("network", problem, "Name one with the same address; both have to run once")
 
 
 def _read_dump(section: Table, volumes: Sequence[Volume]) -> str:
     example = '"pg_dumpall --file=/data/dump.sql"'
-    found = section.text("dump", example) or ""
-    if found and not volumes:
+    value = section.text("dump", example) or ""
+    if value and not volumes:
         section.add(
             "dump", "the service has no volume to write it to", 'Add one, such as volumes = ["home"], or delete dump'
         )
-    return found
+    return value
 
 
 def _checked_unit(section: Table, unit: str) -> str | None:
@@ -271,8 +271,8 @@ def _checked_unit(section: Table, unit: str) -> str | None:
         section.add("unit", f"{unit} is a part of picluster itself", "Name the service that you want to run")
         return None
     if not UNIT.fullmatch(unit) or unit.endswith("@.service"):
-        wrong = f"{quoted(unit)} is not a systemd service"
-        section.add("unit", wrong, 'Write its name as "systemctl list-unit-files" shows it, such as "dnsmasq.service"')
+        problem = f"{quoted(unit)} is not a systemd service"
+        section.add("unit", problem, 'Write its name as "systemctl list-unit-files" shows it, such as "dnsmasq.service"')
         return None
     return unit
 
@@ -299,8 +299,8 @@ def _read_files(section: Table, key: str) -> tuple[tuple[str, str], ...]:
     for path, source in found.items():
         _check_path(section, key, path)
         if not source or source.startswith("/") or ".." in source.split("/"):
-            wrong = f"{quoted(source)} is not a file in the inventory's folder"
-            section.add(key, wrong, "Write a path relative to the inventory's folder, without ..")
+            problem = f"{quoted(source)} is not a file in the inventory's folder"
+            section.add(key, problem, "Write a path relative to the inventory's folder, without ..")
     return tuple(found.items())
 
 
@@ -309,8 +309,8 @@ def _read_secrets(section: Table) -> tuple[tuple[str, str], ...]:
     for path, secret in found.items():
         _check_path(section, "secrets", path)
         if not SECRET.fullmatch(secret):
-            wrong = f"{quoted(secret)} is not a name of a file in the cluster's secrets"
-            section.add("secrets", wrong, "Write letters, digits, dots, hyphens and underscores")
+            problem = f"{quoted(secret)} is not a name of a file in the cluster's secrets"
+            section.add("secrets", problem, "Write letters, digits, dots, hyphens and underscores")
     return tuple(found.items())
 
 
@@ -335,9 +335,9 @@ def _read_check(section: Table, service: str) -> tuple[Check | None, tuple[str, 
         return None, ()
     kinds = [key for key in (*(kind.value for kind in CheckKind), "inside") if key in table]
     if len(kinds) != 1:
-        wrong = "it names no kind of check" if not kinds else f"it has {' and '.join(kinds)}"
+        problem = "it names no kind of check" if not kinds else f"it has {' and '.join(kinds)}"
         section.add(
-            "check", wrong, 'Write one of tcp, http, dns and command, such as check = { http = "http://localhost/" }'
+            "check", problem, 'Write one of tcp, http, dns and command, such as check = { http = "http://localhost/" }'
         )
         return None, ()
     inside = table.words("inside", '["pg_isready", "-q"]', is_argument) if "inside" in table else ()
@@ -361,14 +361,14 @@ def _read_target(table: Table, kind: CheckKind) -> tuple[str, ...]:
     if kind is CheckKind.COMMAND:
         return table.words("command", '["/usr/bin/pg_isready", "-q"]')
     example = '"http://localhost:8123/"' if kind is CheckKind.HTTP else '"router.lan"'
-    found = table.text(kind.value, example)
-    if found is None:
+    value = table.text(kind.value, example)
+    if value is None:
         return ()
-    if kind is CheckKind.HTTP and not _is_url(found):
-        table.add("http", f"{quoted(found)} is no URL", f"Write http = {example}")
-    if kind is CheckKind.DNS and not HOST.fullmatch(found):
-        table.add("dns", f"{quoted(found)} is not a name", f"Write dns = {example}")
-    return (found,)
+    if kind is CheckKind.HTTP and not _is_url(value):
+        table.add("http", f"{quoted(value)} is no URL", f"Write http = {example}")
+    if kind is CheckKind.DNS and not HOST.fullmatch(value):
+        table.add("dns", f"{quoted(value)} is not a name", f"Write dns = {example}")
+    return (value,)
 
 
 def _is_url(text: str) -> bool:
@@ -383,8 +383,8 @@ def _check_units(sections: Mapping[str, Table], services: Sequence[Service]) -> 
     owners: dict[str, str] = {}
     for service in services:
         if service.unit in owners:
-            wrong = f"{service.unit} is already the unit of {owners[service.unit]}"
-            sections[service.name].add("unit", wrong, "Delete one of the two sections")
+            problem = f"{service.unit} is already the unit of {owners[service.unit]}"
+            sections[service.name].add("unit", problem, "Delete one of the two sections")
         owners.setdefault(service.unit, service.name)
 
 
@@ -394,8 +394,8 @@ def _check_order(sections: Mapping[str, Table], services: Sequence[Service]) -> 
     for service in services:
         for name in service.after:
             if name not in sections:
-                wrong = f"{quoted(name)} names no service"
-                sections[service.name].add("after", wrong, suggestion(name, tuple(sections)))
+                problem = f"{quoted(name)} names no service"
+                sections[service.name].add("after", problem, suggestion(name, tuple(sections)))
     for name, first in after.items():
         reached, ahead = set(), [*first]
         while ahead:

@@ -29,17 +29,19 @@ def _check_data(section: Table, service: Service, candidates: Sequence[str]) -> 
         if not volume.nodes:
             continue  # noted there
         if not set(volume.nodes) & set(candidates):
-            wrong = f"{service.name} can run on {', '.join(candidates)}, but its data is on {', '.join(volume.nodes)}"
-            section.add("volumes", wrong, f"Name a candidate of its address in [volumes.{volume.name}]")
+            problem = f"{service.name} can run on {', '.join(candidates)}, but its data is on {', '.join(volume.nodes)}"
+            section.add("volumes", problem, f"Name a candidate of its address in [volumes.{volume.name}]")
         elif service.run is Run.ONCE and len(volume.nodes) > 1 and not volume.is_copied:
-            wrong = f"{service.name} runs once, and would find other data on each of {', '.join(volume.nodes)}"
-            section.add("volumes", wrong, f'Add keep = "10 s" to [volumes.{volume.name}] for copies, or name one node there')
+            problem = f"{service.name} runs once, and would find other data on each of {', '.join(volume.nodes)}"
+            section.add(
+                "volumes", problem, f'Add keep = "10 s" to [volumes.{volume.name}] for copies, or name one node there'
+            )
         elif service.run is Run.EVERYWHERE and volume.is_copied:
-            wrong = f"{service.name} runs everywhere, but only one node at a time can change a copied volume"
+            problem = f"{service.name} runs everywhere, but only one node at a time can change a copied volume"
             keys = " and ".join(
                 (["keep"] if not volume.disks or len(volume.nodes) > 1 else []) + (["disks"] if volume.disks else [])
             )
-            section.add("volumes", wrong, f"Delete {keys} in [volumes.{volume.name}]: then each node has its own data")
+            section.add("volumes", problem, f"Delete {keys} in [volumes.{volume.name}]: then each node has its own data")
 
 
 def _check_copied(sections: Mapping[str, Table], services: Sequence[Service]) -> None:
@@ -49,8 +51,10 @@ def _check_copied(sections: Mapping[str, Table], services: Sequence[Service]) ->
         for volume in service.volumes:
             other = owners.setdefault(volume.name, service)
             if volume.is_copied and other.address != service.address:
-                wrong = f"{other.name} uses {volume.name} too, and may run on another node: it has another address"
-                sections[service.name].add("volumes", wrong, f"Give both the same address, or {service.name} its own volume")
+                problem = f"{other.name} uses {volume.name} too, and may run on another node: it has another address"
+                sections[service.name].add(
+                    "volumes", problem, f"Give both the same address, or {service.name} its own volume"
+                )
 
 
 def _check_ports(sections: Mapping[str, Table], places: Mapping[Service, Sequence[str]]) -> None:
@@ -63,9 +67,9 @@ def _check_ports(sections: Mapping[str, Table], places: Mapping[Service, Sequenc
             ]
             shared = [(other, taken, node) for other, taken in rivals for node in nodes if node in places[other]]
             for other, taken, node in shared[:1]:
-                mend = "Choose another port, or candidates that the two do not share"
+                fix = "Choose another port, or candidates that the two do not share"
                 if port.at != taken.at:
                     everywhere = other if port.at else service
-                    mend = f'Choose another port, or add ports_at = "address" to [services.{everywhere.name}]'
-                sections[service.name].add("ports", f"{service.name} and {other.name} both want port {port} on {node}", mend)
+                    fix = f'Choose another port, or add ports_at = "address" to [services.{everywhere.name}]'
+                sections[service.name].add("ports", f"{service.name} and {other.name} both want port {port} on {node}", fix)
             owners.setdefault(str(port), []).append((service, port))

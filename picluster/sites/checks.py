@@ -20,12 +20,12 @@ def look(evidence: Evidence) -> Iterator[Finding]:
     if right := [name for name, addresses in seen.addresses.items() if set(addresses) == {seen.address}]:
         yield good(f"{' and '.join(right)} → {seen.address}")
     if unknown := [name for name, addresses in seen.addresses.items() if not addresses]:
-        mend = OWN_DNS if seen.own_dns else f"Enter in your router, or wherever your home's DNS is: → {seen.address}"
-        yield warning(f"this machine finds no address for {' and '.join(unknown)}", mend)
+        fix = OWN_DNS if seen.own_dns else f"Enter in your router, or wherever your home's DNS is: → {seen.address}"
+        yield warning(f"this machine finds no address for {' and '.join(unknown)}", fix)
     for name, addresses in seen.addresses.items():
         if elsewhere := sorted({*addresses} - {seen.address}):
-            mend = f"Correct it in your router, or wherever your home's DNS is: → {seen.address}"
-            yield warning(f"{name} leads to {' and '.join(elsewhere)}", mend)
+            fix = f"Correct it in your router, or wherever your home's DNS is: → {seen.address}"
+            yield warning(f"{name} leads to {' and '.join(elsewhere)}", fix)
 
 
 PART = Checks((Check("site names", "services", "devices open a site by its name", look),))

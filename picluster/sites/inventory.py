@@ -126,11 +126,11 @@ def _read_site(name: str, section: Table, inventory: Inventory) -> Site | None:
             section.missing("service", f'{quoted("photos")} and port = 8080, or to = "192.168.1.20:5000"')
     elif (known := _service_for(service, section, inventory)) is None:
         names = [service.name for service in inventory.services]
-        mend = suggestion(service, names) if names else f"Add a section [services.{service}]"
+        fix = suggestion(service, names) if names else f"Add a section [services.{service}]"
         if parts := [f"{service}/{part.name.removeprefix(f'{service}-')}" for part in services_named(inventory, service)]:
             section.add("service", "it is not clear which container has the port", f"Write one of {', '.join(parts)}")
         else:
-            section.add("service", f"{quoted(service)} names no service", mend)
+            section.add("service", f"{quoted(service)} names no service", fix)
     elif port := _read_port(section, known):
         return Site(name, port, known.name, None, sticky, listen, visitor_address, https, _read_holder(section, known, port))
     return None
@@ -181,11 +181,11 @@ def _check_published(section: Table, service: str, container: Container, number:
     """For a port that is not in the container's `ports`; an option may publish it."""
     published = option_values(container.options, "--publish", "-p")
     if any(re.match(rf"(?:127\.[\d.]+|\[::1\]):{number}:", value) for value in published):
-        wrong = f"{service} opens port {number} on the loopback address only, where the site cannot reach it"
-        section.warn("port", wrong, f"Move it from the options of {service} to its ports")
+        problem = f"{service} opens port {number} on the loopback address only, where the site cannot reach it"
+        section.warn("port", problem, f"Move it from the options of {service} to its ports")
     elif not published and not option_values(container.options, "--network", "--net"):
-        mend = f'Add ports = ["{number}"] to [services.{service}], or write one of its ports on the node here'
-        section.warn("port", f"the container of {service} does not publish port {number}", mend)
+        fix = f'Add ports = ["{number}"] to [services.{service}], or write one of its ports on the node here'
+        section.warn("port", f"the container of {service} does not publish port {number}", fix)
 
 
 def _read_outside(section: Table, to: str) -> tuple[str, int]:
@@ -218,8 +218,8 @@ def _read_address(own: Table, inventory: Inventory) -> FloatingAddress | None:
     named = own.text("address", quoted(names[0] if names else "web"))
     if named is not None:
         if named not in names:
-            mend = suggestion(named, names) if names else f"Add a section [addresses.{named}]"
-            own.add("address", f"{quoted(named)} is not a floating address", mend)
+            fix = suggestion(named, names) if names else f"Add a section [addresses.{named}]"
+            own.add("address", f"{quoted(named)} is not a floating address", fix)
         return inventory.configuration.floating(named)
     free = [floating for floating in addresses if not floating.once]
     if len(free) > 1 and (vpn := vpn_service(inventory)):  # adding the VPN leaves the sites where they are
@@ -229,17 +229,17 @@ def _read_address(own: Table, inventory: Inventory) -> FloatingAddress | None:
         return free[0]
     if "address" not in own:
         choices = " or ".join(f"address = {quoted(floating.name)}" for floating in free)
-        wrong = "missing, and several addresses are possible" if free else "the sites need a floating address of their own"
-        mend = f"Add a section [sites] with {choices}" if free else "Add a section [addresses.web]"
-        own.add("address", wrong, mend)
+        problem = "missing, and several addresses are possible" if free else "the sites need a floating address of their own"
+        fix = f"Add a section [sites] with {choices}" if free else "Add a section [addresses.web]"
+        own.add("address", problem, fix)
     return None
 
 
 def _check_service(own: Table, inventory: Inventory) -> None:
     for service in inventory.services:
         if service.name == FRONT_DOOR or service.unit == UNIT:
-            wrong = f"the sites need {UNIT} and the name {FRONT_DOOR}, which [services.{service.name}] uses"
-            own.findings.add(own.path, wrong, "Delete that service, or the sites")
+            problem = f"the sites need {UNIT} and the name {FRONT_DOOR}, which [services.{service.name}] uses"
+            own.findings.add(own.path, problem, "Delete that service, or the sites")
 
 
 def _check_ports(
@@ -260,15 +260,15 @@ def _check_ports(
         shared = [node.name for node in candidates(inventory, service) if node.name in floating.candidate_names]
         for port in sorted(set(_ports(service, sites, floating)) & wanted.keys()):
             if shared:
-                wrong = f"the front door and {service.name} both want port {port} on {shared[0]}"
-                table, mend = (
+                problem = f"the front door and {service.name} both want port {port} on {shared[0]}"
+                table, fix = (
                     wanted[port],
                     f"Choose another port for {service.name}, or candidates that the two do not share",
                 )
                 if table is own:
-                    own.findings.add(own.path, wrong, mend)
+                    own.findings.add(own.path, problem, fix)
                 else:
-                    table.add("listen", wrong, f"Choose another one, such as listen = {10_000 + port % 10_000}")
+                    table.add("listen", problem, f"Choose another one, such as listen = {10_000 + port % 10_000}")
 
 
 def _ports(service: Service, sites: Sites, door: FloatingAddress) -> Iterator[int]:

@@ -67,13 +67,13 @@ def _read_path(name: str, section: Table) -> str:
 def _read_keep(section: Table) -> tuple[int, bool]:
     """The seconds between copies, and whether every write is mirrored, as `Volume` has them."""
     text = section.text("keep", '"10 s"') or HERE
-    found = SPAN.fullmatch(text)
-    seconds = int(found[1]) * SECONDS[found[2]] if found else 0
+    match = SPAN.fullmatch(text)
+    seconds = int(match[1]) * SECONDS[match[2]] if match else 0
     if text not in (HERE, EVERY_WRITE) and not SHORTEST_S <= seconds <= LONGEST_S:
-        mend = (
+        fix = (
             f'Write the changes that may be lost, such as "10 s" (from {SHORTEST_S} s to 24 h); "{EVERY_WRITE}"; or "{HERE}"'
         )
-        section.add("keep", f"{quoted(text)} is not a valid time", mend)
+        section.add("keep", f"{quoted(text)} is not a valid time", fix)
     return seconds, text == EVERY_WRITE
 
 
@@ -84,8 +84,8 @@ def _read_size(section: Table) -> int:
         return section.whole("size_mb", SMALLEST_MB, LARGEST_MB, DEFAULT_MB)
     if "size_mb" in section:
         section.add("size_mb", "the size is given twice", "Delete either size or size_mb")
-    found = SIZE.fullmatch(text)
-    size_mb = round(float(found[1]) * MEGABYTES[found[2].upper()]) if found else 0
+    match = SIZE.fullmatch(text)
+    size_mb = round(float(match[1]) * MEGABYTES[match[2].upper()]) if match else 0
     if SMALLEST_MB <= size_mb <= LARGEST_MB:
         return size_mb
     section.add("size", f"{quoted(text)} is not a volume size", f'Write one such as "20 GB", from {SMALLEST_MB} MB to 16 TB')
@@ -98,18 +98,18 @@ def _read_disks(section: Table, nodes: Sequence[str], *, copied: bool) -> tuple[
         if nodes and node not in nodes:
             section.add("disks", f"{quoted(node)} is not a node of this volume", suggestion(node, nodes))
         elif not SERIAL.fullmatch(serial):
-            wrong = f"{quoted(serial)} is not a serial number of a disk"
-            section.add("disks", wrong, "Write it as lsblk shows it: picluster run -- lsblk -do SIZE,MODEL,SERIAL")
+            problem = f"{quoted(serial)} is not a serial number of a disk"
+            section.add("disks", problem, "Write it as lsblk shows it: picluster run -- lsblk -do SIZE,MODEL,SERIAL")
     if found and not copied and len(nodes) > 1:
-        wrong = "without copies, a volume on a disk can have only one node"
-        section.add("disks", wrong, 'Name one node, or add keep = "10 s"')
+        problem = "without copies, a volume on a disk can have only one node"
+        section.add("disks", problem, 'Name one node, or add keep = "10 s"')
     return tuple(found.items())
 
 
 def _check_mirrored(section: Table, volume: Volume, others: Mapping[str, Volume]) -> None:
     if volume.nodes and len(volume.nodes) != 2:
-        wrong = f"{quoted(EVERY_WRITE)} needs two nodes, and this volume has {len(volume.nodes)}"
-        section.add("nodes", wrong, 'Name two nodes, or write the changes that may be lost, such as keep = "10 s"')
+        problem = f"{quoted(EVERY_WRITE)} needs two nodes, and this volume has {len(volume.nodes)}"
+        section.add("nodes", problem, 'Name two nodes, or write the changes that may be lost, such as keep = "10 s"')
     for other in others.values():
         if other.mirrored and mirror_number(other.name) == mirror_number(volume.name):
             section.add("keep", f"DRBD would have the same device for {volume.name} and {other.name}", "Rename one of them")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from picluster.provision.plan import Change, NodePlan, Plan
-from picluster.provision.plan_text import told
+from picluster.provision.plan_text import describe_plan
 from picluster.provision.steps import Run
 
 STEP = Run("true")
@@ -18,7 +18,7 @@ def named(number: int) -> NodePlan:
 
 def test_nodes_that_are_alike_are_told_once() -> None:
     plan = Plan((named(1), NodePlan("pi4"), named(2), NodePlan("pi5", problem="its disk is too full"), named(3)))
-    assert told(plan) == [
+    assert describe_plan(plan) == [
         "pi1, pi2, pi3: the same 2 changes",
         "  system  host name, 1 file",
         "pi4: nothing to do",
@@ -32,7 +32,7 @@ def test_nodes_that_are_alike_are_told_once() -> None:
 
 
 def test_differences_are_told_with_whom_they_are_of() -> None:
-    assert told(Plan((named(1), named(2))), diff=True)[:-3] == [
+    assert describe_plan(Plan((named(1), named(2))), diff=True)[:-3] == [
         "pi1, pi2: the same 2 changes",
         "  system  host name                   is raspberrypi",
         "      pi1:",
@@ -51,7 +51,7 @@ def test_differences_are_told_with_whom_they_are_of() -> None:
 
 def test_one_change_on_one_node() -> None:
     change = Change("agent", "picluster", "is not running", (STEP,))
-    assert told(Plan((NodePlan("pi1", (change,)),)), diff=True) == [
+    assert describe_plan(Plan((NodePlan("pi1", (change,)),)), diff=True) == [
         "pi1: 1 change",
         "  agent  picluster  is not running",
         "1 change on 1 of 1 node",
@@ -61,7 +61,7 @@ def test_one_change_on_one_node() -> None:
 def test_what_all_nodes_get_is_named_once_and_what_people_will_notice_comes_last() -> None:
     ssh = Change("ssh", "/etc/ssh/x.conf", "missing", (STEP,), meaning="log in with `picluster ssh NODE`")
     disk = Change("volumes", "disk A1", "is not ours", (STEP,), meaning="everything on it is erased")
-    assert told(Plan((NodePlan("pi1", (NAME, ssh)), NodePlan("pi2", (disk, NAME, ssh))))) == [
+    assert describe_plan(Plan((NodePlan("pi1", (NAME, ssh)), NodePlan("pi2", (disk, NAME, ssh))))) == [
         "pi1, pi2: the same 2 changes",
         "  system  host name",
         "  ssh     1 file",
@@ -79,7 +79,7 @@ def test_a_large_plan_names_the_services_and_counts_their_files() -> None:
     files = [Change("services", f"/etc/app/{number}", "missing", (STEP,)) for number in range(60)]
     settings = [Change("system", f"setting {number}", "differs", (STEP,)) for number in range(6)]
     restart = Change("services", "photos", "runs with the old files", (STEP,))
-    assert told(Plan((NodePlan("pi1", (*settings, *files, restart)),), ("notes stops, and is removed",)))[1:] == [
+    assert describe_plan(Plan((NodePlan("pi1", (*settings, *files, restart)),), ("notes stops, and is removed",)))[1:] == [
         "  system    setting 0, setting 1, setting 2, setting 3, 2 more",
         "  services  60 files",
         "  services  photos  runs with the old files",
@@ -91,12 +91,12 @@ def test_a_large_plan_names_the_services_and_counts_their_files() -> None:
 
 
 def test_nothing_to_do_is_one_line() -> None:
-    assert told(Plan(tuple(NodePlan(f"pi{number}") for number in range(1, 4)))) == ["pi1, pi2, pi3: nothing to do"]
+    assert describe_plan(Plan(tuple(NodePlan(f"pi{number}") for number in range(1, 4)))) == ["pi1, pi2, pi3: nothing to do"]
 
 
 def test_a_long_name_pushes_its_reason_to_the_right() -> None:
     change = Change("packages", "packages " + "x" * 60, "missing", (STEP,))
-    assert told(Plan((NodePlan("pi1", (change, NAME)),)), diff=True)[1:3] == [
+    assert describe_plan(Plan((NodePlan("pi1", (change, NAME)),)), diff=True)[1:3] == [
         f"  packages  packages {'x' * 60}  missing",
         f"  system    {'host name':<48}  is raspberrypi",
     ]

@@ -12,7 +12,7 @@ from picluster.agent.requests import GetStatus, Move, Standby
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, ServiceNodeView
 from picluster.core.model.status import AgentStatus, read_status
-from picluster.core.texts.services import told_refusal, told_state
+from picluster.core.texts.services import describe_refusal, describe_state
 from picluster.errors import ControlError
 
 Send = Callable[[str | None, Mapping[str, str]], Mapping[str, Any]]
@@ -184,7 +184,7 @@ def _heirs(snapshot: ClusterSnapshot, floating: FloatingView, states: Collection
     return [
         heir
         for heir in floating.successors
-        if not told_refusal(snapshot, floating.name, heir)
+        if not describe_refusal(snapshot, floating.name, heir)
         and all(any(report.node == heir and report.state in states for report in view.nodes) for view in services)
     ]
 
@@ -192,4 +192,4 @@ def _heirs(snapshot: ClusterSnapshot, floating: FloatingView, states: Collection
 def _why_silent(node: str, report: ServiceNodeView | None) -> str:
     if report is None:
         return f"{node} does not report it"
-    return "it has not passed its check" if report.state is ServiceState.RUNNING else told_state(report)
+    return "it has not passed its check" if report.state is ServiceState.RUNNING else describe_state(report)

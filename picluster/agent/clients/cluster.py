@@ -28,7 +28,7 @@ from picluster.core.model.services import Run, Service
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceNodeView
 from picluster.core.model.status import AgentStatus
 from picluster.core.model.timing import grant_length_ns
-from picluster.core.texts.services import told_refusal
+from picluster.core.texts.services import describe_refusal
 from picluster.core.units import NS_PER_MS
 from picluster.errors import AccessError, ControlError, PiclusterError, ProvisionError
 from picluster.failover.lease_term import longest_lease_ms
@@ -362,4 +362,4 @@ def _refusals(status: AgentStatus, inventory: Inventory, going: Collection[str])
             heir = next(iter(successors[service.address]), None)
             is_there = heir is not None and heir not in going and not service.data_elsewhere(heir)
             nobody = f"no other node with a copy can take {service.name} over"
-            yield service.name, told_refusal(cluster, service.address, str(heir)) if is_there else nobody
+            yield service.name, describe_refusal(cluster, service.address, str(heir)) if is_there else nobody

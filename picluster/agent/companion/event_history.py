@@ -207,16 +207,16 @@ class History:
         return {"v": VERSION, "written": written, **stamps, "_BOOT_ID": self._boot, "MESSAGE": line_of(event)}
 
 
-def _says_goodbye(words: Mapping[str, Any]) -> bool:
+def _says_goodbye(data: Mapping[str, Any]) -> bool:
     """Whether this is the event that the agent stopped, or released an address because it was stopping."""
-    return EventKind.STOPPED.value in str(words.get("MESSAGE", "")).partition(":")[0]
+    return EventKind.STOPPED.value in str(data.get("MESSAGE", "")).partition(":")[0]
 
 
 def _read(line: bytes) -> dict[str, Any] | None:
     """None for an invalid line, such as one that was written only in part."""
     try:
-        words = json.loads(line)
-        float(words["written"]), int(words["__MONOTONIC_TIMESTAMP"]), str(words["_BOOT_ID"])
+        data = json.loads(line)
+        float(data["written"]), int(data["__MONOTONIC_TIMESTAMP"]), str(data["_BOOT_ID"])
     except (ValueError, TypeError, LookupError):
         return None
-    return dict(words)
+    return dict(data)

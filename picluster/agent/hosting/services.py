@@ -23,7 +23,7 @@ from picluster.core.model.executor_messages import DataSent, Drain, Drained, Gua
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Run, Service, ServiceReport, ServiceState, drain_unit
 from picluster.core.ports import BootRecord, Executor
-from picluster.core.texts.maintenance import told_change
+from picluster.core.texts.maintenance import describe_change
 from picluster.failover.leaving import LONGEST_COPY_NS, LONGEST_END_NS
 from picluster.inventory.app_parts import apps_in
 
@@ -421,7 +421,9 @@ class LocalServices:
         ended."""
         if self.maintained is not self._seen_maintained:
             self._seen_maintained = self.maintained
-            yield Event(EventKind.MAINTENANCE, Severity.INFO, told_change(self._node, on=self.maintained), node=self._node)
+            yield Event(
+                EventKind.MAINTENANCE, Severity.INFO, describe_change(self._node, on=self.maintained), node=self._node
+            )
         addresses = {service.name: service.address or "" for service in self._here()}
         for name in [name for name in self._seen if name not in addresses]:
             if self._seen.pop(name):

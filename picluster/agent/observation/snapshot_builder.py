@@ -30,7 +30,7 @@ from picluster.core.model.snapshot import (
     ServiceNodeView,
     ServiceView,
 )
-from picluster.core.texts.maintenance import told_maintenance
+from picluster.core.texts.maintenance import describe_maintenance
 from picluster.core.units import NS_PER_S
 from picluster.failover.ranking import order
 from picluster.inventory.app_parts import side_parts
@@ -102,7 +102,7 @@ def take_snapshot(
         addresses=tuple(looker.floating(floating) for floating in inventory.configuration.addresses),
         quorum=looker.quorum(),
         events=tuple(events),
-        notices=tuple(filter(None, (told_maintenance(nodes), *notices))),
+        notices=tuple(filter(None, (describe_maintenance(nodes), *notices))),
         slack_ms=inventory.configuration.timing.slack_ms,
         services=tuple(looker.service(service) for service in inventory.services),
     )

@@ -13,7 +13,7 @@ from picluster.core.model.events import Severity
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView, ServiceView
 from picluster.core.texts.amounts import duration
-from picluster.core.texts.moves import told_move
+from picluster.core.texts.moves import describe_move
 
 _STATES = {
     NodeState.STANDBY: (Severity.INFO, "is on standby"),
@@ -92,7 +92,7 @@ class SnapshotDiff:
             if before is None or floating.holder == before.holder or floating.last_move is None:
                 continue
             if not arriving or floating.last_move.ago_s < JUST_NOW_S:
-                yield News(Severity.INFO, told_move(floating), floating.last_move.ago_s)
+                yield News(Severity.INFO, describe_move(floating), floating.last_move.ago_s)
 
     def _quorum_news(self, snapshot: ClusterSnapshot, arriving: bool) -> Iterator[News]:
         quorum = snapshot.quorum

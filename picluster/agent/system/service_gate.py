@@ -65,14 +65,14 @@ class ServiceGate:
         """Let these services send until then (CLOCK_BOOTTIME); each has its control group and the group's level. Raises
         KernelError if the kernel does not support such rules."""
         now = Moment.now()
-        found = {name: (place.stat().st_ino, level) for name, (place, level) in groups.items() if place.is_dir()}
-        self._until_ns.update(dict.fromkeys(found, until_ns))
+        status = {name: (place.stat().st_ino, level) for name, (place, level) in groups.items() if place.is_dir()}
+        self._until_ns.update(dict.fromkeys(status, until_ns))
         try:
-            if any(self._standing.get(name) != group for name, group in found.items()):
-                self._standing |= found
+            if any(self._standing.get(name) != group for name, group in status.items()):
+                self._standing |= status
                 self._netlink.commit(batch(*self._table(now)))
-            elif found:
-                self._netlink.commit(batch(*self._renewal(found, now)))
+            elif status:
+                self._netlink.commit(batch(*self._renewal(status, now)))
         except OSError as error:
             self._standing.clear()
             raise KernelError(f"the kernel cannot silence services ({error.strerror})") from error

@@ -88,7 +88,7 @@ def back_up_here(arguments: argparse.Namespace) -> int:
             say(f"{service.title}: begins")
             results.append(node.job.back_up(service))
         about = {"place": node.job.place} if node.backup.also else {}
-        told += [{**words, **about} for result in results if isinstance(words := plain(result), dict)]
+        told += [{**data, **about} for result in results if isinstance(data := plain(result), dict)]
         has_failed |= any(result.failure for result in results)
         if any(not result.failure for result in results):
             working.append(node)
@@ -99,8 +99,8 @@ def back_up_here(arguments: argparse.Namespace) -> int:
         has_failed |= not maintained(node)
     damage, left_out = damage_of(places[0]), places[0].left_out(arguments.services)
     lines = [*map(line_of, told)] or ["no service with data runs here"]
-    words = {"results": told, "not_backed_up": plain(left_out), "damage": plain(damage)}
-    answer(words, [*lines, *left_out_lines(left_out), *(f"✗ {text}" for text in damage)], as_json=arguments.json)
+    data = {"results": told, "not_backed_up": plain(left_out), "damage": plain(damage)}
+    answer(data, [*lines, *left_out_lines(left_out), *(f"✗ {text}" for text in damage)], as_json=arguments.json)
     return 1 if has_failed or damage else 0
 
 
@@ -137,7 +137,7 @@ def list_here(arguments: argparse.Namespace) -> int:
     lines = node.versions() if arguments.also else noting_versions(node.versions, node.records, time.time())
     names = [*arguments.services, *current(inventory, arguments.services)]
     able = [service for service in backed_up(inventory, node.name) if not names or service.name in names]
-    words: dict[str, Any] = {
+    data: dict[str, Any] = {
         "here": [service.name for service in node.services() if service in able],
         "able": [service.name for service in able if can_open(service)],
         "former": [name for name in lines if not current(inventory, [name])],
@@ -146,8 +146,8 @@ def list_here(arguments: argparse.Namespace) -> int:
         "damage": damage_of(node),
         "knows_ids": True,
     }
-    shown = [*lines_of(summary({node.name: words})), *(f"✗ {text}" for text in words["damage"])]
-    answer(words, shown, as_json=arguments.json)
+    shown = [*lines_of(summary({node.name: data})), *(f"✗ {text}" for text in data["damage"])]
+    answer(data, shown, as_json=arguments.json)
     return 0
 
 
@@ -158,15 +158,15 @@ def back_up_all(arguments: argparse.Namespace) -> int:
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  SSH is loaded where it is wanted
     from picluster.core.console.dialogue import show_lines  # noqa: PLC0415  as above
 
-    with cluster(arguments, arguments.services) as there:
+    with cluster(arguments, arguments.services) as data_nodes:
         words = ["backup", *arguments.services, *place_option(arguments)]
         if arguments.new_repository:
-            answers, failures = there.run_in_turn([*words, "--new-repository"], there.nodes)
+            answers, failures = data_nodes.run_in_turn([*words, "--new-repository"], data_nodes.nodes)
         else:
-            answers, failures = there.run(words)
-        wanted = [service.name for service in known_services(there.inventory, arguments.services)]
+            answers, failures = data_nodes.run(words)
+        wanted = [service.name for service in known_services(data_nodes.inventory, arguments.services)]
     results = [{"node": node, **result} for node, answer in answers.items() for result in answer["results"]]
-    without = there.inventory.backup.without if there.inventory.backup else ()
+    without = data_nodes.inventory.backup.without if data_nodes.inventory.backup else ()
     for name in wanted:
         if name not in without and not any(result["service"] == name for result in results):
             why = "; ".join(f"{node}: {failure}" for node, failure in failures.items()) or "it runs nowhere"
@@ -177,7 +177,9 @@ def back_up_all(arguments: argparse.Namespace) -> int:
         print(json.dumps({"results": results, "not_backed_up": left_out, "damage": damage}, indent=2))
     else:
         show_lines(
-            *map(line_of, _by_app(there.inventory, results)), *left_out_lines(left_out), *(f"✗ {text}" for text in damage)
+            *map(line_of, _by_app(data_nodes.inventory, results)),
+            *left_out_lines(left_out),
+            *(f"✗ {text}" for text in damage),
         )
     good = [not result["failure"] for result in results]
     return 0 if all(good) and not damage else 1 if any(good) else 2
@@ -187,14 +189,14 @@ def list_all(arguments: argparse.Namespace) -> int:
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  as above
     from picluster.core.console.dialogue import show_lines  # noqa: PLC0415  as above
 
-    with cluster(arguments, arguments.services, former=True) as there:
-        answers, failures = listed(there, arguments.services, arguments)
+    with cluster(arguments, arguments.services, former=True) as data_nodes:
+        answers, failures = listed(data_nodes, arguments.services, arguments)
     found, damage = summary(answers), damage_in(answers)
     if arguments.json:
         print(json.dumps({"services": found, "unreached": failures, "damage": damage}, indent=2))
     else:
         unreached = (f"! {node}: {failure}" for node, failure in failures.items())
-        show_lines(*lines_of(_by_app(there.inventory, found)), *(f"✗ {text}" for text in damage), *unreached)
+        show_lines(*lines_of(_by_app(data_nodes.inventory, found)), *(f"✗ {text}" for text in damage), *unreached)
     return 1 if failures or damage else 0
 
 
@@ -228,8 +230,8 @@ def line_of(result: Mapping[str, Any]) -> str:
 
 def left_out_lines(left_out: Mapping[str, list[str]]) -> Iterator[str]:
     for name, paths in left_out.items():
-        wrong = f"{name} keeps data in {' and '.join(paths)} without a volume, which is not backed up"
-        yield f'! {wrong}. Add "VOLUME:{paths[0]}" to its volumes, or "--tmpfs={paths[0]}" to its options'
+        problem = f"{name} keeps data in {' and '.join(paths)} without a volume, which is not backed up"
+        yield f'! {problem}. Add "VOLUME:{paths[0]}" to its volumes, or "--tmpfs={paths[0]}" to its options'
 
 
 def summary(answers: Mapping[str, Mapping[str, Any]]) -> list[dict[str, Any]]:
@@ -265,10 +267,10 @@ def lines_of(services: Iterable[Mapping[str, Any]]) -> Iterator[str]:
         well = last and not service["failure"] and (service["rehearsed_well"] or not service["rehearsed_s"])
         versions = [rebuilt(Version, version) for version in service["versions"]]
         if service["former"]:
-            mend = (
+            fix = (
                 f"picluster restore SERVICE --from {service['service']}, or picluster restore {service['service']} --to DIR"
             )
-            yield f"  {service['service']}: no longer backed up. To get its data: {mend}"
+            yield f"  {service['service']}: no longer backed up. To get its data: {fix}"
         else:
             well = well and not service["also_failure"] and not (versions and versions[-1].doubts)
             yield f"{'✓' if well else '!'} {service['service']}: {backed_up}, {rehearsed}"

@@ -31,13 +31,13 @@ def places_here(arguments: argparse.Namespace) -> list[Here]:
     return [node, here(also=True)] if node.backup.also and not arguments.also else [node]
 
 
-def listed(there: Cluster, names: Sequence[str], arguments: argparse.Namespace) -> tuple[Answers, dict[str, str]]:
+def listed(cluster: Cluster, names: Sequence[str], arguments: argparse.Namespace) -> tuple[Answers, dict[str, str]]:
     """What each node lists. Raises BackupError if none does, or if neither inventory nor repository has one of the names."""
-    answers, failures = there.run(["backup", *names, "--list", *place_option(arguments)])
+    answers, failures = cluster.run(["backup", *names, "--list", *place_option(arguments)])
     if not answers:
-        backup, why = there.inventory.backup, "; ".join(f"{node}: {failure}" for node, failure in failures.items())
+        backup, why = cluster.inventory.backup, "; ".join(f"{node}: {failure}" for node, failure in failures.items())
         other = f". For the versions at {backup.also}, add --also" if backup and backup.also and not arguments.also else ""
         raise BackupError(why + other)
     former = {name for answer in answers.values() for name in answer.get("former", ())}
-    known_services(there.inventory, [name for name in names if name not in former])
+    known_services(cluster.inventory, [name for name in names if name not in former])
     return answers, failures

@@ -28,8 +28,8 @@ def known_services(inventory: Inventory, names: Sequence[str]) -> tuple[Service,
         if name not in found:
             raise BackupError(f"there is no service {name} in the inventory. {suggestion(name, tuple(found))}")
         if not found[name].volumes:
-            mend = f'Name its data: volumes = ["{name}"] in [services.{name}], and a section [volumes.{name}]'
-            raise BackupError(f"{name} has no volumes, so there is nothing to back up. {mend}")
+            fix = f'Name its data: volumes = ["{name}"] in [services.{name}], and a section [volumes.{name}]'
+            raise BackupError(f"{name} has no volumes, so there is nothing to back up. {fix}")
         if inventory.backup and name in inventory.backup.without:
             raise BackupError(f"{name} is left out of backups. Delete it from the line without in [backup]")
     return tuple(with_all_data(inventory, found[name]) for name in names or found if found[name].volumes)

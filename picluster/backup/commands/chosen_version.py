@@ -62,25 +62,25 @@ def found_version(
     name = getattr(arguments, "source", None) or arguments.service
     own = [version for version in versions if version.service == name]
     if not own and (others := sorted(former)):
-        mend = f"For one of these, run picluster restore {arguments.service} --from {others[0]}"
-        raise BackupError(f"there is no backup of {name} yet, only of {' and '.join(others)}. {mend}")
+        fix = f"For one of these, run picluster restore {arguments.service} --from {others[0]}"
+        raise BackupError(f"there is no backup of {name} yet, only of {' and '.join(others)}. {fix}")
     version = chosen(own, name, arguments.at, arguments.id)
     if replaces and arguments.at is None and not arguments.id and version.doubts:
-        mend = f"To restore it all the same, add --id {version.short_id}"
+        fix = f"To restore it all the same, add --id {version.short_id}"
         if sound := [other for other in own if not other.marks]:
-            mend = f"For the last unmarked one, of {told_version(sound[-1])}, add --id {sound[-1].short_id}. {mend}"
-        raise BackupError(f"the newest version of {name}, of {told_version(version)}, may lack data. {mend}")
+            fix = f"For the last unmarked one, of {describe_version(sound[-1])}, add --id {sound[-1].short_id}. {fix}"
+        raise BackupError(f"the newest version of {name}, of {describe_version(version)}, may lack data. {fix}")
     return version
 
 
 def version_there(
-    there: Cluster, arguments: argparse.Namespace, *, replaces: bool = False, anywhere: bool = False
+    cluster: Cluster, arguments: argparse.Namespace, *, replaces: bool = False, anywhere: bool = False
 ) -> tuple[str, Version, Answers]:
     """The node for the work, the version, and what the nodes have listed. That is the node which has the service's data
     now; failing that, one that could have it if the version `replaces` the data, or with `anywhere` one that has versions.
     Raises BackupError."""
     service, source = arguments.service, getattr(arguments, "source", None)
-    answers, failures = listed(there, [service, *filter(None, [source])], arguments)
+    answers, failures = listed(cluster, [service, *filter(None, [source])], arguments)
     here = [name for name, answer in answers.items() if service in answer["here"]]
     able = [name for name, answer in answers.items() if service in answer.get("able", answer["here"])]
     nodes = here
@@ -102,7 +102,7 @@ def version_there(
     raise BackupError(f"no node has the data of {service} in use: {why}. See picluster services")
 
 
-def told_version(version: Version) -> str:
+def describe_version(version: Version) -> str:
     """`2026-12-19 03:31 (1 d ago, before a restore)`."""
     made = datetime.fromtimestamp(version.time_s).astimezone()
     age = "by a wrong clock" if version.wrong_date else f"{duration(max(0.0, time.time() - version.time_s))} ago"

@@ -26,7 +26,7 @@ class Agent(Agents):
         super().__init__(lambda _node, request: ask(RUN_DIR, request))
 
 
-def told_address(name: str) -> str:
+def describe_address(name: str) -> str:
     """The address of a node without a fixed one, as the agent knows it. Raises BackupError."""
     try:
         nodes = Agent().snapshot().nodes
@@ -82,8 +82,8 @@ def check_copies(service: Service) -> None:
         if volume.copy_s:
             current = ask_replicator(GetVolumes())["volumes"][volume.name].get("current", ())
             if behind := " and ".join(node for node in volume.nodes if node not in current):
-                wrong = f"{volume.path} has no room for this version while a snapshot is kept for the copy on {behind}"
-                raise BackupError(f"{wrong}. Bring that node back, or make the volume larger (size_mb)")
+                problem = f"{volume.path} has no room for this version while a snapshot is kept for the copy on {behind}"
+                raise BackupError(f"{problem}. Bring that node back, or make the volume larger (size_mb)")
 
 
 def opened(service: Service) -> None:

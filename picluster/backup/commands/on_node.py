@@ -195,9 +195,9 @@ def address_of(place: Place, name: str) -> str:
     node = place.inventory.node(name)
     if node is not None and node.address is not None:
         return str(node.address)
-    from picluster.backup.commands.node_agent import told_address  # noqa: PLC0415  most of a backup's own time are its imports
+    from picluster.backup.commands.node_agent import describe_address  # noqa: PLC0415  most of a backup's own time are its imports
 
-    return told_address(name)
+    return describe_address(name)
 
 
 def say(text: str) -> None:
@@ -206,7 +206,7 @@ def say(text: str) -> None:
         print(text, file=sys.stderr, flush=True)
 
 
-def answer(words: Mapping[str, Plain], lines: Iterable[str], *, as_json: bool) -> None:
+def answer(data: Mapping[str, Plain], lines: Iterable[str], *, as_json: bool) -> None:
     """The result, for the controller or for people."""
     with suppress(OSError):
-        print(json.dumps(words) if as_json else "\n".join(lines), flush=True)
+        print(json.dumps(data) if as_json else "\n".join(lines), flush=True)

@@ -19,7 +19,7 @@ from picluster.errors import BackupError
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import Quiet
-from picluster.provision.commands.ssh_session import Session, session
+from picluster.provision.commands.ssh_session import Session, open_session
 from picluster.provision.nodes.calls import PICLUSTER, Call, call_each, results_of
 from picluster.provision.nodes.progress import Kind, Progress
 
@@ -66,23 +66,23 @@ def cluster(arguments: argparse.Namespace, services: Sequence[str], *, former: b
     arguments.inventory = find_inventory(arguments.inventory)
     path, inventory = opened(arguments)
     named = () if former and len(current(inventory, services)) < len(services) else services
-    with cluster_at(path, inventory, named, looks=any(map(vars(arguments).get, ("list", "dry_run")))) as there:
-        yield there
+    with cluster_at(path, inventory, named, looks=any(map(vars(arguments).get, ("list", "dry_run")))) as data_nodes:
+        yield data_nodes
 
 
 @contextmanager
 def cluster_at(path: Path, inventory: Inventory, services: Sequence[str] = (), *, looks: bool = False) -> Iterator[Cluster]:
     """Raises BackupError like `cluster`."""
     nodes = concerned(inventory, services)
-    with session(path, inventory, Listening(nodes)) as opened_session:
+    with open_session(path, inventory, Listening(nodes)) as opened_session:
         yield Cluster(opened_session, nodes, looks=looks)
 
 
 def relist_backups(path: Path, inventory: Inventory, names: Sequence[str]) -> None:
     """A node with a new card knows of no backup, and the others may know of some that are gone. A listing corrects both."""
-    with suppress(BackupError), cluster_at(path, inventory) as there:  # if there are none
-        if inventory.backup and inventory.backup.node in ("", *names) and there.named(names):
-            there.run(["backup", "--list"], there.named(names))
+    with suppress(BackupError), cluster_at(path, inventory) as data_nodes:  # if there are none
+        if inventory.backup and inventory.backup.node in ("", *names) and data_nodes.named(names):
+            data_nodes.run(["backup", "--list"], data_nodes.named(names))
 
 
 def concerned(inventory: Inventory, services: Sequence[str]) -> list[Node]:
@@ -94,6 +94,6 @@ def concerned(inventory: Inventory, services: Sequence[str]) -> list[Node]:
     wanted = {service.name for service in known_services(inventory, services)}
     found = [node for node in inventory.nodes if any(service.name in wanted for service in backed_up(inventory, node.name))]
     if not found:
-        mend = "docs/guides/volumes.md shows how to add one, and then earlier backups are listed again"
-        raise BackupError(f"no service has volumes, so there is nothing to back up. {mend}")
+        fix = "docs/guides/volumes.md shows how to add one, and then earlier backups are listed again"
+        raise BackupError(f"no service has volumes, so there is nothing to back up. {fix}")
     return found

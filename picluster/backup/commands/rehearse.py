@@ -48,11 +48,11 @@ def rehearse_there(arguments: argparse.Namespace) -> int:
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  SSH is loaded where it is wanted
     from picluster.core.console.dialogue import show_lines  # noqa: PLC0415  as above
 
-    with cluster(arguments, [arguments.service]) as there:
-        arguments.service = data_service(there.inventory, arguments.service)
-        name, version, listed = version_there(there, arguments)
+    with cluster(arguments, [arguments.service]) as data_nodes:
+        arguments.service = data_service(data_nodes.inventory, arguments.service)
+        name, version, listed = version_there(data_nodes, arguments)
         words = ["rehearse", arguments.service, *naming(version, listed[name]), *place_option(arguments)]
-        answers, failures = there.run(words, there.named([name]))
+        answers, failures = data_nodes.run(words, data_nodes.named([name]))
     if name not in answers:
         raise BackupError(f"{name}: {failures[name]}")
     result = answers[name]
@@ -79,12 +79,12 @@ def rehearse_here(arguments: argparse.Namespace) -> int:
     check = "passed its check" if service.check else "ran; it has no health check"
     came = f"did not run with its restored data: {problem}" if problem else f"{check} {ready_s:.0f} s after its start"
     age = ", ".join([f"{duration(age_s)} old", *version.marks])
-    told = f"{service.title}: a second copy {came}. The data was {age}, and the rehearsal took {took_s:.0f} s"
+    text = f"{service.title}: a second copy {came}. The data was {age}, and the rehearsal took {took_s:.0f} s"
     for part in parts_of(node.place.inventory, service):
-        record = replace(node.records.read(part.name), rehearsed_s=began_s, rehearsal=told, rehearsed_well=not problem)
+        record = replace(node.records.read(part.name), rehearsed_s=began_s, rehearsal=text, rehearsed_well=not problem)
         node.records.write(part.name, record)
     times: dict[str, Plain] = {"took_s": took_s, "ready_s": ready_s, "age_s": age_s}
-    answer({"service": service.name, "well": not problem, "told": told, **times}, [told], as_json=arguments.json)
+    answer({"service": service.name, "well": not problem, "told": text, **times}, [text], as_json=arguments.json)
     return 1 if problem else 0
 
 

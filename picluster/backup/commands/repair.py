@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from picluster.backup.commands.chosen_places import place_option, places_here
-from picluster.backup.commands.chosen_version import told_version
+from picluster.backup.commands.chosen_version import describe_version
 from picluster.backup.versions import Version
 from picluster.core.console.dialogue import confirmed, show_lines, show_message
 from picluster.core.model.serialization import plain, rebuilt
@@ -30,8 +30,8 @@ def repair(arguments: argparse.Namespace) -> int:
         return _lead(arguments, lambda step: [step_here(arguments, step)])
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  SSH is loaded where it is wanted
 
-    with cluster(arguments, ()) as there:
-        return _lead(arguments, partial(step_there, there, arguments))
+    with cluster(arguments, ()) as data_nodes:
+        return _lead(arguments, partial(step_there, data_nodes, arguments))
 
 
 def _lead(arguments: argparse.Namespace, take: Callable[[str], list[Answer]]) -> int:
@@ -48,7 +48,7 @@ def _lead(arguments: argparse.Namespace, take: Callable[[str], list[Answer]]) ->
     show_message("storing the present data again")
     step("store")
     lost = step("judge") if is_read else {}  # only then does a sound structure prove sound data
-    names = [f"{version.service} of {told_version(version)}" for version in lost.values()]
+    names = [f"{version.service} of {describe_version(version)}" for version in lost.values()]
     question = (
         f"Parts of these versions are lost: {'; '.join(names)}. "
         "Until they are deleted the repository counts as damaged, and keeps all old versions. Delete them?"
@@ -67,15 +67,15 @@ def _lead(arguments: argparse.Namespace, take: Callable[[str], list[Answer]]) ->
     return 0 if well else 1
 
 
-def step_there(there: Cluster, arguments: argparse.Namespace, step: str) -> list[Answer]:
+def step_there(data_nodes: Cluster, arguments: argparse.Namespace, step: str) -> list[Answer]:
     """One node reads a repository that all share. Raises BackupError."""
-    backup = there.inventory.backup
+    backup = data_nodes.inventory.backup
     is_shared = backup is not None and not any(place.startswith("/") for place in backup.places)
     words = ["backup", "--repair", f"--step={step}", *place_option(arguments)]
     found: list[Answer] = []
     failures: dict[str, str] = {}
-    for node in there.nodes:
-        answers, failed = there.run(words, [node])
+    for node in data_nodes.nodes:
+        answers, failed = data_nodes.run(words, [node])
         found += answers.values()
         failures |= failed
         if found and is_shared and step in ("remove", "forget"):

@@ -6,13 +6,13 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from picluster.agent.requests import StartService
-from picluster.backup.commands.chosen_version import told_version
+from picluster.backup.commands.chosen_version import describe_version
 from picluster.backup.commands.node_agent import Agent, check_copies, closed, opened, start_empty, state_of
 from picluster.backup.commands.on_node import Here, say
 from picluster.backup.restoring import Plan, targets_of
 from picluster.backup.versions import Version
 from picluster.core.model.services import Service
-from picluster.core.texts.services import told_place
+from picluster.core.texts.services import describe_place
 from picluster.errors import BackupError, PiclusterError
 from picluster.services.control import change, view_of
 
@@ -52,8 +52,8 @@ class Replacement:
                     else:
                         change(self._agent, "start", name)
             if is_half:
-                mend = f"{service.title} does not start until a restore has finished. Run picluster restore {service.title}"
-                raise BackupError(f"{error}. {mend}") from error
+                fix = f"{service.title} does not start until a restore has finished. Run picluster restore {service.title}"
+                raise BackupError(f"{error}. {fix}") from error
             raise
         closed(service)
         self.was_awaited = node.stamps.release(node.users_of(service))
@@ -61,12 +61,12 @@ class Replacement:
         for name in self._users:
             say(f"starting {name}")
             views.append(change(self._agent, "start", name))
-        done = f"{service.title} has its data of {told_version(self._version)}"
+        done = f"{service.title} has its data of {describe_version(self._version)}"
         if service.name not in self._users:
             return True, f"✓ {done}, and is stopped, as before."
         well = all(view.runs_on for view in views)
         now = "; ".join(
-            [told_place(views[0]), *(f"{view.name} {told_place(view)}" for view in views[1:] if not view.runs_on)]
+            [describe_place(views[0]), *(f"{view.name} {describe_place(view)}" for view in views[1:] if not view.runs_on)]
         )
         return well, f"{'✓' if well else '✗'} {done}, and {now}.{undo}"
 
@@ -89,7 +89,7 @@ class Replacement:
         else:
             if not node.restoring.is_out_of_reach(plan):
                 self._stop()
-            say(f"fetching {service.title} of {told_version(self._version)}")
+            say(f"fetching {service.title} of {describe_version(self._version)}")
             node.restoring.fetch(plan)
         self._stop()
         is_kept, lacking = self._has_data(), ""
@@ -133,7 +133,7 @@ class Replacement:
         restoring, service, failure = self._node.restoring, self._service, ""
         for attempt in filter(None, (plan, way_back)):
             try:
-                say(f"emptying its volumes, and fetching {service.title} of {told_version(attempt.version)}")
+                say(f"emptying its volumes, and fetching {service.title} of {describe_version(attempt.version)}")
                 restoring.clear(attempt)
                 closed(service)  # the other nodes get the empty volume at once, and the snapshots that hold the space can go
                 opened(service)

@@ -26,7 +26,7 @@ from picluster.agent.clients.agents import Agents, holder_of
 from picluster.agent.requests import Move, StartService
 from picluster.backup.commands.chosen_places import place_option
 from picluster.backup.commands.chosen_services import current, known_services
-from picluster.backup.commands.chosen_version import add_choice, found_version, naming, told_version, version_there
+from picluster.backup.commands.chosen_version import add_choice, describe_version, found_version, naming, version_there
 from picluster.backup.restoring import targets_of
 from picluster.core.model.services import Run
 from picluster.errors import BackupError, PiclusterError
@@ -70,17 +70,19 @@ def restore_there(arguments: argparse.Namespace) -> int:
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  SSH is loaded where it is wanted
     from picluster.core.console.dialogue import confirmed, show_lines, show_message  # noqa: PLC0415  as above
 
-    with cluster(arguments, [arguments.service], former=True) as there:
-        arguments.service = data_service(there.inventory, arguments.service)
-        service = None if arguments.to else service_of(there.inventory, arguments.service)
-        name, version, listed = version_there(there, arguments, replaces=not arguments.to, anywhere=bool(arguments.to))
+    with cluster(arguments, [arguments.service], former=True) as data_nodes:
+        arguments.service = data_service(data_nodes.inventory, arguments.service)
+        service = None if arguments.to else service_of(data_nodes.inventory, arguments.service)
+        name, version, listed = version_there(data_nodes, arguments, replaces=not arguments.to, anywhere=bool(arguments.to))
         words = [*place_option(arguments), *([f"--from={arguments.source}"] if arguments.source else [])]
         words += [f"--into={path}={volume}" for path, volume in arguments.into]
         words += ["--any-version"] if arguments.any_version and listed[name].get("knows_ids") else []
         if service is None:
-            result = _result(there, name, [arguments.service, *naming(version, listed[name]), *words, "--to", arguments.to])
+            result = _result(
+                data_nodes, name, [arguments.service, *naming(version, listed[name]), *words, "--to", arguments.to]
+            )
         elif confirmed(question(service, version, name, dict(arguments.into)), arguments):
-            result = restore_on(there, service, name, version, listed, words)
+            result = restore_on(data_nodes, service, name, version, listed, words)
         else:
             show_message("nothing was done")
             return 0
@@ -89,22 +91,24 @@ def restore_there(arguments: argparse.Namespace) -> int:
 
 
 def restore_on(
-    there: Cluster, service: Service, node: str, version: Version, listed: Answers, words: Sequence[str]
+    data_nodes: Cluster, service: Service, node: str, version: Version, listed: Answers, words: Sequence[str]
 ) -> Mapping[str, Any]:
     """`listed` is what the nodes have listed, and `words` are further options. Raises PiclusterError."""
     from picluster.provision.commands.ssh_session import who  # noqa: PLC0415  SSH is loaded where it is wanted
     from picluster.provision.nodes.edit_steps import edit_step, hold_request  # noqa: PLC0415  as above
 
-    with held_by(there, service, node, listed) as more:
-        result = _result(there, node, [service.name, *naming(version, listed.get(node, {})), *words, *more])
+    with held_by(data_nodes, service, node, listed) as more:
+        result = _result(data_nodes, node, [service.name, *naming(version, listed.get(node, {})), *words, *more])
     if result.get("was_awaited") and service.run is Run.ONCE:
-        parts = group_of(there.inventory.services, service.name).services
-        edit_step(there.pool, there.named(listed.keys() - {node}), who(), "await", lambda _node: hold_request((), parts))
+        parts = group_of(data_nodes.inventory.services, service.name).services
+        edit_step(
+            data_nodes.pool, data_nodes.named(listed.keys() - {node}), who(), "await", lambda _node: hold_request((), parts)
+        )
     return result
 
 
-def _result(there: Cluster, node: str, words: Sequence[str]) -> Mapping[str, Any]:
-    answers, failures = there.run(["restore", *words, "--yes"], there.named([node]))
+def _result(data_nodes: Cluster, node: str, words: Sequence[str]) -> Mapping[str, Any]:
+    answers, failures = data_nodes.run(["restore", *words, "--yes"], data_nodes.named([node]))
     if node not in answers:
         raise BackupError(f"{node}: {failures[node]}")
     return answers[node]
@@ -115,14 +119,12 @@ def service_of(inventory: Inventory, name: str) -> Service:
     try:
         return known_services(inventory, [name])[0]
     except BackupError as error:
-        mend = (
-            f"If it has earlier backups, use picluster restore SERVICE --from {name}, or picluster restore {name} --to DIR"
-        )
-        raise BackupError(f"{str(error).rstrip('.')}{'' if str(error).endswith('?') else '.'} {mend}") from error
+        fix = f"If it has earlier backups, use picluster restore SERVICE --from {name}, or picluster restore {name} --to DIR"
+        raise BackupError(f"{str(error).rstrip('.')}{'' if str(error).endswith('?') else '.'} {fix}") from error
 
 
 @contextmanager
-def held_by(there: Cluster, service: Service, node: str, listed: Answers) -> Iterator[list[str]]:
+def held_by(data_nodes: Cluster, service: Service, node: str, listed: Answers) -> Iterator[list[str]]:
     """The address of a service that cannot start goes from node to node, or stays on one without its data. So such a service
     is stopped, and its address brought to this node. Gives the options by which the node starts it again."""
     from picluster.agent.clients.cluster import Cluster as AgentsOverSsh  # noqa: PLC0415  SSH is loaded late
@@ -131,8 +133,8 @@ def held_by(there: Cluster, service: Service, node: str, listed: Answers) -> Ite
     if not service.address or not service.moving_volumes or "able" not in listed.get(node, {}):
         yield []
         return
-    agents = AgentsOverSsh(there.pool, there.inventory)
-    agents.leave_out(other.name for other in there.nodes if other.name not in listed)
+    agents = AgentsOverSsh(data_nodes.pool, data_nodes.inventory)
+    agents.leave_out(other.name for other in data_nodes.nodes if other.name not in listed)
     view = view_of(agents.snapshot(), service.name)
     starts = not view.runs_on and not view.stopped
     if starts:
@@ -160,13 +162,13 @@ def question(service: Service, version: Version, node: str, into: Mapping[str, s
     """Raises DoesNotFitError."""
     whose = "that" if version.service == service.name else f"that of {version.service}"
     return (
-        f"Replace the data of {service.title} on {node} by {whose} of {told_version(version)}?"
-        f"{told_paths(service, version, into)} It stops meanwhile. "
+        f"Replace the data of {service.title} on {node} by {whose} of {describe_version(version)}?"
+        f"{describe_paths(service, version, into)} It stops meanwhile. "
         "Its present data becomes a version of its own, as far as it can be read."
     )
 
 
-def told_paths(service: Service, version: Version, into: Mapping[str, str]) -> str:
+def describe_paths(service: Service, version: Version, into: Mapping[str, str]) -> str:
     """Sentences about the volumes that differ from those of the version, each after a blank."""
     targets = targets_of(service, version, into)
     told = [f" {path} goes into {volume.path}." for path, volume in targets.items() if path != volume.path]
@@ -202,7 +204,7 @@ def restore_here(arguments: argparse.Namespace) -> int:
     with node.data.locked(service):
         replacement = Replacement(node, service, version, into)
         well, told = replacement.carry_out(then_start=arguments.then_start)
-    told += told_paths(service, version, into) + untried
+    told += describe_paths(service, version, into) + untried
     answer(
         {"well": well, "told": told, **({"was_awaited": True} if replacement.was_awaited else {})},
         [told],
@@ -215,10 +217,10 @@ def extracted(node: Here, version: Version, target: str) -> str:
     """What to tell. Raises BackupError."""
     node.data.empty_or_new(target)
     if not (files := node.restoring.extract(version, target)):
-        wrong = f"{version.service} of {told_version(version)} has no files"
-        raise BackupError(f"{wrong}. Choose another version with --id; picluster backup --list has them")
-    told = f"✓ {version.service} of {told_version(version)} is in {target} on {node.name}: {files} file"
-    told += "s" if files > 1 else ""
+        problem = f"{version.service} of {describe_version(version)} has no files"
+        raise BackupError(f"{problem}. Choose another version with --id; picluster backup --list has them")
+    text = f"✓ {version.service} of {describe_version(version)} is in {target} on {node.name}: {files} file"
+    text += "s" if files > 1 else ""
     if node.data.file_system(target) == "tmpfs":
-        told += ". That is in memory: delete it soon, and take /var/tmp for what has to outlast a reboot"
-    return told
+        text += ". That is in memory: delete it soon, and take /var/tmp for what has to outlast a reboot"
+    return text

@@ -62,9 +62,9 @@ class DataStamps:
         program = program_of(self._installed(service), self._node.state("stamps"))
         source = Source(version.id, Stamp(earlier_images=tuple(x for own in version.contents for x in own.earlier_images)))
         if admit(program, None, [source], version.id * is_agreed).verdict is Verdict.LATER:
-            wrong = f"this backup was written by a later version of {service.name} than the installed one"
+            problem = f"this backup was written by a later version of {service.name} than the installed one"
             anyway = f"picluster restore {service.name} --id {version.short_id} --any-version"
-            raise BackupError(f"{wrong}. Install that first with picluster up. To restore it all the same: {anyway}")
+            raise BackupError(f"{problem}. Install that first with picluster up. To restore it all the same: {anyway}")
         known = {*program.images, *self._installed(service).earlier_images}
         is_other = any(image not in known for content in version.contents for image in content.images)
         return f" Another version of {service.name} has written it, so the installed one gets it without a trial." * is_other

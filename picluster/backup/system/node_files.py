@@ -87,10 +87,10 @@ def credentials() -> str:
 def check_disk(path: str, system: str = "/") -> None:
     """Raises BackupError where the directory is missing, or on the same disk as the system: then a USB disk is not mounted,
     and the backups would fill the card and die with it."""
-    mend = "Plug the disk in and mount it there (man 5 fstab, with nofail), then run picluster backup"
+    fix = "Plug the disk in and mount it there (man 5 fstab, with nofail), then run picluster backup"
     try:
         device = Path(path).stat().st_dev
     except OSError as error:
-        raise BackupError(f"{path}, where the backups belong, is not there: {error.strerror}. {mend}") from error
+        raise BackupError(f"{path}, where the backups belong, is not there: {error.strerror}. {fix}") from error
     if device == Path(system).stat().st_dev:
-        raise BackupError(f"{path} is on the disk of the system itself: no other disk is mounted there. {mend}")
+        raise BackupError(f"{path} is on the disk of the system itself: no other disk is mounted there. {fix}")

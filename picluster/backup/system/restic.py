@@ -135,21 +135,21 @@ class Restic:
         if there := SFTP.match(top):
             top = top[there.end() + 1 :]
         moves = {f"{top}/{file}": f"{top}/damaged-{Path(file).name}" for file in files}
-        mend = f"Delete {', '.join(files)} in the repository at {repository.place}, then run picluster backup --repair"
+        fix = f"Delete {', '.join(files)} in the repository at {repository.place}, then run picluster backup --repair"
         if there:
             batch = "".join(f"rename {shlex.quote(old)} {shlex.quote(new)}\n" for old, new in moves.items())
             command = ["sftp", "-b", "-", "-D", repository.options[-1].removeprefix("sftp.command=")]
             done = capture(command, None, text=batch)
             if done.code:
-                raise BackupError(f"damaged files cannot be moved ({done.errors.strip()}). {mend}")
+                raise BackupError(f"damaged files cannot be moved ({done.errors.strip()}). {fix}")
         elif top.startswith("/"):
             try:
                 for old, new in moves.items():
                     Path(old).rename(new)
             except OSError as error:
-                raise BackupError(f"damaged files cannot be moved ({error.strerror}). {mend}") from error
+                raise BackupError(f"damaged files cannot be moved ({error.strerror}). {fix}") from error
         else:
-            raise BackupError(f"restic cannot remove these damaged files from a server. {mend}")
+            raise BackupError(f"restic cannot remove these damaged files from a server. {fix}")
 
     @cached_property
     def _sparse(self) -> tuple[str, ...]:

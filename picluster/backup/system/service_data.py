@@ -76,13 +76,13 @@ class ServiceData:
             path = Path(volume.path)
             self.check_place(volume, mounts)
             if volume.is_copied and not path.is_mount():
-                wrong = f"{path} is not mounted, since {service.name} does not run"
-                raise BackupError(f"{wrong}. Start it, then back it up; picluster services tells what it lacks")
+                problem = f"{path} is not mounted, since {service.name} does not run"
+                raise BackupError(f"{problem}. Start it, then back it up; picluster services tells what it lacks")
             if not path.exists():
                 raise BackupError(f"{path} is not there. Run picluster up")
             if self.is_marked(volume):
-                wrong = f"a restore of {path} was interrupted, so it is not backed up"
-                raise BackupError(f"{wrong}. Run picluster restore {service.name}")
+                problem = f"a restore of {path} was interrupted, so it is not backed up"
+                raise BackupError(f"{problem}. Run picluster restore {service.name}")
 
     def check_place(self, volume: Volume, mounts: Collection[str] = ()) -> None:
         """Raises BackupError if the volume's path leads to another place than its data."""
@@ -131,11 +131,11 @@ class ServiceData:
         """Run its own dump command, in its container if it has one."""
         if service.dump:
             inside = ("podman", "exec", service.name) if service.container else ()
-            mend = f"Check the key dump of [services.{service.name}]; the service has to run"
+            fix = f"Check the key dump of [services.{service.name}]; the service has to run"
             try:
                 _run(*inside, "sh", "-c", service.dump, most_s=DUMP_S, called="its dump")
             except BackupError as error:
-                raise BackupError(f"{error}. {mend}") from error
+                raise BackupError(f"{error}. {fix}") from error
 
     @contextmanager
     def snapshots(self, volumes: Iterable[Volume]) -> Iterator[dict[str, str]]:

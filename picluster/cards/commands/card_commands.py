@@ -149,11 +149,11 @@ class Cluster:
         return _text(path, f"`picluster new {self.inventory.cluster}` creates missing keys")
 
 
-def _text(path: Path, mend: str) -> str:
+def _text(path: Path, fix: str) -> str:
     try:
         return decode(path.read_bytes(), str(path)).text.replace("\r\n", "\n")
     except OSError as error:
-        raise ImageError(f"{path} cannot be read: {error.strerror}; {mend}") from error
+        raise ImageError(f"{path} cannot be read: {error.strerror}; {fix}") from error
 
 
 def passphrase(path: Path) -> str:

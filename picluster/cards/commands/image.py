@@ -125,19 +125,19 @@ def row(recipe: Recipe, fetch: Fetch) -> dict[str, Any]:
 
 
 def release_words(release: Release) -> dict[str, Any]:
-    words = {name: getattr(release, name) for name in ("url", "size", "sha256", "content_size", "content_sha256")}
-    return {"file": release.file_name, "date": release.date.isoformat(), **words}
+    data = {name: getattr(release, name) for name in ("url", "size", "sha256", "content_size", "content_sha256")}
+    return {"file": release.file_name, "date": release.date.isoformat(), **data}
 
 
 def kept_words(kept: Kept) -> dict[str, Any]:
-    words = {name: getattr(kept, name) for name in ("recipe", "size", "sha256", "content_size", "content_sha256")}
-    return {"file": kept.name, "date": kept.date.isoformat(), **words}
+    data = {name: getattr(kept, name) for name in ("recipe", "size", "sha256", "content_size", "content_sha256")}
+    return {"file": kept.name, "date": kept.date.isoformat(), **data}
 
 
 def lines(row: Mapping[str, Any]) -> list[str]:
     """A recipe in two lines: its title, then its boards and images."""
     newest, here = row["newest"], row["here"]
-    told = f"newest of {newest['date']}, {size(newest['size'])}" if newest else "newest: not known"
+    text = f"newest of {newest['date']}, {size(newest['size'])}" if newest else "newest: not known"
     dates = [cached["date"] for cached in here]
     if newest and newest["file"] in [cached["file"] for cached in here]:
         held = "it is here"
@@ -145,7 +145,7 @@ def lines(row: Mapping[str, Any]) -> list[str]:
         held = f"here: {' and '.join(f'that of {date}' for date in dates) or 'none'}"
     return [
         f"{row['recipe']:<{KEY_CELLS}}{row['title']}",
-        f"{'':<{KEY_CELLS}}for {', '.join(row['boards'])} · {told} · {held}",
+        f"{'':<{KEY_CELLS}}for {', '.join(row['boards'])} · {text} · {held}",
     ]
 
 

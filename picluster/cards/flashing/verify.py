@@ -20,6 +20,6 @@ INSTANCE = re.compile(rf"^instance-id: *[\"']?({INSTANCE_ID.pattern})[\"']?\s*$"
 def verify(files: BootPartitionFiles, card: Card, confirm: Confirm) -> list[str]:
     """A line for each difference. Raises ImageError where it is no card for a Pi."""
     meta = (files.read(META_DATA) or b"").decode(errors="replace")
-    if found := INSTANCE.search(meta):
-        card = replace(card, instance_id=found[1])
+    if match := INSTANCE.search(meta):
+        card = replace(card, instance_id=match[1])
     return differences(files, wanted_files(files, card, confirm))

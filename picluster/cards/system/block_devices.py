@@ -203,14 +203,14 @@ def _place(offset: int) -> str:
 def _completed(report: str) -> str:
     """Adds what lsblk omits: the disk's sequence number, and a loop device's file as its serial number."""
     try:
-        told: dict[str, Any] = json.loads(report)
-        for disk in told["blockdevices"]:
+        data: dict[str, Any] = json.loads(report)
+        for disk in data["blockdevices"]:
             place = Path("/sys/dev/block") / str(disk["maj:min"]).strip()
             disk[SEQUENCE] = _read(place / "diskseq").strip() or None
             disk["serial"] = disk["serial"] or _read(place / "loop" / "backing_file").strip()
     except (ValueError, KeyError, TypeError):
         return report  # the parser reports it
-    return json.dumps(told)
+    return json.dumps(data)
 
 
 def _read(path: Path) -> str:

@@ -169,7 +169,7 @@ class Web:
         """The answer after redirections. Raises _BrokenError for temporary errors, and ImageError for others."""
         sent = {"User-Agent": f"picluster/{__version__}", "Accept-Encoding": "identity", **self.headers, **headers}
         place = url
-        with _told(url):
+        with _download_errors(url):
             for _ in range(MOST_REDIRECTIONS + 1):
                 check_address(place, plain=self.plain and is_plain(url))
                 if urlsplit(place).netloc != urlsplit(url).netloc:
@@ -223,7 +223,7 @@ class _AsItIs(urllib.request.HTTPErrorProcessor):
 
 
 @contextmanager
-def _told(url: str) -> Iterator[None]:
+def _download_errors(url: str) -> Iterator[None]:
     """Converts errors of the libraries to _BrokenError and ImageError."""
     try:
         yield

@@ -98,9 +98,9 @@ class PartFile:
 
     def _read_mark(self) -> str:
         with suppress(OSError, ValueError, KeyError, TypeError):
-            words = json.loads(self._mark_path.read_text())
-            if words["url"] == self._url and isinstance(words["mark"], str):
-                return words["mark"]
+            data = json.loads(self._mark_path.read_text())
+            if data["url"] == self._url and isinstance(data["mark"], str):
+                return data["mark"]
         return ""
 
 

@@ -208,8 +208,8 @@ class _Load:
         text = base64.b64encode(self._cargo.text).decode()
         if shell.run(CHECK.format(text=text), said.append, timeout_s=CHECK_S) == REFUSED:
             why = said[0].partition("/dev/stdin:")[2] if said else ""
-            mend = "Upgrade its software first: picluster upgrade"
-            raise ProvisionError(f"its picluster {version} cannot read this inventory (line {why.rstrip('.')}). {mend}")
+            fix = "Upgrade its software first: picluster upgrade"
+            raise ProvisionError(f"its picluster {version} cannot read this inventory (line {why.rstrip('.')}). {fix}")
 
     def _arrival(self, facts: Facts, digest: str) -> Arrival:
         agent = facts.agent

@@ -47,8 +47,8 @@ class Installed:
             text = self.text if tomllib.loads(text) == tomllib.loads(self.text) else text
             found = load(text, "the inventory of the Pis")
         except (InventoryError, tomllib.TOMLDecodeError) as error:
-            mend = "Run picluster up without a name" if self.edited else WITH_EDITS
-            raise PiclusterError(f"the services of the Pis do not fit this inventory:\n{error}\n{mend}") from error
+            fix = "Run picluster up without a name" if self.edited else WITH_EDITS
+            raise PiclusterError(f"the services of the Pis do not fit this inventory:\n{error}\n{fix}") from error
         return replace(found, settings=(*found.settings, *apps_of(inventory).values())), text.encode(
             errors="surrogateescape"
         )

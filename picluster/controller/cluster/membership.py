@@ -112,14 +112,14 @@ class Membership:
         self._nobody_set_up = not self._living and not self.missed
         return outcomes
 
-    def _require(self, electorates: Sequence[Electorate], mend: str) -> None:
+    def _require(self, electorates: Sequence[Electorate], fix: str) -> None:
         """Raise ProvisionError unless a majority of each electorate runs with the file, or does not vote any more."""
         if self._nobody_set_up or is_final(self._living | self._silenced, electorates):
             return
         others = sorted(frozenset().union(*electorates) - self._living - self._silenced)
         why = {name: self.missed.get(name, "no agent was set up there") for name in others}
         reasons = "\n".join(f"  {line}" for line in by_reason(why))
-        raise ProvisionError(f"a majority of the voters, before and after the step, has to run with it:\n{reasons}\n{mend}")
+        raise ProvisionError(f"a majority of the voters, before and after the step, has to run with it:\n{reasons}\n{fix}")
 
     def let_leases_pass(self, lease_ms: int) -> None:
         """Wait until any lease of that length has ended.

@@ -25,8 +25,8 @@ ASK_S = 60.0
 class ArrivingApps:
     """Call `prepare` before the plan is made, and `move_in` after it was applied."""
 
-    def __init__(self, there: Session, arguments: argparse.Namespace, logins: ExitStack) -> None:
-        self._there, self._arguments, self._logins = there, arguments, logins
+    def __init__(self, session: Session, arguments: argparse.Namespace, logins: ExitStack) -> None:
+        self._there, self._arguments, self._logins = session, arguments, logins
         self._hosts: dict[str, DockerHost] = {}
         self._problems: dict[str, str] = {}
 
@@ -38,10 +38,10 @@ class ArrivingApps:
         there.watcher.leave()
         for app in arriving(there.inventory, ()):
             if any(not part.is_held for inventory in installed for part in services_named(inventory, app.name)):
-                mend = (
+                fix = (
                     f"Remove the key from of [apps.{app.name}]. To take Docker's data again, remove the app and run up first"
                 )
-                raise PiclusterError(f"the Pis run {app.name} already, and its data there is newer. {mend}")
+                raise PiclusterError(f"the Pis run {app.name} already, and its data there is newer. {fix}")
         for app in () if self._arguments.dry_run else self._apps():
             try:
                 host, project = self._origin_of(app)

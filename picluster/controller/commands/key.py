@@ -83,14 +83,14 @@ def rotate_everywhere(arguments: argparse.Namespace) -> int:
     from picluster.controller.commands.up import UpOptions, UpRun, read  # noqa: PLC0415
     from picluster.core.console.dialogue import confirmed, show_message  # noqa: PLC0415
     from picluster.provision.commands.console import watcher_for  # noqa: PLC0415
-    from picluster.provision.commands.ssh_session import alone, session, who  # noqa: PLC0415
+    from picluster.provision.commands.ssh_session import alone, open_session, who  # noqa: PLC0415
     from picluster.provision.secrets import open_secrets  # noqa: PLC0415
 
     path = find_inventory(arguments.inventory)
     inventory, text = read(path)
     secrets = open_secrets(path)
     file = secrets.cluster_key_path
-    with alone(path, "key rotate"), session(path, inventory, watcher_for(inventory.nodes)) as opened:
+    with alone(path, "key rotate"), open_session(path, inventory, watcher_for(inventory.nodes)) as opened:
         if not confirmed(f"Change the key of {inventory.cluster} on {len(inventory.nodes)} nodes?", arguments):
             show_message("nothing was done")
             return 0

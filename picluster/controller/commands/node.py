@@ -51,7 +51,7 @@ from picluster.inventory.toml.editor import Setting
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.forget_host import forget
-from picluster.provision.commands.ssh_session import Session, add_yes, alone, session, who
+from picluster.provision.commands.ssh_session import Session, add_yes, alone, open_session, who
 from picluster.provision.nodes.node_client import Applied, undo
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import make_secrets, open_secrets
@@ -356,10 +356,10 @@ def at_work(path: Path, newcomer: str = "") -> Iterator[Place]:
     def write(text: str) -> None:
         replace_file(path, read_document(path).encode(text))
 
-    with session(path, inventory, watcher_for(watched)) as there:
-        dispatch = Dispatch(there.pool, who())
-        key = there.secrets.cluster_key()
-        yield Place(there, Membership(read_document(path).text, str(path), key, dispatch, write), dispatch)
+    with open_session(path, inventory, watcher_for(watched)) as session:
+        dispatch = Dispatch(session.pool, who())
+        key = session.secrets.cluster_key()
+        yield Place(session, Membership(read_document(path).text, str(path), key, dispatch, write), dispatch)
 
 
 @contextmanager
@@ -373,13 +373,13 @@ def holder_of(arguments: argparse.Namespace) -> Iterator[Callable[..., dict[str,
     name = arguments.address
     if inventory.configuration.floating(name) is None:
         raise PiclusterError(f"there is no floating address {name} in {path}")
-    with session(path, inventory, watcher_for(inventory.nodes)) as there:
-        cluster = Cluster(there.pool, inventory)
+    with open_session(path, inventory, watcher_for(inventory.nodes)) as session:
+        cluster = Cluster(session.pool, inventory)
         holder = cluster.health().holders[name]
         if holder is None:
             silent = "".join(f"\n  {line}" for line in by_reason(cluster.silent))
             raise PiclusterError(f"{name} is held by nobody, as the reached agents report{silent}")
-        yield partial(ask_in, there, holder)
+        yield partial(ask_in, session, holder)
 
 
 def make_host_key(path: Path, name: str) -> None:

@@ -27,7 +27,7 @@ from picluster.core.console.dialogue import show_lines, show_message
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import add_inventory, find_inventory, inventories
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import add_yes, alone, session
+from picluster.provision.commands.ssh_session import add_yes, alone, open_session
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -61,11 +61,11 @@ def run(arguments: argparse.Namespace) -> int:
             "no inventory is here. On a new computer, run: picluster recover --from PLACE-OF-THE-BACKUPS"
         ) from error
     inventory = read(path)[0]
-    with alone(path, "recover"), session(path, inventory, watcher_for(inventory.nodes)) as there:
-        recovery = Recovery(there, arguments)
+    with alone(path, "recover"), open_session(path, inventory, watcher_for(inventory.nodes)) as session:
+        recovery = Recovery(session, arguments)
         outcome = recover(recovery)
         if not outcome.found.nodes:
-            there.watcher.leave()
+            session.watcher.leave()
             show_lines(*no_node_answers(inventory.node_names))
             return 1
         if recovery.has_begun:

@@ -18,7 +18,7 @@ from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import add_inventory_option
 from picluster.provision.commands.chosen_nodes import chosen, opened
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import add_yes, alone, session, who
+from picluster.provision.commands.ssh_session import add_yes, alone, open_session, who
 from picluster.provision.nodes.node_client import Applied, undo
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
@@ -35,7 +35,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     path, inventory = opened(arguments)
     [node] = nodes = chosen(inventory, (arguments.node,))
-    with alone(path, "reset"), session(path, inventory, watcher_for(nodes)) as opened_session:
+    with alone(path, "reset"), open_session(path, inventory, watcher_for(nodes)) as opened_session:
         pool = opened_session.pool
         if not arguments.force:
             refuse_to_break(pool, inventory, node)

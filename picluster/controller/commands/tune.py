@@ -34,7 +34,7 @@ from picluster.errors import ControlError, InventoryError, Mistake, PiclusterErr
 from picluster.failover.tuning.advice import Advice, Adviser
 from picluster.failover.tuning.gate_time import gate_holds_ms
 from picluster.failover.tuning.measurement import Measurement
-from picluster.failover.tuning.text import changes, told
+from picluster.failover.tuning.text import changes, describe_advice
 from picluster.inventory import load
 from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory
 from picluster.inventory.editing import with_timers
@@ -100,7 +100,7 @@ def run(arguments: argparse.Namespace) -> int:
     except ValueError as error:
         raise PiclusterError(str(error)) from error
     advice = adviser.advise(arguments.moves_a_year)
-    print(json.dumps(plain(advice), indent=2) if arguments.json else told(advice))
+    print(json.dumps(plain(advice), indent=2) if arguments.json else describe_advice(advice))
     if arguments.apply or arguments.dry_run:
         write(subject, advice, dry=arguments.dry_run)
     return 0 if advice.recommended is not None else 1
@@ -146,11 +146,11 @@ def measure(settings: AgentConfiguration, seconds: float) -> Measurement:
     raise ControlError("the agent hung up")
 
 
-def progress(words: dict[str, Plain]) -> str:
+def progress(data: dict[str, Plain]) -> str:
     """How far it has come, in one line."""
-    longest_ms = float(str(words["longest_us"])) / 1_000
-    rounds, failed = words["rounds"], words["failed"]
-    return f"{words['seconds']:>6} of {words['of']} s: {rounds} rounds, {failed} lost, longest wait {longest_ms:.1f} ms "
+    longest_ms = float(str(data["longest_us"])) / 1_000
+    rounds, failed = data["rounds"], data["failed"]
+    return f"{data['seconds']:>6} of {data['of']} s: {rounds} rounds, {failed} lost, longest wait {longest_ms:.1f} ms "
 
 
 def show(words: str) -> None:
@@ -163,10 +163,10 @@ def measured_before(path: Path, cluster: str) -> Iterator[Measurement]:
     """The measurements of a file that --json has printed."""
     text = decode(path.read_bytes(), str(path)).text
     try:
-        words = json.loads(text)
+        data = json.loads(text)
     except ValueError as error:
         raise not_ours(str(path)) from error
-    found = words.get("measurements") if isinstance(words, dict) else None
+    found = data.get("measurements") if isinstance(data, dict) else None
     if not isinstance(found, list) or not found:
         raise not_ours(str(path))
     for entry in found:
@@ -176,9 +176,9 @@ def measured_before(path: Path, cluster: str) -> Iterator[Measurement]:
         yield measurement
 
 
-def understood(words: Plain, source: str) -> Measurement:
+def understood(data: Plain, source: str) -> Measurement:
     try:
-        return rebuilt(Measurement, words)
+        return rebuilt(Measurement, data)
     except (TypeError, ValueError) as error:
         raise not_ours(source) from error
 
@@ -200,8 +200,8 @@ def write(subject: Subject, advice: Advice, *, dry: bool) -> None:
     text = before.text
     after = with_timers(text, str(path), changed)
     if load(after, str(path)).configuration.timing != advice.recommended.timing:
-        wrong = "it has changed since it was read"
-        raise InventoryError([Mistake(str(path), None, "failover", wrong, "Run the command again")])
+        problem = "it has changed since it was read"
+        raise InventoryError([Mistake(str(path), None, "failover", problem, "Run the command again")])
     if dry:
         diff = difflib.unified_diff(text.splitlines(), after.splitlines(), str(path), str(path), lineterm="", n=2)
         print("\n" + "\n".join(diff), file=sys.stderr)

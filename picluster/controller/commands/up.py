@@ -39,7 +39,7 @@ from picluster.controller.cluster.installed_inventory import Installed, installe
 from picluster.controller.edits.guard import EditGuard, ask_holdings
 from picluster.controller.plan import report as report_text
 from picluster.controller.plan.desired_state import PARTS
-from picluster.controller.plan.new_apps import new_apps, told_new_apps
+from picluster.controller.plan.new_apps import describe_new_apps, new_apps
 from picluster.controller.plan.node_planner import Images, NodePlanner
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.up import Survey, Up
@@ -61,14 +61,14 @@ from picluster.inventory.toml.editor import TomlEditor
 from picluster.power.commands.outlet_options import plug_secrets
 from picluster.provision.commands.chosen_nodes import add_limit, chosen, names
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import Session, WayIn, add_yes, alone, session, who
+from picluster.provision.commands.ssh_session import Session, WayIn, add_yes, alone, open_session, who
 from picluster.provision.facts import Facts
 from picluster.provision.needs import Needs
 from picluster.provision.node_context import BackupMaterial, Material
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.plan import Plan
-from picluster.provision.plan_text import told
+from picluster.provision.plan_text import describe_plan
 from picluster.provision.secrets import Secrets
 from picluster.provision.software.agent_wheels import wheels_for
 from picluster.provision.software.unit_files import unit_files
@@ -186,7 +186,7 @@ def set_up(path: Path, arguments: argparse.Namespace) -> int:
     awaited = {} if arguments.wait is None else expected(nodes)
     with (
         nullcontext() if arguments.dry_run else alone(path, "up"),
-        session(path, inventory, watcher_for(nodes, quiet=arguments.json), awaited) as opened,
+        open_session(path, inventory, watcher_for(nodes, quiet=arguments.json), awaited) as opened,
     ):
         if not awaited and any(app.origin for app in apps_of(inventory).values()):
             return run_with_arrivals(opened, arguments)
@@ -325,8 +325,10 @@ class UpRun:
                 continue
             if not self._arguments.json:
                 is_whole = "services" in (survey.only or PARTS) and any(node.changes for node in survey.plan.nodes)
-                new = told_new_apps(inventory, content, survey.facts) if is_whole else ()
-                show_lines(*told(replace(survey.plan, notices=(*new, *survey.plan.notices)), diff=self._arguments.diff))
+                new = describe_new_apps(inventory, content, survey.facts) if is_whole else ()
+                show_lines(
+                    *describe_plan(replace(survey.plan, notices=(*new, *survey.plan.notices)), diff=self._arguments.diff)
+                )
                 self._problems.update((node.node, node.problem) for node in survey.plan.nodes)
             self._show_warnings()
             if self._arguments.dry_run:

@@ -23,7 +23,7 @@ from picluster.controller.plan.up import Survey, Up
 from picluster.controller.plan.upgrade import Upgrade
 from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import add_yes, alone, session
+from picluster.provision.commands.ssh_session import add_yes, alone, open_session
 
 PART = "agent"
 
@@ -43,7 +43,7 @@ def run(arguments: argparse.Namespace) -> int:
     inventory = read(path)[0]
     with (
         nullcontext() if arguments.dry_run else alone(path, "upgrade"),
-        session(path, inventory, watcher_for(inventory.nodes)) as opened,
+        open_session(path, inventory, watcher_for(inventory.nodes)) as opened,
     ):
         return OneByOne(opened, arguments).run()
 

@@ -143,13 +143,13 @@ def apply(path: Path, file: Path, before: str, after: str, arguments: argparse.N
     the old configuration stays, so that the command can be repeated. Raises PiclusterError."""
     from picluster.controller.commands import up  # noqa: PLC0415  SSH is loaded where it is wanted
     from picluster.provision.commands.console import watcher_for  # noqa: PLC0415  as above
-    from picluster.provision.commands.ssh_session import alone, session  # noqa: PLC0415  as above
+    from picluster.provision.commands.ssh_session import alone, open_session  # noqa: PLC0415  as above
 
     options, inventory = up.UpOptions(yes=arguments.yes), read_inventory(path)
     with (
         redirect_stdout(sys.stderr) if arguments.json else nullcontext(),
         alone(path, "vpn"),
-        session(path, inventory, watcher_for(inventory.nodes, quiet=arguments.json)) as opened,
+        open_session(path, inventory, watcher_for(inventory.nodes, quiet=arguments.json)) as opened,
     ):
         if read_document(file).text != before:
             raise PiclusterError(f"{file} has been changed meanwhile. Run this again")

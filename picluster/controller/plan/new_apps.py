@@ -25,7 +25,7 @@ def new_apps(inventory: Inventory, content: bytes, facts: Mapping[str, Facts]) -
     return {name: services for name, services in apps.items() if all(service.name in new for service in services)}
 
 
-def told_new_apps(inventory: Inventory, content: bytes, facts: Mapping[str, Facts]) -> Iterator[str]:
+def describe_new_apps(inventory: Inventory, content: bytes, facts: Mapping[str, Facts]) -> Iterator[str]:
     for name, services in new_apps(inventory, content, facts).items():
         floating = inventory.configuration.floating(services[0].address or "")
         homes = list(dict.fromkeys(node for service in services for volume in service.volumes for node in volume.nodes))

@@ -61,8 +61,8 @@ def _too_full_for_volumes(context: NodeContext, other_bytes: int) -> str:
     room = f"only {size(left)} of the {size(free)} that are free can be spared"
     largest = max(missing, key=missing.__getitem__)
     keys = (f"size in [apps.{app.name}]" for app in apps_of(context.inventory).values() if app.volume == largest)
-    mend = f"Lower {next(keys, f'size_mb in [volumes.{largest}]')}, add a disk there (disks), or free space"
-    return f"volumes need {volume_space.spelled(missing)} on its card, but {room}. {mend}"
+    fix = f"Lower {next(keys, f'size_mb in [volumes.{largest}]')}, add a disk there (disks), or free space"
+    return f"volumes need {volume_space.spelled(missing)} on its card, but {room}. {fix}"
 
 
 def _free_for_volumes(context: NodeContext) -> int:
@@ -102,21 +102,21 @@ def _obstacles(context: NodeContext) -> Iterator[str]:
     if reason := wheels.why_not(facts):
         yield reason
     if context.node.serial and facts.serial and _plain(facts.serial) != _plain(context.node.serial):
-        mend = (
+        fix = (
             f"If it is the new {context.node.name}, correct `serial` in the inventory; if not, check which Pi has which card"
         )
-        yield f"this board has the serial number {facts.serial}, the inventory has {context.node.serial}. {mend}"
+        yield f"this board has the serial number {facts.serial}, the inventory has {context.node.serial}. {fix}"
     if facts.agent is not None:
         yield from _strangers(context, facts.agent)
     if facts.read_only:
-        mend = "Check dmesg, since a failing card causes this; or disable the overlay file system (raspi-config)"
-        yield f"its root file system is read-only. {mend}"
+        fix = "Check dmesg, since a failing card causes this; or disable the overlay file system (raspi-config)"
+        yield f"its root file system is read-only. {fix}"
 
 
 def _has_another_key(context: NodeContext) -> bool:
     *_, key = configuration(context)
-    found = context.facts.files.get(key.path)
-    return found is not None and found.digest != hashlib.sha256(key.content).hexdigest()
+    file = context.facts.files.get(key.path)
+    return file is not None and file.digest != hashlib.sha256(key.content).hexdigest()
 
 
 def _plain(serial: str) -> str:
@@ -130,8 +130,8 @@ def _strangers(context: NodeContext, agent: AgentFact) -> Iterator[str]:
     if agent.cluster != cluster:
         yield f"it belongs to the cluster {agent.cluster}. Remove it from that cluster first: picluster reset"
     elif agent.node != name:
-        mend = "Check for two addresses of one machine in the inventory, or a copied card; if neither: picluster reset"
-        yield f"it runs as {agent.node}, not as {name}. {mend}"
+        fix = "Check for two addresses of one machine in the inventory, or a copied card; if neither: picluster reset"
+        yield f"it runs as {agent.node}, not as {name}. {fix}"
     elif agent.epoch > context.inventory.configuration.epoch:
         ours = context.inventory.configuration.epoch
         yield f"it runs with epoch {agent.epoch} of the inventory, but this one has epoch {ours}. Use the newer one"

@@ -491,12 +491,12 @@ def _with_endings(report: Report, endings: Sequence[Ending]) -> Report:
         line
         for ending in endings
         if not ending.failure
-        for line in (_told_ending(ending), *(f"    {note}" for note in ending.notes))
+        for line in (_describe_ending(ending), *(f"    {note}" for note in ending.notes))
     ]
     return replace(report, troubles=(*failures, *report.troubles), updates=tuple(lines))
 
 
-def _told_ending(ending: Ending) -> str:
+def _describe_ending(ending: Ending) -> str:
     tags = f": {', '.join(ending.tags)}" if ending.tags else ""
     return (
         f"✓ {ending.subject} updated{tags}" if ending.is_tried else f"! {ending.subject} has its new version without a trial"

@@ -30,7 +30,7 @@ def findings(found: Found, decision: Decision) -> Iterator[str]:
     if decision.voters and found.installed.text:
         yield f"If {listed(found.nodes)} missed edits, run picluster up afterwards, and then picluster recover again."
     for rescue in decision.rescues:
-        yield f"  {rescue.name}: {_told(found, rescue)}"
+        yield f"  {rescue.name}: {_describe_rescue(found, rescue)}"
         yield from (f"      {line}" for line in (*_passed_over(found, rescue), *_leftovers(found, rescue)))
     if found.former and any(rescue.source is not Source.CURRENT for rescue in decision.rescues):
         way = f"picluster restore SERVICE --from {found.former[0]}"
@@ -55,7 +55,7 @@ def choices(found: Found, decision: Decision) -> Iterator[str]:
         yield f"To go on with {rescue.name}:"
         for choice in rescue.choices:
             words = " ".join(f"--use {name}={chosen}" for name, chosen in {**found.choices, rescue.name: choice}.items())
-            yield f"  {_told_choice(found, rescue, choice)}"
+            yield f"  {_describe_choice(found, rescue, choice)}"
             yield f"      picluster recover {words}"
 
 
@@ -66,7 +66,7 @@ def _interrupted(found: Found) -> Iterator[str]:
     yield "What else has to be done is shown then."
 
 
-def _told(found: Found, rescue: Rescue) -> str:
+def _describe_rescue(found: Found, rescue: Rescue) -> str:
     node, volumes = rescue.node, rescue.service.volumes
     match rescue.source:
         case Source.CURRENT if rescue.service.name in found.running:
@@ -113,7 +113,7 @@ def _passed_over(found: Found, rescue: Rescue) -> Iterator[str]:
             yield f"not {_backup(found, version)}{way}"
 
 
-def _told_choice(found: Found, rescue: Rescue, choice: str) -> str:
+def _describe_choice(found: Found, rescue: Rescue, choice: str) -> str:
     words = choice.split("+")
     told = [_backup(found, one) for one in found.versions(rescue.service, rescue.node) if one.short_id in words]
     nodes = [word for word in words if word in found.nodes]

@@ -7,14 +7,14 @@ from dataclasses import replace
 from functools import lru_cache, partial
 
 from picluster.core.conditions.condition import Condition, Kind
-from picluster.core.conditions.reasons import Code, reason, told
+from picluster.core.conditions.reasons import Code, describe_reasons, reason
 from picluster.core.conditions.services import RECOVER, UP, of_services, of_state
 from picluster.core.model.events import Severity
 from picluster.core.model.serialization import Plain, plain
 from picluster.core.model.snapshot import ClusterSnapshot, Health, NodeState, NodeView
 from picluster.core.texts.amounts import duration, listed
 from picluster.core.texts.links import faults
-from picluster.core.texts.maintenance import FORGOTTEN_S, told_since
+from picluster.core.texts.maintenance import FORGOTTEN_S, describe_since
 from picluster.core.vitals import Verdict, judge, troubles
 
 INFO, WARNING, BAD = Severity
@@ -94,7 +94,7 @@ def _of_majority(snapshot: ClusterSnapshot) -> Iterator[Condition]:
 
 def _of_node(node: NodeView, snapshot: ClusterSnapshot) -> Iterator[Condition]:
     name, reasons = node.name, tuple(found for found in node.reasons if found.code is not Code.ADDRESS_OUTSIDE)
-    note = f": {told(reasons)}" if reasons else ""
+    note = f": {describe_reasons(reasons)}" if reasons else ""
     found = partial(Condition, subject=name, reasons=reasons, nodes=(name,))
     match node.state:
         case NodeState.SILENT:
@@ -121,7 +121,7 @@ def _of_node(node: NodeView, snapshot: ClusterSnapshot) -> Iterator[Condition]:
 
 def _of_maintenance(snapshot: ClusterSnapshot) -> Iterator[Condition]:
     if times_s := {node.name: node.maintenance_s for node in snapshot.nodes if node.maintenance_s is not None}:
-        since_s, text = max(times_s.values()), told_since(snapshot.nodes)
+        since_s, text = max(times_s.values()), describe_since(snapshot.nodes)
         level, command = WARNING if since_s > FORGOTTEN_S else INFO, "picluster maintenance off"
         yield Condition(Kind.MAINTENANCE, level, "", text, "To end it", command, since_s, nodes=tuple(times_s))
 
@@ -137,7 +137,7 @@ def _of_board(node: NodeView, snapshot: ClusterSnapshot) -> Iterator[Condition]:
         if reading.verdict is Verdict.BAD:
             yield found(BAD, text=f"{node.name} {cause} ({reading.reason})", reasons=(cause,))
     if warnings := tuple(cause for reading, cause in readings.items() if reading.verdict is not Verdict.BAD):
-        yield found(WARNING, text=f"{node.name} {told(warnings)}", reasons=warnings)
+        yield found(WARNING, text=f"{node.name} {describe_reasons(warnings)}", reasons=warnings)
 
 
 def _of_addresses(snapshot: ClusterSnapshot) -> Iterator[Condition]:

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import cache, lru_cache
 
-from picluster.core.conditions.reasons import SENTENCES, Code, Reason, Reasoned, told
+from picluster.core.conditions.reasons import SENTENCES, Code, Reason, Reasoned, describe_reasons
 
 _UNABLE = "cannot hold "
 _PATTERNS = {
@@ -34,7 +34,7 @@ class Noted(Reasoned):
 
     def __post_init__(self) -> None:
         if self.reasons:
-            object.__setattr__(self, "note", told(self.reasons))
+            object.__setattr__(self, "note", describe_reasons(self.reasons))
         elif self.note:
             object.__setattr__(self, "reasons", reasons_in(self.note))
 

@@ -174,7 +174,7 @@ def reason_of(error: Exception) -> Reason:
     return next((found for found in error.args if isinstance(found, Reason)), Reason(Code.OTHER, (str(error),)))
 
 
-def told(reasons: Iterable[Reason]) -> str:
+def describe_reasons(reasons: Iterable[Reason]) -> str:
     return "; ".join(dict.fromkeys(map(str, reasons)))
 
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 from picluster.core.conditions.condition import Condition, Kind
-from picluster.core.conditions.reasons import Code, Reason, told
+from picluster.core.conditions.reasons import Code, Reason, describe_reasons
 from picluster.core.conditions.rehearsals import Proof, verdict_on
 from picluster.core.conditions.successors import LAST_MAJORITY, Succession, address_succession, succession
 from picluster.core.model.events import Severity
@@ -15,7 +15,7 @@ from picluster.core.model.services import Rehearsal, Run, ServiceState
 from picluster.core.model.snapshot import BackupState, ClusterSnapshot, FloatingView, NodeState, ServiceNodeView, ServiceView
 from picluster.core.texts.amounts import duration, listed
 from picluster.core.texts.memory import shortages
-from picluster.core.texts.services import is_well, told_place
+from picluster.core.texts.services import describe_place, is_well
 
 INFO, WARNING, BAD = Severity
 RECOVER, UP = "picluster recover", "picluster up"
@@ -66,7 +66,7 @@ def of_services(snapshot: ClusterSnapshot) -> Iterator[Condition]:
 
 def failure(service: ServiceView, snapshot: ClusterSnapshot) -> Condition | None:
     """Why one service does not run, or not on all nodes on which it should."""
-    subject, text = service.app or service.name, f"{service.name} {told_place(service)}"
+    subject, text = service.app or service.name, f"{service.name} {describe_place(service)}"
     if service.stopped:
         text, command = f"{service.name} was stopped by hand", f"picluster services start {service.name}"
         return Condition(Kind.SERVICE_STOPPED, WARNING, subject, text, "To start it", command)
@@ -165,7 +165,9 @@ def _of_warnings(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Co
     found = partial(Condition, nodes=service.runs_on)
     if copies := tuple(cause for cause in reasons if cause.code in (Code.ONE_COPY, Code.COPY_UNDER_WAY)):
         explained = copies[0] in succession(snapshot, service).reasons
-        yield found(Kind.ONE_COPY, WARNING, subject, f"{subject}: {told(copies)}", reasons=copies, explained=explained)
+        yield found(
+            Kind.ONE_COPY, WARNING, subject, f"{subject}: {describe_reasons(copies)}", reasons=copies, explained=explained
+        )
     for cause in reasons:
         if cause.code in (Code.VOLUME_LOW, Code.VOLUME_FULL):
             volume, level = cause.value(), BAD if cause.code is Code.VOLUME_FULL else WARNING
@@ -174,7 +176,7 @@ def _of_warnings(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Co
             yield found(Kind.VOLUME_SPACE, level, volume, f"{subject}: {cause}", advice, UP, reasons=(cause,))
     if rest := tuple(cause for cause in reasons if cause.code not in TOLD_APART):
         cure = ("", "") if all(cause.code is Code.HANDOVER for cause in rest) else _cure(rest, service)
-        yield found(Kind.SERVICE_WARNING, WARNING, subject, f"{subject}: {told(rest)}", *cure, reasons=rest)
+        yield found(Kind.SERVICE_WARNING, WARNING, subject, f"{subject}: {describe_reasons(rest)}", *cure, reasons=rest)
 
 
 def cure_of_failure(service: ServiceView, failed: Rehearsal) -> tuple[str, str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from picluster.core.conditions.reasons import Code, Reason, told
+from picluster.core.conditions.reasons import Code, Reason, describe_reasons
 from picluster.core.conditions.rehearsals import Proof, Verdict, verdict_on
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, ServiceNodeView, ServiceView
@@ -85,7 +85,7 @@ def _hindrance(snapshot: ClusterSnapshot, floating: FloatingView, service: Servi
         return Succession("", f"{heir} is in maintenance")
     if heir in reports and _is_ready(service, reports[heir]):
         copies = [found for found in service.running_reasons if found.code in (Code.ONE_COPY, Code.COPY_UNDER_WAY)]
-        return Succession("", told(copies), tuple(copies)) if copies else None
+        return Succession("", describe_reasons(copies), tuple(copies)) if copies else None
     others = [name for name in floating.candidates if name != floating.holder]
     texts = dict.fromkeys(_why_not(snapshot, floating, name, reports.get(name)) for name in others)
     reasons = dict.fromkeys(found for name in others if name in reports for found in reports[name].reasons)

@@ -59,8 +59,8 @@ def painted(text: str) -> str:
     return "\n".join(SIGN.sub(_paint, line, count=1) for line in text.split("\n"))
 
 
-def _paint(found: re.Match[str]) -> str:
-    sign, rest = found["sign"], found["rest"]
+def _paint(match: re.Match[str]) -> str:
+    sign, rest = match["sign"], match["rest"]
     colour = SIGNS[sign]
     return f"\x1b[{colour}m{sign}\x1b[0m{rest}" if sign == "✓" else f"\x1b[{colour}m{sign}{rest}\x1b[0m"
 

@@ -65,5 +65,5 @@ def _unmarked(data: bytes) -> str:
     return "utf-16-be" if data[:1] == b"\0" != data[1:2] else "utf-8"
 
 
-def _mistake(source: str, line: int | None, wrong: str) -> InventoryError:
-    return InventoryError([Mistake(source, line, "", wrong, MEND)])
+def _mistake(source: str, line: int | None, problem: str) -> InventoryError:
+    return InventoryError([Mistake(source, line, "", problem, MEND)])

@@ -33,13 +33,13 @@ def plain(value: object) -> Plain:
     raise TypeError(f"{type(value).__name__} has no plain form")
 
 
-def rebuilt(kind: type[Value], words: Plain) -> Value:
+def rebuilt(kind: type[Value], data: Plain) -> Value:
     """The inverse of `plain`: the frozen value of this kind.
 
     Supports dataclasses, enums, tuples of one kind, optional values, and the types of JSON. Raises TypeError or ValueError
     where the data does not fit, as with an agent of another version.
     """
-    return cast("Value", _reader(cast("Any", kind))(words))
+    return cast("Value", _reader(cast("Any", kind))(data))
 
 
 @cache
@@ -68,17 +68,17 @@ def _reader(kind: Any) -> Reader:
     return partial(_dataclass if dataclasses.is_dataclass(kind) else _checked, kind, fitting)
 
 
-def _tuple(kind: Any, read: Reader, words: Plain) -> object:
-    return tuple(map(read, words)) if isinstance(words, list) else _checked(kind, (), words)
+def _tuple(kind: Any, read: Reader, data: Plain) -> object:
+    return tuple(map(read, data)) if isinstance(data, list) else _checked(kind, (), data)
 
 
-def _dataclass(kind: Any, fitting: Any, words: Plain) -> object:
-    if not isinstance(words, dict):
-        return _checked(kind, fitting, words)
-    return kind(**{name: read(words[name]) for name, read in _field_readers(kind).items() if name in words})
+def _dataclass(kind: Any, fitting: Any, data: Plain) -> object:
+    if not isinstance(data, dict):
+        return _checked(kind, fitting, data)
+    return kind(**{name: read(data[name]) for name, read in _field_readers(kind).items() if name in data})
 
 
-def _checked(kind: Any, fitting: Any, words: Plain) -> object:
-    if isinstance(words, fitting):
-        return words
-    raise TypeError(f"{words!r} is no {kind}")
+def _checked(kind: Any, fitting: Any, data: Plain) -> object:
+    if isinstance(data, fitting):
+        return data
+    raise TypeError(f"{data!r} is no {kind}")

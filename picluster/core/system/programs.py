@@ -49,10 +49,10 @@ def device_of(place: Path) -> Path:
 def space_of(place: Path) -> Space:
     """Of the file system that is mounted there. Raises VolumeError."""
     try:
-        found = os.statvfs(place)
+        status = os.statvfs(place)
     except OSError as error:
         raise VolumeError(f"{place} cannot be looked at: {error.strerror}") from error
-    return Space((found.f_blocks - found.f_bfree) * found.f_frsize, found.f_bavail * found.f_frsize)
+    return Space((status.f_blocks - status.f_bfree) * status.f_frsize, status.f_bavail * status.f_frsize)
 
 
 def unmount(place: Path, *, lazily: bool = True) -> None:

@@ -55,8 +55,8 @@ class RequestClient:
 
             raise self._error(f"no permission to open {self._path}. Run: {shlex.join(by_sudo())}") from error
         except OSError as error:
-            mend = f"to see whether it runs: systemctl status {self._unit}"
-            raise self._error(f"no {self._name} answers at {self._path} ({error}); {mend}") from error
+            fix = f"to see whether it runs: systemctl status {self._unit}"
+            raise self._error(f"no {self._name} answers at {self._path} ({error}); {fix}") from error
 
     def _connect(self, timeout_s: float, started_s: float) -> socket.socket:
         while True:

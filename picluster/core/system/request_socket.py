@@ -161,8 +161,8 @@ def _lock(run_dir: Path, name: str) -> int:
         run_dir.mkdir(parents=True, exist_ok=True)
         descriptor = os.open(run_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     except OSError as error:
-        mend = f"start the {name} as root, or set run_dir to a directory of yours"
-        raise ControlError(f"{run_dir} cannot be the run directory ({error.strerror}); {mend}") from error
+        fix = f"start the {name} as root, or set run_dir to a directory of yours"
+        raise ControlError(f"{run_dir} cannot be the run directory ({error.strerror}); {fix}") from error
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError as error:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from picluster.core.model.snapshot import BackupState, DataView, ServiceView
-from picluster.core.texts.services import is_well, told_place
+from picluster.core.texts.services import describe_place, is_well
 
 WORST_FIRST = (
     BackupState.FAILED,
@@ -36,7 +36,7 @@ def entries_of(services: Sequence[ServiceView]) -> Iterator[tuple[str, ServiceVi
         groups.setdefault(view.app or view.name, []).append(view)
     for name, parts in groups.items():
         is_alike = len({(part.runs_on, part.stopped) for part in parts}) == 1 and (parts[0].runs_on or parts[0].stopped)
-        is_alike = is_alike or (not parts[0].runs_on and len({told_place(part) for part in parts}) == 1)
+        is_alike = is_alike or (not parts[0].runs_on and len({describe_place(part) for part in parts}) == 1)
         if len(parts) == 1:
             yield name, parts[0]
         elif is_alike and not any(report.state.is_trouble for part in parts for report in part.nodes):

@@ -16,13 +16,13 @@ def copy_reasons(nodes: Sequence[str], state: Mapping[str, Any]) -> list[Reason]
     `state` is what the replicator tells of it (`picluster volumes --json`)."""
     if not state["open"] or len(nodes) == 1 or len(state["current"]) > 1:
         return []
-    coming = {node: told_sending(sending) for node, sending in state.get("sending", {}).items()}
+    coming = {node: describe_sending(sending) for node, sending in state.get("sending", {}).items()}
     if state.get("done_percent") is not None:
         coming = {next(node for node in nodes if node not in state["current"]): f"{state['done_percent']:.0f} %"}
     return [Reason(Code.ONE_COPY), *(reason(Code.COPY_UNDER_WAY, *progress) for progress in coming.items())]
 
 
-def told_lost(volume: str) -> str:
+def describe_lost(volume: str) -> str:
     return str(reason(Code.DATA_LOST, volume))
 
 
@@ -36,7 +36,7 @@ def space_reason(volume: str, space: Space) -> Reason | None:
     return reason(Code.VOLUME_LOW, volume, space.percent) if space.is_low else None
 
 
-def told_sending(sending: Mapping[str, Any]) -> str:
+def describe_sending(sending: Mapping[str, Any]) -> str:
     """`43 %, 1.2 GB so far, 2 min left`."""
     percent, left_s = sending["percent"], sending["left_s"]
     words = [f"{percent:.0f} %"] if percent is not None else []

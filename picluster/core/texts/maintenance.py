@@ -11,17 +11,17 @@ FORGOTTEN_S = 86_400
 """Maintenance that lasts longer may have been forgotten."""
 
 
-def told_change(node: str, *, on: bool) -> str:
+def describe_change(node: str, *, on: bool) -> str:
     return f"{node} is in maintenance: its services are left alone" if on else f"the maintenance of {node} is over"
 
 
-def told_maintenance(nodes: Sequence[NodeView]) -> str:
+def describe_maintenance(nodes: Sequence[NodeView]) -> str:
     """Empty where no node is in maintenance."""
-    since = told_since(nodes)
+    since = describe_since(nodes)
     return since and f"{since}: picluster leaves the services there alone. To end it: picluster maintenance off"
 
 
-def told_since(nodes: Sequence[NodeView]) -> str:
+def describe_since(nodes: Sequence[NodeView]) -> str:
     since = {node.name: node.maintenance_s for node in nodes if node.maintenance_s is not None}
     if not since:
         return ""

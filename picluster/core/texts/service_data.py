@@ -13,7 +13,7 @@ NOTHING: Cell = ("", Severity.INFO)
 FULL_PERCENT = 99
 
 
-def told_copy(workload: Workload) -> Cell:
+def describe_copy(workload: Workload) -> Cell:
     data = _data(workload)
     if data is None or not workload.runs:
         return NOTHING
@@ -24,7 +24,7 @@ def told_copy(workload: Workload) -> Cell:
     return ("?", Severity.INFO) if data.fill_percent is None else ("none", Severity.WARNING)
 
 
-def told_fill(workload: Workload) -> Cell:
+def describe_fill(workload: Workload) -> Cell:
     data = _data(workload)
     if data is None or data.fill_percent is None:
         return NOTHING
@@ -33,7 +33,7 @@ def told_fill(workload: Workload) -> Cell:
     return f"{percent} %", level
 
 
-def told_backup(workload: Workload) -> Cell:
+def describe_backup(workload: Workload) -> Cell:
     data = _data(workload)
     if data is None:
         return NOTHING

@@ -10,7 +10,7 @@ from picluster.core.model.serialization import Plain
 from picluster.core.model.services import Outcome, Run, ServiceState
 from picluster.core.model.snapshot import VERBS, ClusterSnapshot, ServiceNodeView, ServiceView
 from picluster.core.texts.amounts import duration, listed
-from picluster.core.texts.moves import told_cause
+from picluster.core.texts.moves import describe_cause
 
 MOST_TELLING = (
     ServiceState.STARTING,
@@ -29,7 +29,7 @@ def is_well(service: ServiceView) -> bool:
     return bool(service.runs_on) and not (service.stopped or needs_care or _missing_copies(service))
 
 
-def told_place(service: ServiceView) -> str:
+def describe_place(service: ServiceView) -> str:
     """`runs on pi1 for 3 h`, `stopped by hand`, `runs nowhere: pi1 has no /dev/ttyUSB0`."""
     running = [node for node in service.nodes if node.state is ServiceState.RUNNING]
     if service.stopped:
@@ -49,7 +49,7 @@ def told_place(service: ServiceView) -> str:
     return f"runs nowhere{f': {reasons}' if reasons else ''}"
 
 
-def told_reason(snapshot: ClusterSnapshot, service: ServiceView) -> str:
+def describe_reason(snapshot: ClusterSnapshot, service: ServiceView) -> str:
     """Why it runs there: how its address came to its holder. Empty for a service without an address or stopped by hand."""
     floating = snapshot.floating(service.address)
     if floating is None or service.stopped:
@@ -59,18 +59,18 @@ def told_reason(snapshot: ClusterSnapshot, service: ServiceView) -> str:
     move = floating.last_move
     if move is None or not move.previous:
         return f"{floating.name} is held by {floating.holder}"
-    return f"{floating.name} moved to {floating.holder} {duration(move.ago_s)} ago because {told_cause(move)}"
+    return f"{floating.name} moved to {floating.holder} {duration(move.ago_s)} ago because {describe_cause(move)}"
 
 
-def told_failover(snapshot: ClusterSnapshot, service: ServiceView) -> str:
+def describe_failover(snapshot: ClusterSnapshot, service: ServiceView) -> str:
     """`if this Pi fails, pi2 takes over`, or `no failover: ` and the reason. Empty where it does not run."""
     found = succession(snapshot, service)
     if found.successor:
-        return f"if this Pi fails, {told_takeover(found) if found.verdict else told_successor(snapshot, service)}"
-    return found.hindrance and told_takeover(found)
+        return f"if this Pi fails, {describe_takeover(found) if found.verdict else describe_successor(snapshot, service)}"
+    return found.hindrance and describe_takeover(found)
 
 
-def told_takeover(found: Succession) -> str:
+def describe_takeover(found: Succession) -> str:
     """`pi2 takes over: tried 3 d ago, it answered after 7 s`, or `no failover: ` and the reason."""
     if not found.successor:
         return f"no failover: {found.hindrance or 'nobody holds its address'}"
@@ -83,14 +83,14 @@ def takeover_json(found: Succession) -> dict[str, Plain]:
     return {
         "successor": found.successor or None,
         "proof": verdict.proof.value if verdict else None,
-        "text": told_takeover(found) if found.successor or found.hindrance else "",
+        "text": describe_takeover(found) if found.successor or found.hindrance else "",
         "age_s": last.age_s if last else None,
         "ready_s": last.ready_ms / 1_000 if last and last.outcome is Outcome.PASSED else None,
         "lines": [*last.lines] if last else [],
     }
 
 
-def told_successor(snapshot: ClusterSnapshot, service: ServiceView) -> str:
+def describe_successor(snapshot: ClusterSnapshot, service: ServiceView) -> str:
     """What would happen if the node on which it runs, or answers, failed: `pi2 takes over`. Empty where it does not run."""
     found, rest = succession(snapshot, service), service.runs_on[1:]
     if not found.successor:
@@ -100,7 +100,7 @@ def told_successor(snapshot: ClusterSnapshot, service: ServiceView) -> str:
     return f"{listed(rest)} {'goes' if len(rest) == 1 else 'go'} on"
 
 
-def told_refusal(snapshot: ClusterSnapshot, address: str, heir: str) -> str:
+def describe_refusal(snapshot: ClusterSnapshot, address: str, heir: str) -> str:
     """Why that node could not run the services of the address; empty if nothing is known against it. An old copy is no
     reason, since a planned move sends the data first."""
     for service in snapshot.services:
@@ -113,7 +113,7 @@ def told_refusal(snapshot: ClusterSnapshot, address: str, heir: str) -> str:
     return ""
 
 
-def told_state(report: ServiceNodeView) -> str:
+def describe_state(report: ServiceNodeView) -> str:
     return str(report)
 
 

@@ -89,7 +89,7 @@ def _fate(snapshot: ClusterSnapshot, node: str) -> tuple[str, Severity]:
     return f"{listed(heirs)} {'takes' if len(heirs) == 1 else 'take'} over" if heirs else "nothing stops", Severity.INFO
 
 
-def told_counts(snapshot: ClusterSnapshot) -> str:
+def describe_counts(snapshot: ClusterSnapshot) -> str:
     """`2 of 3 Pis up, 4 of 4 services running`."""
     up = sum(node.state not in AWAY for node in snapshot.nodes)
     services = [workload for workload in workloads(snapshot) if workload.service]

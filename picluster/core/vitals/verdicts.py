@@ -63,11 +63,11 @@ def _voltage(vitals: Vitals) -> Reading:
     bits = vitals.throttled
     if bits is None:
         return _unknown("voltage")
-    mend = "use the board's own power supply and a short, thick cable; take USB disks to a hub with its own supply"
+    fix = "use the board's own power supply and a short, thick cable; take USB disks to a hub with its own supply"
     if bits & UNDER_VOLTAGE:
-        return Reading("voltage", "too low now", Verdict.BAD, "below 4.63 V a Pi may crash or damage its card", mend)
+        return Reading("voltage", "too low now", Verdict.BAD, "below 4.63 V a Pi may crash or damage its card", fix)
     if bits & UNDER_VOLTAGE << SINCE_START:
-        return Reading("voltage", "was too low", Verdict.WARNING, "it has been too low since the board started", mend)
+        return Reading("voltage", "was too low", Verdict.WARNING, "it has been too low since the board started", fix)
     return Reading("voltage", "enough")
 
 
@@ -75,12 +75,12 @@ def _throttling(vitals: Vitals) -> Reading:
     bits = vitals.throttled
     if bits is None:
         return _unknown("throttling")
-    mend = "look at its temperature and its voltage: one of them is the cause"
+    fix = "look at its temperature and its voltage: one of them is the cause"
     if bits & SLOWED:
-        return Reading("throttling", "slowed down now", Verdict.WARNING, "the firmware keeps the processor slow", mend)
+        return Reading("throttling", "slowed down now", Verdict.WARNING, "the firmware keeps the processor slow", fix)
     # A 3B+ reaches its soft limit from 60 °C on in normal operation, so that is not reported afterwards.
     if bits & (CAPPED | THROTTLED) << SINCE_START:
-        return Reading("throttling", "was slowed down", Verdict.WARNING, "the firmware has slowed it since its start", mend)
+        return Reading("throttling", "was slowed down", Verdict.WARNING, "the firmware has slowed it since its start", fix)
     return Reading("throttling", "none")
 
 
@@ -107,13 +107,13 @@ def _supply(vitals: Vitals) -> Reading:
 
 def _file_system(vitals: Vitals) -> Reading:
     if vitals.disk_read_only:
-        mend = "save what is on it, then write a new card: picluster image flash, picluster node replace"
+        fix = "save what is on it, then write a new card: picluster image flash, picluster node replace"
         reason = "Linux has stopped writing to it, as it does after errors"
-        return Reading("file system", "read-only", Verdict.BAD, reason, mend)
+        return Reading("file system", "read-only", Verdict.BAD, reason, fix)
     if vitals.disk_errors:
         reason = "the card or disk has lost or corrupted data"
-        mend = "check it at the next start (fsck.mode=force in cmdline.txt), and replace the card if new errors appear"
-        return Reading("file system", f"{vitals.disk_errors} errors", Verdict.BAD, reason, mend)
+        fix = "check it at the next start (fsck.mode=force in cmdline.txt), and replace the card if new errors appear"
+        return Reading("file system", f"{vitals.disk_errors} errors", Verdict.BAD, reason, fix)
     if vitals.disk_read_only is None and vitals.disk_errors is None:
         return _unknown("file system")
     return Reading("file system", "no errors" if vitals.disk_errors == 0 else "writable")
@@ -174,11 +174,11 @@ def _punctuality(vitals: Vitals, slack_ms: float) -> Reading:
     if lateness_ms is None:
         return _unknown("punctuality")
     words = f"{lateness_ms:g} ms late at worst"
-    mend = "see what delays the agent: `picluster docs agent`, Real time; or take a longer lease: picluster tune"
+    fix = "see what delays the agent: `picluster docs agent`, Real time; or take a longer lease: picluster tune"
     if lateness_ms >= slack_ms:
-        return Reading("punctuality", words, Verdict.BAD, f"a lease is lost after {slack_ms:g} ms", mend)
+        return Reading("punctuality", words, Verdict.BAD, f"a lease is lost after {slack_ms:g} ms", fix)
     if lateness_ms >= slack_ms / 2:
-        return Reading("punctuality", words, Verdict.WARNING, f"a lease is lost after {slack_ms:g} ms", mend)
+        return Reading("punctuality", words, Verdict.WARNING, f"a lease is lost after {slack_ms:g} ms", fix)
     return Reading("punctuality", words)
 
 

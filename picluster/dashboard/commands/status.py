@@ -34,7 +34,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     prepare = (lambda: None) if arguments.json else drawing
-    snapshot, not_believed = told(arguments) if asks_here(arguments) else observed(arguments, meanwhile=prepare)
+    snapshot, not_believed = fetch_status(arguments) if asks_here(arguments) else observed(arguments, meanwhile=prepare)
     if arguments.json:
         whole = {**as_json(snapshot), "not_believed": not_believed}
         print(json.dumps({**whole, "readings": plain(readings_of(snapshot))}, indent=2))
@@ -77,7 +77,7 @@ def drawing() -> Callable[[ClusterSnapshot], str]:
     return shown
 
 
-def told(arguments: argparse.Namespace) -> tuple[ClusterSnapshot, Plain]:
+def fetch_status(arguments: argparse.Namespace) -> tuple[ClusterSnapshot, Plain]:
     """What the agent of this machine says, and how many datagrams of which kind it did not believe."""
     status = agent_status(arguments)
     return status.cluster, plain(status.not_believed)

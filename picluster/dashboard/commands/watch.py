@@ -29,7 +29,7 @@ from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.system.child_command import ChildCommand
 from picluster.dashboard.actions import ClusterActions, Words
 from picluster.dashboard.asciicast import Recording
-from picluster.dashboard.commands.status import EXIT_CODES, told
+from picluster.dashboard.commands.status import EXIT_CODES, fetch_status
 from picluster.dashboard.export import shown as drawn
 from picluster.dashboard.export import svg
 from picluster.dashboard.live import Source
@@ -56,7 +56,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     is_local = settle_where(arguments)
     if arguments.once or arguments.picture:
-        return look(told(arguments)[0] if is_local else observed(arguments)[0], arguments)
+        return look(fetch_status(arguments)[0] if is_local else observed(arguments)[0], arguments)
     with ExitStack() as undo:
         if is_local:
             source: Source = Local(arguments).latest
@@ -127,12 +127,12 @@ class Local:
     def __init__(self, arguments: argparse.Namespace) -> None:
         self._arguments = arguments
         self._asked_s = time.monotonic()
-        self._latest = told(arguments)[0]
+        self._latest = fetch_status(arguments)[0]
 
     def latest(self) -> ClusterSnapshot:
         if time.monotonic() - self._asked_s >= EVERY_S:
             try:
-                self._latest = told(self._arguments)[0]
+                self._latest = fetch_status(self._arguments)[0]
             except ControlError as error:
                 self._latest = replace(self._latest, notices=(f"this is the last known state: {error}",), outdated=True)
             self._asked_s = time.monotonic()

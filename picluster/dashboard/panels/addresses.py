@@ -12,7 +12,7 @@ from picluster.core.console.canvas import Frame, Line, Panel, Piece
 from picluster.core.console.palette import ALARM, BAD, FILLING, HOLDER, PLAIN, QUIET, STRONG, WARNING
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, MoveView
 from picluster.core.texts.amounts import duration, milliseconds
-from picluster.core.texts.moves import told_cause
+from picluster.core.texts.moves import describe_cause
 
 BAR_CELLS = 8
 LEASE_CELLS = BAR_CELLS + 8
@@ -37,7 +37,7 @@ def last_move(move: MoveView, frame: Frame) -> list[Piece]:
     dot = (f" {frame.glyphs.dot} ", QUIET)
     way = f"{move.previous} {frame.glyphs.arrow} {move.holder}" if move.previous else f"{frame.glyphs.arrow} {move.holder}"
     outage = [(milliseconds(move.outage_ms), STRONG), dot] if move.outage_ms > 0 else []
-    return [(way, PLAIN), dot, (told_cause(move), PLAIN), dot, *outage, (f"{duration(move.ago_s)} ago", QUIET)]
+    return [(way, PLAIN), dot, (describe_cause(move), PLAIN), dot, *outage, (f"{duration(move.ago_s)} ago", QUIET)]
 
 
 def _first_line(floating: FloatingView, widths: tuple[int, int, int], frame: Frame) -> Line:

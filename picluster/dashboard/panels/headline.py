@@ -7,7 +7,7 @@ from rich.cells import cell_len
 from picluster.core.console.canvas import Frame, Line, Panel
 from picluster.core.console.palette import HEALTH, PLAIN, QUIET, STRONG
 from picluster.core.model.snapshot import ClusterSnapshot, Health
-from picluster.core.texts.survival import told_counts
+from picluster.core.texts.survival import describe_counts
 
 
 def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
@@ -18,7 +18,7 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
     right = f"{name}  {snapshot.clock}"
     room = max(0, frame.inner - cell_len(right) - 2)
     word = f"{glyph} {health.value}"
-    text = frame.fit(f"  {told_counts(snapshot)}", room - cell_len(word))
+    text = frame.fit(f"  {describe_counts(snapshot)}", room - cell_len(word))
     line = frame.row((word, style), (text, PLAIN), ("  ", PLAIN), (name, STRONG), (f"  {snapshot.clock}", QUIET))
     return [line][:height]
 

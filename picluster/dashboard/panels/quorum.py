@@ -7,13 +7,13 @@ from rich.style import Style
 from picluster.core.console.canvas import Frame, Line, Panel, Piece
 from picluster.core.console.palette import BAD, GOOD, PLAIN, QUIET, STRONG, WARNING
 from picluster.core.model.snapshot import ClusterSnapshot, QuorumView
-from picluster.dashboard.summary_sentence import told_reserve
+from picluster.dashboard.summary_sentence import describe_reserve
 
 
 def verdict(quorum: QuorumView) -> tuple[str, Style]:
     """How many more voters may fail, with its style."""
     style = BAD if not quorum.held else GOOD if quorum.may_fail else WARNING
-    return told_reserve(quorum), style
+    return describe_reserve(quorum), style
 
 
 def votes(quorum: QuorumView, frame: Frame) -> list[Piece]:
@@ -52,10 +52,10 @@ def _draw_line(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Lin
     words, style = verdict(quorum)
     start: list[Piece] = [("quorum  ", STRONG), *votes(quorum, frame), (f"  {words}", style)]
     room = frame.inner - sum(len(text) for text, _ in start)
-    told = (
+    message = (
         f"  {frame.glyphs.dot}  {text}" for text in (counts(quorum), f"{len(quorum.alive)} of {len(quorum.voters)} alive")
     )
-    return [frame.row(*start, (next((text for text in told if len(text) <= room), ""), QUIET))][:height]
+    return [frame.row(*start, (next((text for text in message if len(text) <= room), ""), QUIET))][:height]
 
 
 PANEL = Panel(_draw, lambda _snapshot, _frame: (4,))

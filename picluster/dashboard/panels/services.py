@@ -15,8 +15,8 @@ from picluster.core.model.events import Severity
 from picluster.core.model.readable_sizes import size
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.amounts import duration
-from picluster.core.texts.moves import told_cause, told_move_time
-from picluster.core.texts.service_data import Cell, told_backup, told_copy, told_fill
+from picluster.core.texts.moves import describe_cause, describe_move_time
+from picluster.core.texts.service_data import Cell, describe_backup, describe_copy, describe_fill
 from picluster.core.texts.workloads import Workload, workloads
 from picluster.core.units import MEGABYTE
 from picluster.dashboard.navigation import row_key
@@ -59,7 +59,7 @@ def _last_move(workload: Workload) -> Piece:
     move = workload.floating.last_move if workload.floating else None
     if move is None or not move.previous:
         return "", PLAIN
-    return f"from {move.previous}{told_move_time(move)}: {told_cause(move)}", QUIET
+    return f"from {move.previous}{describe_move_time(move)}: {describe_cause(move)}", QUIET
 
 
 def _memory(workload: Workload) -> Piece:
@@ -85,9 +85,9 @@ COLUMNS = (
     ServiceColumn("on", 0, _place),
     ServiceColumn("for", 3, lambda row: ("" if row.for_s is None else duration(row.for_s), PLAIN), "right", 6),
     ServiceColumn("successor", 1, _successor),
-    ServiceColumn("copy", 4, _data(told_copy), "right", 6),
-    ServiceColumn("volume", 5, _data(told_fill), "right"),
-    ServiceColumn("backup", 6, _data(told_backup), "right"),
+    ServiceColumn("copy", 4, _data(describe_copy), "right", 6),
+    ServiceColumn("volume", 5, _data(describe_fill), "right"),
+    ServiceColumn("backup", 6, _data(describe_backup), "right"),
     ServiceColumn("memory", 7, _memory, "right"),
     ServiceColumn("writes", 8, _writes, "right"),
     ServiceColumn("address", 8, lambda row: (row.floating.address if row.floating else "", QUIET)),
@@ -120,7 +120,7 @@ def _layout(rows: Sequence[Workload], title: str, frame: Frame) -> tuple[int, di
 
 def _mark(workload: Workload) -> Severity:
     """The worst of its row."""
-    levels = [workload.severity, *(told(workload)[1] for told in (told_copy, told_fill, told_backup))]
+    levels = [workload.severity, *(told(workload)[1] for told in (describe_copy, describe_fill, describe_backup))]
     if workload.hindrance:
         levels.append(Severity.WARNING)
     return max(levels, key=list(Severity).index)

@@ -156,8 +156,8 @@ def _bind_all(port: int, hosts: Sequence[str]) -> list[socket.socket]:
             except OSError as error:
                 if not hosts and error.errno in _NO_SUCH_FAMILY:
                     continue
-                mend = _MENDS.get(error.errno or 0, "`hosts` needs own IP addresses, not names")
-                raise KernelError(f"cannot listen on {Endpoint(host, port)}: {error.strerror or error}. {mend}") from error
+                fix = _MENDS.get(error.errno or 0, "`hosts` needs own IP addresses, not names")
+                raise KernelError(f"cannot listen on {Endpoint(host, port)}: {error.strerror or error}. {fix}") from error
             bound.append(own)
             port = own.getsockname()[1]
         if not bound:

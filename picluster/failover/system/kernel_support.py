@@ -92,8 +92,8 @@ def examine() -> Iterator[Finding]:
 def examine_place(floating: FloatingAddress, problem: str) -> Finding:
     """Whether the address can be held on the interface that was chosen for it; `problem` is the reason why not."""
     part = f"interface for {floating.name}" if floating.interface == AUTO else f"interface {floating.interface}"
-    mend = "Plug in its cable, check its network settings, or correct `interface` in the inventory"
-    return Finding(part, f"{floating.name} ({floating.address}) can be held here", problem, mend)
+    fix = "Plug in its cable, check its network settings, or correct `interface` in the inventory"
+    return Finding(part, f"{floating.name} ({floating.address}) can be held here", problem, fix)
 
 
 def examine_timing(timing: Timing, tick: int | None = None) -> Finding:
@@ -104,8 +104,8 @@ def examine_timing(timing: Timing, tick: int | None = None) -> Finding:
     part = f"tick of {tick / NS_PER_MS:g} ms, lease of {timing.lease_ms} ms"
     why_not = f"the gate may close {holds_ms} ms after a renewal, but a lost one is repeated after {made_up_ms} ms"
     covers = f"the gate stays open when a renewal is lost: for at least {holds_ms} ms after the last one"
-    mend = "This is safe, but a lost renewal may cause an outage of some milliseconds: use a longer lease"
-    return Finding(part, covers, why_not if holds_ms < made_up_ms else "", mend)
+    fix = "This is safe, but a lost renewal may cause an outage of some milliseconds: use a longer lease"
+    return Finding(part, covers, why_not if holds_ms < made_up_ms else "", fix)
 
 
 def _clock() -> Finding:

@@ -15,7 +15,7 @@ LOST_WORTH_TELLING = 50
 """Percent of the requests to one voter: with more losses the voter hardly counts."""
 
 
-def told(advice: Advice) -> str:
+def describe_advice(advice: Advice) -> str:
     """The whole report."""
     lines = [line for measurement in advice.measurements for line in _measured(measurement)]
     lines += ["", *_compared(advice), "", *_verdict(advice)]

@@ -70,8 +70,8 @@ class Keyring:
             if not _HEX_DIGITS.fullmatch(line)
         ]
         if not 1 <= len(lines) <= MOST_KEYS:
-            wrong = "there is no key in it" if not lines else f"there are {len(lines)} keys in it"
-            mistakes.append(Mistake(source, None, "", wrong, "One key, or two while the key is being changed"))
+            problem = "there is no key in it" if not lines else f"there are {len(lines)} keys in it"
+            mistakes.append(Mistake(source, None, "", problem, "One key, or two while the key is being changed"))
         if mistakes:
             raise InventoryError(mistakes)
         keys = tuple(bytes.fromhex(line) for _, line in lines)

@@ -96,33 +96,33 @@ def _later_toml(text: str, source: str) -> Mistake | None:
     """The first place that only TOML 1.1 allows. Its times without seconds need no check: no key takes a time."""
     opened: list[str] = []
     for token in TOKEN.finditer(text):
-        wrong = mend = ""
+        problem = fix = ""
         if token[0] in ("[", "{"):
             opened.append(token[0])
         elif token[0] in ("]", "}"):
             del opened[-1:]
         elif token[0] == "\n" and opened[-1:] == ["{"]:
-            wrong, mend = (
+            problem, fix = (
                 "an inline table { } must be on one line",
                 "Write it on one line, or as a section [{}] with a line for each key",
             )
         elif token[0].startswith(","):
-            wrong, mend = "an inline table { } must not end with a comma", "Delete the last comma"
+            problem, fix = "an inline table { } must not end with a comma", "Delete the last comma"
         elif escapes := [one for one in re.findall(r"\\.", token["escaping"] or "", re.DOTALL) if one[1] in "ex"]:
-            wrong, mend = (
+            problem, fix = (
                 f"{escapes[0]} is not allowed in double quotes",
                 r"Write \\ for a backslash, or \u001b for that character",
             )
-        if wrong:
+        if problem:
             before = [statement for statement in KeyLines(text).statements if statement.begin <= token.start()]
             key = ".".join(before[-1].path) if before else ""
-            return Mistake(source, before[-1].line if before else 1, key, wrong, mend.format(key))
+            return Mistake(source, before[-1].line if before else 1, key, problem, fix.format(key))
     return None
 
 
 def _repeated(first: Statement, again: Statement, source: str) -> Mistake:
     key = ".".join(again.path)
-    wrong = f"is defined a second time; the first is on line {first.line}"
+    problem = f"is defined a second time; the first is on line {first.line}"
     named = again.path[:1] in (("nodes",), ("addresses",)) and len(again.path) == 2
-    mend = "Names must be unique: rename one of the two, or delete it" if named else "Move everything into one of the two"
-    return Mistake(source, again.line, key, wrong, mend)
+    fix = "Names must be unique: rename one of the two, or delete it" if named else "Move everything into one of the two"
+    return Mistake(source, again.line, key, problem, fix)

@@ -160,11 +160,11 @@ class Nodes:
 
     def _keep(self, member: Member) -> None:
         while not self._ended:
-            told: dict[str, Any] = {}
+            data: dict[str, Any] = {}
 
-            def hear(news: Mapping[str, Any], told: dict[str, Any] = told) -> None:
+            def hear(news: Mapping[str, Any], data: dict[str, Any] = data) -> None:
                 with self._changed:
-                    told.update(news)
+                    data.update(news)
                     self._changed.notify_all()
 
             try:
@@ -175,7 +175,7 @@ class Nodes:
                 self._begin(member)
                 self._until(connection.greeted, HELLO_S)
                 if connection.greeted.is_set() and not connection.lost.is_set():
-                    member.told = told
+                    member.told = data
                     self._note(member, connection, "")
                     self._until(connection.lost)
                 connection.close()

@@ -103,5 +103,5 @@ class Record:
         with suppress(OSError):
             for line in self._file.read_bytes().splitlines():
                 with suppress(ValueError, TypeError, LookupError):  # the last line may be incomplete
-                    told = json.loads(line)
-                    yield Done(told["command"], told["inputs"], tuple(told["words"]), tuple(told["results"]), told["output"])
+                    data = json.loads(line)
+                    yield Done(data["command"], data["inputs"], tuple(data["words"]), tuple(data["results"]), data["output"])

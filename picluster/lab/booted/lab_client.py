@@ -36,13 +36,13 @@ def is_there() -> bool:
 
 def is_up() -> bool:
     try:
-        told(do="status")
+        ask_lab(do="status")
     except LabError:
         return False
     return True
 
 
-def told(**request: str) -> Mapping[str, Any]:
+def ask_lab(**request: str) -> Mapping[str, Any]:
     """The lab's answer to a request. Raises LabError where no lab runs, or where it refuses the request."""
     if not RUN_DIR.exists():
         raise LabError("no lab is up. Run: picluster lab up")
@@ -87,7 +87,7 @@ def take_down() -> bool:
         control_groups.sweep()
         shutil.rmtree(RUN_DIR, ignore_errors=True)
         return True
-    told(do="down")
+    ask_lab(do="down")
     deadline = time.monotonic() + ENDING_S
     while RUN_DIR.exists():
         if time.monotonic() > deadline:
@@ -114,7 +114,7 @@ def beside(words: Sequence[str]) -> list[str]:
 
 def _processes(name: str) -> Iterator[int]:
     """All processes of a machine."""
-    return control_groups.processes(Path(told(do="where", pi=name)["group"]))
+    return control_groups.processes(Path(ask_lab(do="where", pi=name)["group"]))
 
 
 def _well(stack: Stack) -> Mapping[str, Any]:
@@ -134,7 +134,7 @@ def _fresh(stack: Stack) -> Mapping[str, Any]:
 def _until(condition: Callable[[Mapping[str, Any]], bool], otherwise: str) -> Mapping[str, Any]:
     deadline = time.monotonic() + BOOTING_S
     while True:
-        status = told(do="status")
+        status = ask_lab(do="status")
         if condition(status):
             return status
         if time.monotonic() > deadline:

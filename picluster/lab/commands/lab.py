@@ -100,24 +100,24 @@ def run(arguments: argparse.Namespace) -> int:
         case "status":
             show_status(arguments)
         case "plugs":
-            print(*(PLUG.format(name=pi["name"]) for pi in lab_client.told(do="status")["pis"]), sep="\n")
+            print(*(PLUG.format(name=pi["name"]) for pi in lab_client.ask_lab(do="status")["pis"]), sep="\n")
         case "shell":
             become(lab_client.inside(arguments.pi, arguments.command))
         case "run":
             # So that `picluster` means this installation.
             os.environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ.get('PATH', os.defpath)}"
             # There is no package index in that network: `picluster up` finds the wheels for the Pis here.
-            wheels = (Path(directory).as_uri() for directory in lab_client.told(do="wheels")["directories"])
+            wheels = (Path(directory).as_uri() for directory in lab_client.ask_lab(do="wheels")["directories"])
             os.environ.update(PIP_NO_INDEX="1", PIP_FIND_LINKS=" ".join(wheels))
             become(lab_client.beside(arguments.command[arguments.command[:1] == ["--"] :]))
         case "flash":
             more = {"secrets": str(Path(arguments.secrets).resolve())} if arguments.secrets else {}
-            show(arguments, lab_client.told(do="flash", pi=arguments.pi, **more))
+            show(arguments, lab_client.ask_lab(do="flash", pi=arguments.pi, **more))
         case "cut" | "plug" if arguments.all:
-            show(arguments, lab_client.told(do=f"{arguments.do}-all"))
+            show(arguments, lab_client.ask_lab(do=f"{arguments.do}-all"))
         case action:
             agent = {"agent": "yes"} if getattr(arguments, "agent", False) else {}
-            show(arguments, lab_client.told(do=action, pi=arguments.pi, **agent))
+            show(arguments, lab_client.ask_lab(do=action, pi=arguments.pi, **agent))
     return 0
 
 
@@ -131,7 +131,7 @@ def emit(text: str) -> None:
 
 
 def show_status(arguments: argparse.Namespace) -> None:
-    status = lab_client.told(do="status")
+    status = lab_client.ask_lab(do="status")
     if not arguments.pi:
         show(arguments, status)
         return

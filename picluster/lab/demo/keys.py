@@ -214,7 +214,7 @@ class DemoOperator:
             if not outage.over and now_ns - action.at_ns < PATIENCE_NS:
                 return
             self._pending.popleft()
-            self._recent = told(action.what, outage)
+            self._recent = describe_outage(action.what, outage)
 
     def _client_view(self) -> ClientView:
         client, now_ns = self._world.client, time.monotonic_ns()
@@ -236,7 +236,7 @@ class DemoOperator:
         return replace(node, note=note) if note else node
 
 
-def told(what: str, outage: Outage) -> str:
+def describe_outage(what: str, outage: Outage) -> str:
     """`pi1 → pi3 in 143 ms, 141 of 1,000 requests lost`, or that no request was lost."""
     lost = f"{outage.lost:,} of {outage.requests:,} requests lost"
     if not outage.over:

@@ -62,12 +62,12 @@ def verdict(results: Sequence[Result]) -> str:
     ]
     worst = max((result.outage_ms for result in moves), default=0.0)
     times = {1: "Once", 2: "Twice", 3: "Three times"}.get(len(moves), f"{len(moves)} times")
-    told = f"{times} another Pi took over, within {worst:.0f} ms, and never did two answer at once."
+    text = f"{times} another Pi took over, within {worst:.0f} ms, and never did two answer at once."
     away = "".join(
         f"\nThe service started on another Pi after {service.outage_ms / 1_000:.1f} s, and never ran twice."
         for service in services
     )
-    return told + away
+    return text + away
 
 
 def as_json(mode: str, reason: str, stack: Stack, started_s: float, results: Sequence[Result], failure: str = "") -> str:

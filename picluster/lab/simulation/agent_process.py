@@ -23,7 +23,7 @@ from picluster.failover.voter import Remembered
 from picluster.lab.simulation.effect_runner import EffectRunner, Host
 from picluster.lab.simulation.peer_views import PeerViews
 from picluster.lab.simulation.surroundings import Beat, Packet, Surroundings
-from picluster.lab.simulation.timeline import NEVER_NS, told
+from picluster.lab.simulation.timeline import NEVER_NS, describe_value
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +146,7 @@ class Process:
         elif isinstance(item.message, Beat):
             effects = self._hear(local_ns, item.sender, item.message)
         else:
-            self._note(f"◀ {item.sender}: {told(item.message)}" if self._shared.journal else "")
+            self._note(f"◀ {item.sender}: {describe_value(item.message)}" if self._shared.journal else "")
             effects = self.member.receive(local_ns, item.sender, item.incarnation, item.message)
         self._carry_out([effects[::-1]])
 
@@ -169,7 +169,7 @@ class Process:
 
     def _carry_out_one(self, effect: Effect, frames: list[list[Effect]]) -> None:
         if self._shared.journal:
-            self._note(f"  ▶ {told(effect)}")
+            self._note(f"  ▶ {describe_value(effect)}")
         if not isinstance(effect, LetGo):
             frames.append(self.effects.carry_out(effect)[::-1])
         elif not self.effects.let_go(effect.address):

@@ -15,7 +15,7 @@ from picluster.core.model.inventory import Configuration
 from picluster.core.units import NS_PER_MS
 from picluster.lab.simulation.clock import DriftingClock
 from picluster.lab.simulation.safety_checker import Oracle
-from picluster.lab.simulation.timeline import NEVER_NS, Timeline, told
+from picluster.lab.simulation.timeline import NEVER_NS, Timeline, describe_value
 from picluster.services.rules.lifecycle import Effect, Kill, Permit, Reset, Start, Stop, Tenancies, UnitView
 
 LONGEST_RESTART_MS = 900
@@ -154,7 +154,7 @@ class Executor:
 
     def _carry_out(self, effects: list[Effect]) -> None:
         for effect in effects:
-            self.note(f"executor: {told(effect)}")
+            self.note(f"executor: {describe_value(effect)}")
             match effect:
                 case Permit():
                     self._permits[effect.service] = effect

@@ -55,7 +55,7 @@ class Journal:
         self._write(f"{self._timeline.now_ns / 1e6:12.3f}  {node:<6} {text}")
 
 
-def told(value: object) -> str:
+def describe_value(value: object) -> str:
     """A message or an effect in one short line."""
     words = []
     for name in getattr(value, "__slots__", ()):
@@ -63,7 +63,7 @@ def told(value: object) -> str:
         if field in ("", False, None):
             continue
         if hasattr(field, "__slots__"):
-            words.append(told(field))
+            words.append(describe_value(field))
         elif name == "number":
             words.append(f"#{field & COUNTER_BITS}")
         elif name.endswith("_ns"):

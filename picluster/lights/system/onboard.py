@@ -52,8 +52,8 @@ class OnboardLeds:
                 (path / "trigger").write_text("none", encoding="ascii")
         except OSError as error:
             put_back(run_dir, leds)
-            mend = "to fix it, run: picluster up"
-            raise PinError(f"the onboard LEDs cannot be switched: {error.filename}: {error.strerror}; {mend}") from error
+            fix = "to fix it, run: picluster up"
+            raise PinError(f"the onboard LEDs cannot be switched: {error.filename}: {error.strerror}; {fix}") from error
 
     def show(self, lit: Sequence[Colours]) -> None:
         """Light exactly these colours."""

@@ -36,7 +36,7 @@ from picluster.monitoring.history.timeline import drawn, summary
 from picluster.monitoring.history.timeline_picture import picture
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import outcome_lines, session, success
+from picluster.provision.commands.ssh_session import open_session, outcome_lines, success
 
 WIDTH = 100
 """The width without a terminal."""
@@ -54,8 +54,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     path, inventory = opened(arguments)
     addresses = chosen_addresses(inventory, arguments.address)
-    with session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
-        outcomes = there.pool.each(inventory.nodes, lambda node, shell: recall(shell, node.name), 2 * PATIENCE_S)
+    with open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
+        outcomes = session.pool.each(inventory.nodes, lambda node, shell: recall(shell, node.name), 2 * PATIENCE_S)
     for line in outcome_lines({name: outcome for name, outcome in outcomes.items() if not outcome.ok}, ""):
         show_message(line)
     if recollections := [outcome.value for outcome in outcomes.values() if outcome.value is not None]:

@@ -27,7 +27,7 @@ from picluster.monitoring.doctor.evidence import (
 from picluster.monitoring.doctor.secret_checks import NOTED, PASSING
 from picluster.provision.commands.chosen_nodes import chosen
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import session
+from picluster.provision.commands.ssh_session import open_session
 from picluster.provision.nodes.node_client import FACTS_S, ask_signs
 from picluster.provision.nodes.pool import Outcome
 from picluster.provision.nodes.shell import Shell
@@ -77,8 +77,8 @@ def examined(
         except (TypeError, ValueError) as error:
             raise ProvisionError(f"its answer cannot be read: {error}") from error
 
-    with session(path, inventory, watcher_for(nodes, quiet=quiet)) as there:
-        outcomes = there.pool.each(nodes, look, FACTS_S, "examining")
+    with open_session(path, inventory, watcher_for(nodes, quiet=quiet)) as session:
+        outcomes = session.pool.each(nodes, look, FACTS_S, "examining")
         asked, about = about, asked_about(inventory, network())
         if about == asked:
             return outcomes
@@ -89,7 +89,7 @@ def examined(
             return replace(patient, signs=replace(patient.signs, wishes=first[node.name].signs.wishes))
 
         reached = [node for node in nodes if node.name in first]
-        return outcomes | there.pool.each(reached, look_again, FACTS_S, "examining")
+        return outcomes | session.pool.each(reached, look_again, FACTS_S, "examining")
 
 
 def unreached(outcome: Outcome[ExaminedNode]) -> Unreached:

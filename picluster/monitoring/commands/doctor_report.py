@@ -28,7 +28,7 @@ from picluster.monitoring.redaction import redacted
 from picluster.monitoring.report_fields import check_lines, condition_line, event_line, log_command, log_lines
 from picluster.provision.commands.chosen_nodes import chosen
 from picluster.provision.commands.console import Quiet
-from picluster.provision.commands.ssh_session import session
+from picluster.provision.commands.ssh_session import open_session
 from picluster.provision.nodes.privileges import READS_JOURNAL, run_with_rights
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import place_of
@@ -110,7 +110,7 @@ def _pasts(path: Path, inventory: Inventory, reached: Sequence[ExaminedNode]) ->
     if not reached:
         return {}
     nodes, sections = chosen(inventory, [patient.node for patient in reached]), {}
-    with session(path, inventory, Quiet(nodes)) as there:
-        for name, outcome in there.pool.each(nodes, read, PATIENCE_S).items():
+    with open_session(path, inventory, Quiet(nodes)) as session:
+        for name, outcome in session.pool.each(nodes, read, PATIENCE_S).items():
             sections.update(outcome.value or {f"Log of {name}": [f"not read: {type(outcome.failure).__name__}"]})
     return sections

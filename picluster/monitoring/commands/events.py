@@ -40,7 +40,7 @@ from picluster.monitoring.history.events import (
 from picluster.monitoring.history.takeovers import Takeovers, without_echoes
 from picluster.provision.commands.chosen_nodes import add_limit, chosen
 from picluster.provision.commands.console import Quiet
-from picluster.provision.commands.ssh_session import session
+from picluster.provision.commands.ssh_session import open_session
 from picluster.provision.nodes.privileges import READS_JOURNAL
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.run_command import run_everywhere, worst
@@ -76,7 +76,7 @@ def run(arguments: argparse.Namespace) -> int:
     )
     journal = " ".join([JOURNAL, *choice(most, arguments.since, follow=arguments.follow)])
     command = f"{HISTORY}{'' if most is None else f' | tail -n {ECHOES * most}'}; {journal}"
-    with session(path, inventory, printer) as opened:
+    with open_session(path, inventory, printer) as opened:
         outcomes = run_everywhere(opened.pool, nodes, command, enough=READS_JOURNAL)
     printer.end()
     return worst(outcome.value for outcome in outcomes.values())

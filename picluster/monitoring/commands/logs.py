@@ -10,7 +10,7 @@ from picluster.core.console.time_arguments import add_log_options
 from picluster.inventory.commands.inventory_option import add_inventory_option
 from picluster.provision.commands.chosen_nodes import chosen, opened
 from picluster.provision.commands.console import JournalLines
-from picluster.provision.commands.ssh_session import session
+from picluster.provision.commands.ssh_session import open_session
 from picluster.provision.nodes.privileges import READS_JOURNAL
 from picluster.provision.nodes.run_command import run_everywhere, worst
 
@@ -26,7 +26,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     path, inventory = opened(arguments)
     nodes = chosen(inventory, arguments.nodes)
-    with session(path, inventory, JournalLines(nodes)) as opened_session:
+    with open_session(path, inventory, JournalLines(nodes)) as opened_session:
         command = journal(arguments, ["--unit=picluster"])
         outcomes = run_everywhere(opened_session.pool, nodes, command, enough=READS_JOURNAL)
     return worst(outcome.value for outcome in outcomes.values())

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from picluster import __version__
 from picluster.core.conditions.cluster import of_kind
 from picluster.core.conditions.condition import Kind
-from picluster.core.conditions.reasons import told
+from picluster.core.conditions.reasons import describe_reasons
 from picluster.core.model.inventory import Node
 from picluster.monitoring.doctor.evidence import AGENT, LIVED_BY, Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding, bad, each, finding_of, good, latest_snapshot, warning
@@ -21,8 +21,8 @@ def reached(evidence: Evidence) -> Iterator[Finding]:
     """Nodes without a login."""
     for name, absence in evidence.unreached.items():
         if not absence.distrusted:
-            mend = "Check its power, its cable and its address: picluster discover"
-            yield bad(f"could not be checked: {absence.why}", mend, about=name)
+            fix = "Check its power, its cable and its address: picluster discover"
+            yield bad(f"could not be checked: {absence.why}", fix, about=name)
     if evidence.patients and not evidence.unreached and evidence.place:
         yield good(f"all {len(evidence.patients)} were reached")
 
@@ -126,7 +126,7 @@ def addresses(evidence: Evidence) -> Iterator[Finding]:
         yield good(", ".join(f"{floating.name} is held by {floating.holder}" for floating in seen.addresses))
     yield from (finding_of(found, evidence) for found in of_kind(seen, Kind.ADDRESS_OUTSIDE))
     for found in of_kind(seen, Kind.NODE_UNFIT):
-        why = told(found.reasons) or "its agent gives no reason"
+        why = describe_reasons(found.reasons) or "its agent gives no reason"
         yield warning(f"could hold no address: {why}", "See its log", _logs(evidence), found.subject)
 
 

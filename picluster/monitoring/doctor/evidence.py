@@ -281,13 +281,13 @@ def shared_folders(inventory: Inventory) -> tuple[str, ...]:
     return tuple(dict.fromkeys(volume.path for service in serving for volume in service.volumes))
 
 
-def read_examined(node: str, facts: Facts, words: Mapping[str, Plain]) -> ExaminedNode:
+def read_examined(node: str, facts: Facts, data: Mapping[str, Plain]) -> ExaminedNode:
     """From what the node program reports besides the facts. Without a status no agent answers; an agent of another version
-    may have no snapshot either. Raises TypeError or ValueError if `words` are no signs."""
+    may have no snapshot either. Raises TypeError or ValueError if `data` are no signs."""
     snapshot = None
     with suppress(ControlError):
-        snapshot = read_status(words.get("status")).cluster
-    patient = ExaminedNode(node, facts, rebuilt(Signs, dict(words)), snapshot)
+        snapshot = read_status(data.get("status")).cluster
+    patient = ExaminedNode(node, facts, rebuilt(Signs, dict(data)), snapshot)
     vitals = patient.own_view.vitals if patient.own_view is not None else None
     return replace(patient, vitals=_refreshed(vitals or _vitals_of(facts), facts), sensed=vitals is not None)
 

@@ -34,22 +34,22 @@ def good(seen: str) -> Finding:
     return Finding(Verdict.GOOD, seen)
 
 
-def hint(seen: str, mend: str, command: str = "") -> Finding:
+def hint(seen: str, fix: str, command: str = "") -> Finding:
     """Nothing is wrong, but something is still to be done soon."""
-    return Finding(Verdict.GOOD, seen, mend, command)
+    return Finding(Verdict.GOOD, seen, fix, command)
 
 
-def warning(seen: str, mend: str = "", command: str = "", about: str = "") -> Finding:
-    return Finding(Verdict.WARNING, seen, mend, command, about)
+def warning(seen: str, fix: str = "", command: str = "", about: str = "") -> Finding:
+    return Finding(Verdict.WARNING, seen, fix, command, about)
 
 
-def bad(seen: str, mend: str = "", command: str = "", about: str = "") -> Finding:
-    return Finding(Verdict.BAD, seen, mend, command, about)
+def bad(seen: str, fix: str = "", command: str = "", about: str = "") -> Finding:
+    return Finding(Verdict.BAD, seen, fix, command, about)
 
 
-def unknown(seen: str, mend: str = "", command: str = "") -> Finding:
+def unknown(seen: str, fix: str = "", command: str = "") -> Finding:
     """It could not be checked; `seen` has the reason."""
-    return Finding(Verdict.UNKNOWN, seen, mend, command)
+    return Finding(Verdict.UNKNOWN, seen, fix, command)
 
 
 def finding_of(condition: Condition, evidence: Evidence, seen: str = "") -> Finding:

@@ -74,10 +74,10 @@ def _doubled(evidence: Evidence, address: str, macs: set[str]) -> Finding:
         return warning(seen, command=evidence.up("--only", "network", nodes=nodes[0]))
     seen = f"{' and '.join(nodes)} answer for {address}"
     if _floats(evidence, address):
-        mend = "If it has not just moved, one of them has it permanently: find out which (ip address), and remove it there"
+        fix = "If it has not just moved, one of them has it permanently: find out which (ip address), and remove it there"
     else:
-        mend = "Give each of them an address of its own"
-    return bad(seen, mend)
+        fix = "Give each of them an address of its own"
+    return bad(seen, fix)
 
 
 def _floats(evidence: Evidence, address: str) -> bool:
@@ -95,8 +95,8 @@ def dhcp_range(evidence: Evidence) -> Iterator[Finding]:
             yield good(f"no DHCP server answers in the network of {wish.address}")
         elif wish.offered == wish.wished:
             seen = f"{wish.address} is in the range of the DHCP server: it offered {' and '.join(wish.offered)} at once"
-            mend = "End the DHCP range of your router before it, or choose a floating address outside"
-            yield warning(seen, mend)
+            fix = "End the DHCP range of your router before it, or choose a floating address outside"
+            yield warning(seen, fix)
         else:
             yield good(f"DHCP does not hand out {wish.address}")
 
@@ -118,8 +118,8 @@ def isolation(evidence: Evidence) -> Iterator[Finding]:
     ]
     for node, other, interface in apart:
         seen = f"{node} gets no answer from {other} on {interface}, though this machine reaches both"
-        mend = "Switch off client isolation (AP isolation, guest network) at the access point, or use cables"
-        yield bad(seen, mend)
+        fix = "Switch off client isolation (AP isolation, guest network) at the access point, or use cables"
+        yield bad(seen, fix)
     if pairs and not apart:
         yield good("all nodes answer each other")
 
@@ -133,8 +133,8 @@ def multicast(evidence: Evidence) -> Iterator[Finding]:
         yield from (unknown(why) for why in network.failure)
         return
     found = [*hindrances(network.ears, network.hosts, network.open_doors)]
-    mend = "See `picluster docs discovery`, Pitfalls. Nodes with an address in the inventory do not need mDNS"
-    yield from (warning(seen, mend) for seen in found)
+    fix = "See `picluster docs discovery`, Pitfalls. Nodes with an address in the inventory do not need mDNS"
+    yield from (warning(seen, fix) for seen in found)
     heard = {host.agent.node for host in network.hosts if host.agent is not None}
     running = {patient.node for patient in evidence.patients if patient.facts.agent is not None}
     missed = sorted(running - heard)
@@ -142,7 +142,7 @@ def multicast(evidence: Evidence) -> Iterator[Finding]:
         seen = (
             f"the agents of {' and '.join(missed)} run, but mDNS does not find them; it finds {len(heard & running)} others"
         )
-        yield warning(seen, mend)
+        yield warning(seen, fix)
     elif not found:
         yield good("works, and finds every agent that runs")
 
@@ -177,8 +177,8 @@ def losses(patient: ExaminedNode, _evidence: Evidence) -> Iterator[Finding]:
     if lost_percent is None:
         return
     if lost_percent >= LOSSY_PERCENT:
-        mend = "Use a cable instead of Wi-Fi, or try another cable; picluster tune recommends a lease for this loss"
-        yield warning(f"{lost_percent} % of the datagrams from one of the nodes to it are lost", mend)
+        fix = "Use a cable instead of Wi-Fi, or try another cable; picluster tune recommends a lease for this loss"
+        yield warning(f"{lost_percent} % of the datagrams from one of the nodes to it are lost", fix)
     else:
         yield good("hardly any datagram to it is lost")
 

@@ -38,6 +38,6 @@ def backup(evidence: Evidence) -> Iterator[Finding]:
     since = (
         f"{kept.newest} has changed since the last backup" if kept.copied_s is not None else "no backup of them was noted"
     )
-    mend = "Save an encrypted copy elsewhere; the command also notes the backup"
+    fix = "Save an encrypted copy elsewhere; the command also notes the backup"
     command = f"tar -cz {kept.directory} | gpg -c >/media/stick/secrets.tgz.gpg && touch {kept.directory}/{NOTED}"
-    yield hint("no backup yet: the cluster is new", mend, command) if is_new else warning(since, mend, command)
+    yield hint("no backup yet: the cluster is new", fix, command) if is_new else warning(since, fix, command)

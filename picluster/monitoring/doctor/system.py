@@ -147,14 +147,14 @@ def network_manager(patient: ExaminedNode, _evidence: Evidence) -> Iterator[Find
         return  # not installed
     pairs = [line.partition("=") for line in patient.signs.network_manager.splitlines()]
     settings = [(name.strip(), value.strip().lower()) for name, _, value in pairs]
-    mend = "Delete that line in /etc/NetworkManager, and reload: systemctl reload NetworkManager"
+    fix = "Delete that line in /etc/NetworkManager, and reload: systemctl reload NetworkManager"
     harm = []
     for name, value in settings:
         if name == "keep-configuration" and value in {"no", "false", "0"}:
             harm.append(f"{name}={value}: each restart of NetworkManager removes the floating address")
         if name == "carrier-wait-timeout" and value.isdigit() and int(value) < USUAL_WAIT_MS:
             harm.append(f"{name}={value}: a cable that is unplugged for {int(value) / 1_000:g} s removes all addresses")
-    yield from (warning(seen, mend) for seen in harm)
+    yield from (warning(seen, fix) for seen in harm)
     if not harm:
         yield good("leaves floating addresses alone")
 

@@ -106,14 +106,14 @@ class Story:
 def read_told(node: str, line: str) -> Told | None:
     """Read a JSON line of the journal. None if it is no event."""
     try:
-        words = json.loads(line)
-        message, at_us = words["MESSAGE"], int(words["__REALTIME_TIMESTAMP"])
-        uptime_us = int(words.get("__MONOTONIC_TIMESTAMP", 0))
-        missed = int(words.get("missed", 0))
+        data = json.loads(line)
+        message, at_us = data["MESSAGE"], int(data["__REALTIME_TIMESTAMP"])
+        uptime_us = int(data.get("__MONOTONIC_TIMESTAMP", 0))
+        missed = int(data.get("missed", 0))
     except (ValueError, TypeError, LookupError):
         return None
     event = _read_event(message) if isinstance(message, str) else None
-    boot, kept = str(words.get("_BOOT_ID", "")), "v" in words
+    boot, kept = str(data.get("_BOOT_ID", "")), "v" in data
     return None if event is None else Told(at_us, node, event, boot, uptime_us, kept, missed)
 
 
@@ -151,14 +151,14 @@ def as_json(told: Told) -> dict[str, object]:
 
 def _read_event(message: str) -> Event | None:
     head, colon, text = message.partition(": ")
-    found = HEAD.fullmatch(head)
-    if found is None or not colon:
+    match = HEAD.fullmatch(head)
+    if match is None or not colon:
         return None
-    fields = dict(_fields(found["fields"].split()))
+    fields = dict(_fields(match["fields"].split()))
     try:
         return Event(
-            EventKind(found["kind"]),
-            Severity(found["severity"]),
+            EventKind(match["kind"]),
+            Severity(match["severity"]),
             text,
             address=fields.get("address", ""),
             node=fields.get("node", ""),

@@ -19,9 +19,9 @@ from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, QuorumView
 from picluster.core.texts.amounts import duration, number
 from picluster.core.texts.links import AWAY
-from picluster.core.texts.moves import told_cause, told_move_time
-from picluster.core.texts.service_data import told_backup, told_copy, told_fill
-from picluster.core.texts.survival import fates, outlook, told_counts
+from picluster.core.texts.moves import describe_cause, describe_move_time
+from picluster.core.texts.service_data import describe_backup, describe_copy, describe_fill
+from picluster.core.texts.survival import describe_counts, fates, outlook
 from picluster.core.texts.workloads import Workload, workloads
 from picluster.core.units import DAY_S
 from picluster.core.vitals import Reading, Verdict, judge, worst
@@ -31,7 +31,7 @@ from picluster.monitoring.web.files import shipped
 
 KINDS = {Severity.INFO: "good", Severity.WARNING: "warning", Severity.BAD: "bad"}
 SERVICE_LAMPS = {Severity.INFO: "green", Severity.WARNING: "amber", Severity.BAD: "red"}
-DATA = {"copy": told_copy, "volume": told_fill, "backup": told_backup}
+DATA = {"copy": describe_copy, "volume": describe_fill, "backup": describe_backup}
 ICON = (
     "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16'%3E"
     "%3Crect width='16' height='16' rx='4' fill='%23121920'/%3E%3Ccircle cx='8' cy='8' r='4' fill='%2334e07a'/%3E%3C/svg%3E"
@@ -131,7 +131,7 @@ def without_agent(reporter: str, reason: str) -> Markup:
 def _outlook(snapshot: ClusterSnapshot) -> Markup:
     """Whether another dead Pi would be survived, and all problems."""
     seen = outlook(snapshot)
-    counts = element("div", element("span", told_counts(snapshot)), _voters(snapshot.quorum), kind="counts")
+    counts = element("div", element("span", describe_counts(snapshot)), _voters(snapshot.quorum), kind="counts")
     verdict = element("div", element("h2", seen.word), element("p", seen.text), counts, kind="verdict")
     found = [element("p", str(problem), kind=f"problem {KINDS[problem.severity]}") for problem in problems(snapshot)]
     return element("section", verdict, *found, kind=f"outlook is-{KINDS[seen.severity]}")
@@ -194,7 +194,7 @@ def _last_move(workload: Workload) -> Markup | None:
     move = workload.floating.last_move if workload.floating and workload.floating.holder else None
     if move is None or not move.previous or move.ago_s > DAY_S:
         return None
-    return element("p", f"moved{told_move_time(move)}: {told_cause(move)}", kind="note quiet")
+    return element("p", f"moved{describe_move_time(move)}: {describe_cause(move)}", kind="note quiet")
 
 
 def _nodes(snapshot: ClusterSnapshot) -> Markup:
@@ -235,9 +235,9 @@ def _state(snapshot: ClusterSnapshot, node: NodeView) -> str:
 
 
 def _footer(reporter: str, notices: Sequence[str] = ()) -> Markup:
-    told = f"Reported by {reporter}. " if reporter else None
+    text = f"Reported by {reporter}. " if reporter else None
     links = together(element("a", "metrics", href="metrics"), " · ", element("a", "JSON", href="status.json"))
-    return element("footer", *(element("p", notice) for notice in notices), told, links)
+    return element("footer", *(element("p", notice) for notice in notices), text, links)
 
 
 def _policy(script: str) -> str:

@@ -28,7 +28,7 @@ from picluster.notifications.settings import Kind, Receiver, Settings
 from picluster.notifications.status import Status
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import Quiet
-from picluster.provision.commands.ssh_session import add_yes, alone, session
+from picluster.provision.commands.ssh_session import add_yes, alone, open_session
 from picluster.provision.nodes.calls import PICLUSTER, Call, Reply, call_each
 from picluster.provision.nodes.pool import Outcome
 
@@ -59,7 +59,7 @@ TEST = Call(("notifier", "--test", str(TEST_S)), IF_INSTALLED, timeout_s=2 * TES
 def ask_notifiers(path: Path, inventory: Inventory, *, test: bool) -> tuple[dict[str, Status | str], str]:
     """By node its status or why it gave none, and the node that sent the test."""
     statuses, tester = dict[str, Status | str](), ""
-    with session(path, inventory, Quiet(inventory.nodes)) as opened:
+    with open_session(path, inventory, Quiet(inventory.nodes)) as opened:
         for node in inventory.nodes if test else ():
             statuses[node.name] = _read_status(call_each(opened.pool, [node], TEST)[node.name])
             if isinstance(statuses[node.name], Status):

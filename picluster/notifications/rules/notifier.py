@@ -22,7 +22,7 @@ from picluster.notifications.rules.alert import Alert, Topic, subject_of, topic_
 from picluster.notifications.rules.alert_timers import AlertTimers
 from picluster.notifications.rules.announcer import TEXT_BYTES, Announcer, Moment
 from picluster.notifications.rules.ledger import Entry, Ledger, Message
-from picluster.notifications.rules.outages import Outages, no_agent, told_protection, with_successor
+from picluster.notifications.rules.outages import Outages, describe_protection, no_agent, with_successor
 from picluster.notifications.rules.peers import SETTLING_S, Peers
 from picluster.notifications.rules.reports import Report, Visibility
 from picluster.notifications.rules.sender_choice import Attempt, Outbox
@@ -177,7 +177,7 @@ class Notifier:
         self._timers.observe(alerts, now_s, told={entry.key for entry in self.ledger.entries if entry.is_open})
         self.leading = self.peers.leads(self.report(now_s), now_s)
         if self.leading and self.peers.is_settled(now_s):
-            protection = told_protection(snapshot) if snapshot else ""
+            protection = describe_protection(snapshot) if snapshot else ""
             self._announce(Moment(now_s, wall_s, self._receivers, has_majority, protection))
 
     def test(self, name: str, wall_s: float) -> None:

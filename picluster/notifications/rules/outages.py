@@ -45,7 +45,7 @@ def with_successor(snapshot: ClusterSnapshot) -> set[str]:
     return names - _about(snapshot, Kind.NO_SUCCESSOR).keys()
 
 
-def told_protection(snapshot: ClusterSnapshot) -> str:
+def describe_protection(snapshot: ClusterSnapshot) -> str:
     """For the end of an outage."""
     if away := [node.name for node in absent_nodes(snapshot)]:
         return f"{listed(away)} {'is' if len(away) == 1 else 'are'} still down"

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 
 from picluster.core.conditions.cluster import of_kind
 from picluster.core.conditions.condition import Kind
-from picluster.core.conditions.reasons import Code, told
+from picluster.core.conditions.reasons import Code, describe_reasons
 from picluster.core.model.backup import LATE_S
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Inventory
@@ -83,7 +83,7 @@ def volumes(snapshot: ClusterSnapshot, inventory: Inventory) -> Iterator[Alert]:
         if found := low.get(name):
             delay_s, verb = (FULL_S, "cannot") if found.severity is Severity.BAD else (LOW_S, "will soon be unable to")
             text = f"{service.app or service.name} {verb} save its data"
-            yield Alert(key, _capital(told(found.reasons[:1])), delay_s, found.severity, text, found.cure)
+            yield Alert(key, _capital(describe_reasons(found.reasons[:1])), delay_s, found.severity, text, found.cure)
         elif service.name in running:
             yield Alert(key, f"Volume {name} has space again", FREED_S)
 

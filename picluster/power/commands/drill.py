@@ -56,7 +56,7 @@ from picluster.power.drill.service_outage import (
 from picluster.power.drill.service_start import ANSWER_S, Start, ask_start
 from picluster.power.drill.service_text import WIDTH, ServiceResult
 from picluster.provision.commands.console import LogWatcher, Quiet
-from picluster.provision.commands.ssh_session import Session, alone, session
+from picluster.provision.commands.ssh_session import Session, alone, open_session
 
 CLIENT_NS = 10_000_000
 """The time between two connections to a service: each is work for it."""
@@ -103,7 +103,7 @@ def run(arguments: argparse.Namespace) -> int:
     floating = chosen_address(inventory, arguments.address if service is None else service.address)
     # Lines instead of a live display: drawing would delay the prober's requests.
     watcher = Quiet(inventory.nodes) if arguments.json else LogWatcher(inventory.nodes)
-    with nullcontext() if arguments.dry_run else alone(path, "drill"), session(path, inventory, watcher) as opened:
+    with nullcontext() if arguments.dry_run else alone(path, "drill"), open_session(path, inventory, watcher) as opened:
         return DrillRun(opened, arguments, service).run(floating)
 
 

@@ -12,7 +12,7 @@ from picluster.core.model.inventory import Inventory, Node
 from picluster.inventory.commands.inventory_option import add_inventory_option
 from picluster.provision.commands.chosen_nodes import add_limit, chosen, opened
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import Session, add_yes, alone, outcome_lines, session, success
+from picluster.provision.commands.ssh_session import Session, add_yes, alone, open_session, outcome_lines, success
 from picluster.provision.nodes.pool import Outcome
 
 
@@ -46,12 +46,12 @@ def carry_out(operation: Action, arguments: argparse.Namespace) -> int:
         show_message("nothing was done")
         return 0
     own = own_node(inventory)
-    with alone(path, operation.verb), session(path, inventory, watcher_for(nodes)) as there:
-        there.ask_for_password(nodes)
+    with alone(path, operation.verb), open_session(path, inventory, watcher_for(nodes)) as session:
+        session.ask_for_password(nodes)
         others = [node for node in nodes if node.name != own]
-        outcomes = dict(operation.do(there, others)) if others else {}
+        outcomes = dict(operation.do(session, others)) if others else {}
         if len(others) < len(nodes) and all(outcome.ok for outcome in outcomes.values()):
-            outcomes |= operation.do(there, [node for node in nodes if node.name == own])
+            outcomes |= operation.do(session, [node for node in nodes if node.name == own])
         elif len(others) < len(nodes):
             show_message(f"{own}, this machine, was left as it is, since not all others succeeded")
     show_lines(*outcome_lines(outcomes, operation.done))

@@ -32,7 +32,7 @@ from picluster.power.outlets import Outlet, Pace, cycle, on_each, switch, togeth
 from picluster.power.rolling_reboot import why_not_dark
 from picluster.provision.commands.chosen_nodes import chosen, names, opened
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import add_yes, alone, session, success
+from picluster.provision.commands.ssh_session import add_yes, alone, open_session, success
 from picluster.provision.nodes.pool import Outcome
 
 ALL = "all"
@@ -97,7 +97,7 @@ def switchable(inventory: Inventory, named: Sequence[str]) -> list[Node]:
 
 def refuse_dark(path: Path, inventory: Inventory, nodes: Sequence[Node], *, as_json: bool) -> None:
     """Ask all agents. Raises PiclusterError if the cluster would lose its majority without these nodes."""
-    with session(path, inventory, watcher_for(inventory.nodes, quiet=as_json)) as opened_session:
+    with open_session(path, inventory, watcher_for(inventory.nodes, quiet=as_json)) as opened_session:
         why_not = why_not_dark(opened_session.pool, inventory, nodes, own_boot_id())
     if why_not:
         raise PiclusterError(f"{why_not}. --force does it anyway")
@@ -143,7 +143,7 @@ def sentence(value: bool | None, do: str, looked: bool) -> str:
 
 def as_json(one: Outcome[bool], by: Outlet, looked: bool) -> dict[str, Any]:
     """`on` for `status`, `changed` after switching, `error` after a failure."""
-    told: dict[str, Any] = {"by": str(by), "took_s": round(one.took_s, 1)}
+    data: dict[str, Any] = {"by": str(by), "took_s": round(one.took_s, 1)}
     if not one.ok:
-        return {**told, "error": str(one.failure)}
-    return {**told, "on" if looked else "changed": one.value}
+        return {**data, "error": str(one.failure)}
+    return {**data, "on" if looked else "changed": one.value}

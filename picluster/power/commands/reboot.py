@@ -40,6 +40,6 @@ def question(rolling: bool, inventory: Inventory, nodes: Sequence[Node]) -> str:
     return f"Reboot {', '.join(names)}{dark}?"
 
 
-def reboot(rolling: bool, there: Session, nodes: Sequence[Node]) -> Mapping[str, Outcome[None]]:
-    cluster = Cluster(there.pool, there.inventory)
+def reboot(rolling: bool, session: Session, nodes: Sequence[Node]) -> Mapping[str, Outcome[None]]:
+    cluster = Cluster(session.pool, session.inventory)
     return reboot_rolling(cluster, nodes) if rolling else reboot_all(cluster, nodes)

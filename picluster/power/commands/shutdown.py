@@ -34,5 +34,5 @@ def question(_inventory: Inventory, nodes: Sequence[Node]) -> str:
     return f"Shut down {names.replace(',', ', ')}? {back}"
 
 
-def switch_off(there: Session, nodes: Sequence[Node]) -> Mapping[str, Outcome[None]]:
-    return shut_down(Cluster(there.pool, there.inventory), nodes)
+def switch_off(session: Session, nodes: Sequence[Node]) -> Mapping[str, Outcome[None]]:
+    return shut_down(Cluster(session.pool, session.inventory), nodes)

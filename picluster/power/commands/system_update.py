@@ -31,7 +31,7 @@ from picluster.power.readiness import bound_to
 from picluster.power.system_update import Survey, SystemUpdate, Turn
 from picluster.provision.commands.chosen_nodes import add_limit, chosen, opened
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import Session, add_yes, alone, session, who
+from picluster.provision.commands.ssh_session import Session, add_yes, alone, open_session, who
 from picluster.provision.facts import Question
 from picluster.provision.node_context import COMMAND_LINE, is_board
 from picluster.provision.nodes.node_client import FACTS_S, ask_facts
@@ -73,12 +73,12 @@ def run(arguments: argparse.Namespace) -> int:
     nodes = chosen(inventory, arguments.limit)
     with (
         nullcontext() if arguments.dry_run else alone(path, DOING),
-        session(path, inventory, watcher_for(nodes, quiet=arguments.json)) as there,
+        open_session(path, inventory, watcher_for(nodes, quiet=arguments.json)) as session,
     ):
-        nodes = nodes if arguments.limit else without_guests(there, nodes)
-        update = SystemUpdate(Cluster(there.pool, inventory), who())
+        nodes = nodes if arguments.limit else without_guests(session, nodes)
+        update = SystemUpdate(Cluster(session.pool, inventory), who())
         results = {name: result_of(inventory, outcome, update) for name, outcome in update.survey(nodes).items()}
-        there.watcher.leave()
+        session.watcher.leave()
         if not arguments.json:
             show_lines(*plan_lines(results))
         due = [node for node in nodes if is_due(node, results[node.name].updates, inventory, arguments)]
@@ -89,8 +89,8 @@ def run(arguments: argparse.Namespace) -> int:
         if acts:
             carry_out(update, due, results, own_node(inventory), may_reboot=not arguments.no_reboot)
     if arguments.json:
-        words = {name: words_of(result) for name, result in results.items()}
-        print(json.dumps({"dry_run": arguments.dry_run, "nodes": words}, indent=2))
+        data = {name: words_of(result) for name, result in results.items()}
+        print(json.dumps({"dry_run": arguments.dry_run, "nodes": data}, indent=2))
     elif acts:
         show_lines(*result_lines(results))
     elif due and not arguments.dry_run:
@@ -100,10 +100,10 @@ def run(arguments: argparse.Namespace) -> int:
     return 0 if all(good) else 1 if any(good) or any(result.turn.after for result in results.values()) else 2
 
 
-def without_guests(there: Session, nodes: Sequence[Node]) -> list[Node]:
+def without_guests(session: Session, nodes: Sequence[Node]) -> list[Node]:
     """A witness that is no Pi, such as a laptop or a NAS, is updated only if it is named."""
     witnesses, question = [node for node in nodes if node.role is Role.WITNESS], Question(files=(COMMAND_LINE,))
-    boards = there.pool.each(witnesses, lambda _node, shell: is_board(ask_facts(shell, question)), FACTS_S, quietly=True)
+    boards = session.pool.each(witnesses, lambda _node, shell: is_board(ask_facts(shell, question)), FACTS_S, quietly=True)
     guests = [name for name, outcome in boards.items() if outcome.value is False]
     for name in guests:
         show_message(f"{name} is left out, since it is no Pi and only votes. To update it: --limit {name}")

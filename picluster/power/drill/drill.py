@@ -193,8 +193,8 @@ class Drill:
                 f"no node but {others} could hold {floating.name} now; it would not answer until {name} is back"
             )
         if floating.once and all(accounts[heir].maintained for heir in heirs):
-            told = f"{' and '.join(heirs)} would start no service of {floating.name}: maintenance is on"
-            raise ProvisionError(f"{told}. End it first: picluster maintenance off")
+            text = f"{' and '.join(heirs)} would start no service of {floating.name}: maintenance is on"
+            raise ProvisionError(f"{text}. End it first: picluster maintenance off")
         troubles = (*by_reason(silent), *standing.troubles())
         boot = self._boot_id(holder)
         if boot == self._own_boot_id:

@@ -51,7 +51,7 @@ def _document(path: Path) -> Document:
 
 def _entry(line: str) -> Entry:
     try:
-        words = json.loads(line)
+        data = json.loads(line)
     except ValueError:
         return {}
-    return words if isinstance(words, dict) else {}
+    return data if isinstance(data, dict) else {}

@@ -94,13 +94,13 @@ def port_of(service: Service) -> int:
     """The TCP or DNS port at which clients reach it. Raises ProvisionError if its check has none."""
     check = service.check
     if service.container and service.tcp_port in service.container.door_ports:
-        mend = f"`picluster services rehearse {service.title}` measures its start, and --address {service.address} its move"
-        raise ProvisionError(f"only the front door can reach {service.title}: {mend}")
+        fix = f"`picluster services rehearse {service.title}` measures its start, and --address {service.address} its move"
+        raise ProvisionError(f"only the front door can reach {service.title}: {fix}")
     if service.app and service.tcp_port and (check is None or check.kind is CheckKind.COMMAND):
         return service.tcp_port
     if check is None or check.kind is CheckKind.COMMAND:
-        mend = 'give it a check by tcp, http or dns in the inventory, such as check = { http = "http://localhost/" }'
-        raise ProvisionError(f"the port of {service.name} is unknown: {mend}")
+        fix = 'give it a check by tcp, http or dns in the inventory, such as check = { http = "http://localhost/" }'
+        raise ProvisionError(f"the port of {service.name} is unknown: {fix}")
     if check.kind is CheckKind.DNS:
         return DNS_PORT
     if check.kind is CheckKind.TCP:

@@ -25,10 +25,10 @@ def options_of(secret: str, source: str) -> tuple[str, ...]:
     without showing it."""
     options = []
     for number, line in lines_of(secret):
-        found = OPTION.fullmatch(line)
-        if found is None:
+        match = OPTION.fullmatch(line)
+        if match is None:
             raise PowerError(f"{source}, line {number}: expected name=value, such as password=…")
-        options.append(f"{found['name']}={value_of(found['value'])}")
+        options.append(f"{match['name']}={value_of(match['value'])}")
     return tuple(options)
 
 

@@ -107,8 +107,8 @@ class Tasmota:
         try:
             return self._http.ask(f"/cm?{query}", what, as_own_page=True)
         except SilentError as error:
-            mend = "If it answers a browser, type SetOption128 1 in its console, so that it accepts other requests"
-            raise PowerError(f"{error}. {mend}") from error
+            fix = "If it answers a browser, type SetOption128 1 in its console, so that it accepts other requests"
+            raise PowerError(f"{error}. {fix}") from error
 
     def _command(self, command: str, what: str) -> dict[str, Any]:
         answer = self._ask(command, what)

@@ -23,7 +23,7 @@ from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import add_inventory_option
 from picluster.provision.commands.chosen_nodes import add_limit, chosen, command_of, opened
 from picluster.provision.commands.console import Prefixed, Quiet
-from picluster.provision.commands.ssh_session import session
+from picluster.provision.commands.ssh_session import open_session
 from picluster.provision.nodes.pool import Outcome
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.run_command import run_everywhere, worst
@@ -53,7 +53,7 @@ def run(arguments: argparse.Namespace) -> int:
     path, inventory = opened(arguments)
     nodes = chosen(inventory, arguments.limit)
     watcher: Quiet = Kept(nodes) if arguments.json else Prefixed(nodes)
-    with session(path, inventory, watcher) as opened_session:
+    with open_session(path, inventory, watcher) as opened_session:
         outcomes = run_everywhere(
             opened_session.pool, nodes, line_of(words), root=arguments.root, timeout_s=arguments.timeout
         )

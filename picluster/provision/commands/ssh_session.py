@@ -65,7 +65,9 @@ class Session:
 
 
 @contextmanager
-def session(path: Path, inventory: Inventory, watcher: Quiet, absent: Container[str] = frozenset()) -> Iterator[Session]:
+def open_session(
+    path: Path, inventory: Inventory, watcher: Quiet, absent: Container[str] = frozenset()
+) -> Iterator[Session]:
     """Connections are opened when needed, and end with the session. After Ctrl-C it reports unfinished nodes. Nodes that
     are `absent` at that moment are not contacted."""
     secrets = open_secrets(path)

@@ -89,7 +89,7 @@ def apply_steps(shell: Shell, node: str, steps: Sequence[Labelled], there: Colle
         "comment": f"{len(steps)} steps",
     }
     listener = _Listener(node, [labelled.label for labelled in steps], emit)
-    for answer in shell.talk(request, _told(blobs, node, emit)):
+    for answer in shell.talk(request, _with_progress(blobs, node, emit)):
         listener.hear(answer)
     return listener.applied()
 
@@ -107,7 +107,7 @@ def _missing(blobs: Iterable[Blob], there: Collection[str]) -> tuple[Blob, ...]:
     return tuple({blob.digest: blob for blob in blobs if blob.digest not in there}.values())
 
 
-def _told(blobs: Sequence[Blob], node: str, emit: Emit) -> tuple[Blob, ...]:
+def _with_progress(blobs: Sequence[Blob], node: str, emit: Emit) -> tuple[Blob, ...]:
     """The same blobs, which report how much of the large ones was sent."""
     whole = sum(blob.size for blob in blobs if isinstance(blob, StoredBlob))
     sent, told = 0, -1

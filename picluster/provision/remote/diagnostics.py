@@ -96,8 +96,8 @@ def examine(
     `ranged` are requested from the DHCP server. That takes seconds, so one node does it. `shared` are directories that other
     machines can write to."""
     with ThreadPoolExecutor() as threads:  # both only wait for the network
-        heard = threads.submit(_told, lambda: _answers(facts["interfaces"], addresses))
-        wishes = threads.submit(_told, lambda: _wishes(facts["interfaces"], ranged))
+        heard = threads.submit(_gather_facts, lambda: _answers(facts["interfaces"], addresses))
+        wishes = threads.submit(_gather_facts, lambda: _wishes(facts["interfaces"], ranged))
         signs = _settings(node, facts, floating, shared)
     # The status last, since the agent was asked for its facts a second ago.
     return {"answers": heard.result(), "wishes": wishes.result(), **signs, "status": ask_status(node)}
@@ -120,7 +120,7 @@ def _settings(node: Node, facts: Fact, floating: Collection[str], shared: Collec
     }
 
 
-def _told(look_around: Callable[[], Iterator[Fact]]) -> list[Fact] | None:
+def _gather_facts(look_around: Callable[[], Iterator[Fact]]) -> list[Fact] | None:
     """The result of a check that sends packets; None without the right to do so."""
     try:
         return list(look_around())
@@ -198,8 +198,8 @@ def _fixed(node: Node, floating: Collection[str]) -> Iterator[tuple[str, str]]:
             except OSError:
                 continue
             lines = [line.partition("#")[0] for line in text.splitlines()]
-            words = {word for line in lines for word in _addresses_of(line)}
-            yield from ((f"/{file.relative_to(node.at('/'))}", address) for address in floating if address in words)
+            data = {word for line in lines for word in _addresses_of(line)}
+            yield from ((f"/{file.relative_to(node.at('/'))}", address) for address in floating if address in data)
 
 
 def _addresses_of(line: str) -> list[str]:

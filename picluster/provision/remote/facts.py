@@ -122,11 +122,11 @@ def _boot(node: Node) -> Fact:
 
 
 def _root(node: Node) -> Fact:
-    found = os.statvfs(node.at("/"))
+    status = os.statvfs(node.at("/"))
     return {
-        "free_bytes": found.f_bavail * found.f_frsize,
-        "used_bytes": (found.f_blocks - found.f_bfree) * found.f_frsize,
-        "read_only": bool(found.f_flag & os.ST_RDONLY),
+        "free_bytes": status.f_bavail * status.f_frsize,
+        "used_bytes": (status.f_blocks - status.f_bfree) * status.f_frsize,
+        "read_only": bool(status.f_flag & os.ST_RDONLY),
     }
 
 
@@ -230,15 +230,15 @@ def _files(node: Node, question: dict[str, list[str]]) -> Fact:
 
 def _file(place: Path, users: dict[int, str], groups: dict[int, str], kind: str) -> Fact | None:
     try:
-        found = place.lstat()
-        content = place.read_bytes() if stat.S_ISREG(found.st_mode) and kind != "folders" else None
+        status = place.lstat()
+        content = place.read_bytes() if stat.S_ISREG(status.st_mode) and kind != "folders" else None
     except OSError:
         return None
     shown = kind == "files" and content is not None and len(content) <= LONGEST_FILE
     return {
         "digest": "" if content is None else hashlib.sha256(content).hexdigest(),
-        "mode": stat.S_IMODE(found.st_mode),
-        "owner": f"{users.get(found.st_uid, found.st_uid)}:{groups.get(found.st_gid, found.st_gid)}",
+        "mode": stat.S_IMODE(status.st_mode),
+        "owner": f"{users.get(status.st_uid, status.st_uid)}:{groups.get(status.st_gid, status.st_gid)}",
         "content": base64.b64encode(content).decode() if shown and content is not None else None,
     }
 
@@ -252,8 +252,8 @@ def _size(place: Path) -> int | None:
 
 def _free_bytes(place: Path) -> int:
     """Without the blocks that are reserved for root."""
-    found = os.statvfs(next(folder for folder in (place, *place.parents) if folder.exists()))
-    return found.f_bavail * found.f_frsize
+    status = os.statvfs(next(folder for folder in (place, *place.parents) if folder.exists()))
+    return status.f_bavail * status.f_frsize
 
 
 def _units(node: Node, names: Iterable[str]) -> Fact:

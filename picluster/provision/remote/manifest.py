@@ -71,17 +71,17 @@ class Manifest:
 
     def _before(self, path: str, place: Path) -> dict[str, Any] | None:
         try:
-            found = place.lstat()
+            status = place.lstat()
         except (FileNotFoundError, NotADirectoryError):
             return None
-        if stat.S_ISLNK(found.st_mode):
+        if stat.S_ISLNK(status.st_mode):
             return {"type": "link", "target": os.fspath(place.readlink())}
-        about = {"mode": stat.S_IMODE(found.st_mode), "owner": f"{found.st_uid}:{found.st_gid}"}
-        if stat.S_ISDIR(found.st_mode):
+        about = {"mode": stat.S_IMODE(status.st_mode), "owner": f"{status.st_uid}:{status.st_gid}"}
+        if stat.S_ISDIR(status.st_mode):
             return {"type": "directory", **about}
-        if not stat.S_ISREG(found.st_mode):
+        if not stat.S_ISREG(status.st_mode):
             raise Failure(f"{path} is not a regular file, so it cannot be kept; move it away, then run this again")
-        return {"type": "file", **about, "mtime_ns": found.st_mtime_ns, "kept": self._copy(path, place.read_bytes())}
+        return {"type": "file", **about, "mtime_ns": status.st_mtime_ns, "kept": self._copy(path, place.read_bytes())}
 
     def _copy(self, path: str, content: bytes) -> str:
         """The name depends on the path, so the next run replaces a copy without an entry."""

@@ -169,9 +169,9 @@ def _installed_version(library: Library) -> str:
     try:
         return metadata.version(library.name)
     except metadata.PackageNotFoundError as error:
-        mend = f"{library.name}>={library.at_least}"
+        fix = f"{library.name}>={library.at_least}"
         raise ProvisionError(
-            f"{library.name}, which the nodes need, is not installed here. Run: pip install '{mend}'"
+            f"{library.name}, which the nodes need, is not installed here. Run: pip install '{fix}'"
         ) from error
 
 

@@ -208,14 +208,14 @@ def _is_armv6(facts: Facts) -> bool:
 
 
 def _release_numbers(version: str) -> tuple[int, ...]:
-    found = NUMBERS.match(version)
-    return release(found[0])[0] if found else ()
+    match = NUMBERS.match(version)
+    return release(match[0])[0] if match else ()
 
 
 def _pair(version: str) -> tuple[int, int]:
     """`3.11.2` → (3, 11); (0, 0) where it is not a version."""
-    found = re.match(r"(\d+)\.(\d+)", version)
-    return (int(found[1]), int(found[2])) if found else (0, 0)
+    match = re.match(r"(\d+)\.(\d+)", version)
+    return (int(match[1]), int(match[2])) if match else (0, 0)
 
 
 def _dotted(version: tuple[int, int]) -> str:

@@ -254,5 +254,5 @@ class LoginByPassword(_Login):
     def _no_way_in(self) -> str:
         user, file = self._route.user, self._credentials.key_file
         which = f"{file}.pub" if file else "a public key of yours"
-        mend = f"put {which} into ~{user}/.ssh/authorized_keys"
-        return f"{user} cannot log in with any of the keys, and passwords are not accepted; {mend}"
+        fix = f"put {which} into ~{user}/.ssh/authorized_keys"
+        return f"{user} cannot log in with any of the keys, and passwords are not accepted; {fix}"

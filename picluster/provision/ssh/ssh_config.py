@@ -131,10 +131,10 @@ class Match:
         self._criteria: list[tuple[bool, str, str]] = []
         rest = iter(words)
         for word in rest:
-            found = ATTRIBUTE.fullmatch(word)
-            name = found["name"].lower() if found else ""
-            value = (found["value"] if found else None) or ("" if name in WITHOUT_ARGUMENT else next(rest, ""))
-            self._criteria.append((not (found and found["no"]), name, value))
+            match = ATTRIBUTE.fullmatch(word)
+            name = match["name"].lower() if match else ""
+            value = (match["value"] if match else None) or ("" if name in WITHOUT_ARGUMENT else next(rest, ""))
+            self._criteria.append((not (match and match["no"]), name, value))
         self.is_final = any(name == "final" for _, name, _ in self._criteria)
 
     def holds(self, answers: Answers) -> bool:
@@ -252,10 +252,10 @@ def _file(file: Path, directory: Path, outer: tuple[Host | Match, ...], depth: i
 def _sections(text: str, directory: Path, outer: tuple[Host | Match, ...], depth: int) -> Iterator[Section]:
     section = Section(outer, [])
     for line in text.splitlines():
-        found = LINE.match(line)
-        if found is None:
+        match = LINE.match(line)
+        if match is None:
             continue
-        key, rest = found["key"].lower(), found["rest"]
+        key, rest = match["key"].lower(), match["rest"]
         try:
             words = words_of(rest)
         except ValueError:

@@ -34,8 +34,8 @@ def clients(evidence: Evidence) -> Iterator[Finding]:
     if devices:
         yield good(f"{own[0]} answers {len(devices)} device{'s' if len(devices) > 1 else ''}")
     else:
-        mend = "In your router, set it as the only DNS server that DHCP gives out; devices use it after they reconnect"
-        yield hint(f"no device asked {own[0]} within a day", mend)
+        fix = "In your router, set it as the only DNS server that DHCP gives out; devices use it after they reconnect"
+        yield hint(f"no device asked {own[0]} within a day", fix)
 
 
 def announced(evidence: Evidence) -> Iterator[Finding]:
@@ -67,8 +67,8 @@ def dependent(evidence: Evidence) -> Iterator[Finding]:
         return
     stuck = [node for node, servers in asked.items() if servers and {*servers} <= {*own, *HERE}]
     for node in stuck:
-        mend = "Give it a second DNS server, such as 9.9.9.9 (picluster docs doctor)"
-        yield warning(f"it asks only {' and '.join(asked[node])}, which the cluster itself serves", mend, about=node)
+        fix = "Give it a second DNS server, such as 9.9.9.9 (picluster docs doctor)"
+        yield warning(f"it asks only {' and '.join(asked[node])}, which the cluster itself serves", fix, about=node)
     if not stuck:
         yield good("every node can also ask a DNS server outside the cluster")
 

@@ -10,7 +10,7 @@ from picluster.core.conditions.condition import Kind
 from picluster.core.conditions.rehearsals import Proof
 from picluster.core.conditions.services import LOG
 from picluster.core.conditions.successors import succession
-from picluster.core.texts.services import told_place, told_successor, told_takeover
+from picluster.core.texts.services import describe_place, describe_successor, describe_takeover
 from picluster.core.vitals import Verdict
 from picluster.monitoring.doctor.evidence import Evidence
 from picluster.monitoring.doctor.findings import Finding, bad, finding_of, good, hint, latest_snapshot, warning
@@ -37,7 +37,7 @@ def running(evidence: Evidence) -> Iterator[Finding]:
             finding = replace(finding, command=f"journalctl {' '.join(units)}")
         yield replace(finding, verdict=Verdict.GOOD) if found.kind is Kind.SERVICE_STOPPED else finding
     named = {name for found in wrong for name in found.services}
-    yield from (good(f"{service.name} {told_place(service)}") for service in seen.services if service.name not in named)
+    yield from (good(f"{service.name} {describe_place(service)}") for service in seen.services if service.name not in named)
 
 
 def maintenance(evidence: Evidence) -> Iterator[Finding]:
@@ -58,12 +58,12 @@ def spare(evidence: Evidence) -> Iterator[Finding]:
             text = f"{name} would run nowhere if {service.runs_on[0]} failed: {found.hindrance}"
             findings[name] = warning(text, cures.get(name) or "Fix that, or add a candidate")
         elif found.verdict:
-            text, is_tried = f"{name}: {told_takeover(found)}", found.verdict.proof is Proof.TRIED
+            text, is_tried = f"{name}: {describe_takeover(found)}", found.verdict.proof is Proof.TRIED
             findings.setdefault(
                 name, good(text) if is_tried else hint(text, "A drill tries the real takeover", "picluster drill")
             )
         elif found.successor:
-            findings.setdefault(name, good(f"{name}: {told_successor(seen, service)}"))
+            findings.setdefault(name, good(f"{name}: {describe_successor(seen, service)}"))
     findings |= {found.subject: finding_of(found, evidence) for found in of_kind(seen, Kind.REHEARSAL_FAILED)}
     yield from findings.values()
 
@@ -76,7 +76,7 @@ def kernels(evidence: Evidence) -> Iterator[Finding]:
             continue
         needed = needed_modules(evidence.inventory, nodes[patient.node])
         if lacking := [name for name in needed if name in patient.facts.missing_modules]:
-            told = f"the kernel of {patient.node} has no module {' and no '.join(lacking)}"
-            yield bad(told, "Use a kernel that has it, as Raspberry Pi OS does, or choose other nodes for the volume")
+            text = f"the kernel of {patient.node} has no module {' and no '.join(lacking)}"
+            yield bad(text, "Use a kernel that has it, as Raspberry Pi OS does, or choose other nodes for the volume")
         elif needed:
             yield good(f"{patient.node} has {', '.join(needed)}")

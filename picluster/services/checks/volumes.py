@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from picluster.core.conditions.cluster import of_kind
 from picluster.core.conditions.condition import Kind
-from picluster.core.conditions.reasons import Code, told
+from picluster.core.conditions.reasons import Code, describe_reasons
 from picluster.core.model.readable_sizes import size
 from picluster.core.texts.amounts import listed
 from picluster.core.units import DAY_S, MEGABYTE
@@ -22,7 +22,9 @@ HEAVY_BYTES = 20_000_000_000
 def space(evidence: Evidence) -> Iterator[Finding]:
     """As the services report it."""
     if seen := latest_snapshot(evidence):
-        findings = [finding_of(found, evidence, told(found.reasons)) for found in of_kind(seen, Kind.VOLUME_SPACE)]
+        findings = [
+            finding_of(found, evidence, describe_reasons(found.reasons)) for found in of_kind(seen, Kind.VOLUME_SPACE)
+        ]
         yield from findings or [good("no volume is reported as nearly full")]
 
 

@@ -16,7 +16,7 @@ from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory.groups import group_of
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import alone, session, who
+from picluster.provision.commands.ssh_session import alone, open_session, who
 from picluster.provision.facts import Question
 from picluster.provision.nodes.node_client import Labelled, apply_steps, ask_facts
 from picluster.provision.nodes.shell import Shell
@@ -41,8 +41,8 @@ def accept_version(arguments: argparse.Namespace) -> int:
         steps = [Labelled(step, "the consent") for step in (*stamps, *consents)]
         apply_steps(shell, node.name, steps, (), who(), lambda _progress: None)
 
-    with alone(path, "services accept"), session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
-        cluster = Cluster(there.pool, inventory)
+    with alone(path, "services accept"), open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
+        cluster = Cluster(session.pool, inventory)
         reports = [report for view in cluster.snapshot().services if view.name in names for report in view.nodes]
         is_down = not any(report.state is ServiceState.RUNNING for report in reports)
         refusing = {one.node for one in reports if one.because(Code.UNTRIED) or (is_down and one.because(Code.OUTDATED))}
@@ -54,7 +54,7 @@ def accept_version(arguments: argparse.Namespace) -> int:
         if arguments.dry_run or not confirmed(f"{question} It may change the data for good.", arguments):
             show_message("nothing was done")
             return 0
-        for node, outcome in there.pool.each(nodes, task, ANSWER_S, quietly=True).items():
+        for node, outcome in session.pool.each(nodes, task, ANSWER_S, quietly=True).items():
             if not outcome.ok:
                 raise ProvisionError(f"{node}: {outcome.failure}")
         if not any(

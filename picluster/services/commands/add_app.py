@@ -28,7 +28,7 @@ from picluster.inventory.apps import apps_of, part_name, services_named
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document
 from picluster.inventory.loader import warnings_of
-from picluster.inventory.survival import free_space_mb, is_reached, program_of, survives, told_survival
+from picluster.inventory.survival import describe_survival, free_space_mb, is_reached, program_of, survives
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.provision.secrets import place_of
 from picluster.services.commands.app_sites import AppSites
@@ -110,7 +110,7 @@ def add_app(arguments: argparse.Namespace) -> int:
         *space_lines(load(document.text, str(path)), after)[:-1],
         *added.notes,
         *(_next_steps(name, added.keys, added.data_bytes) if old else ()),
-        told_survival(after, name, services),
+        describe_survival(after, name, services),
     )
     return 0
 
@@ -157,7 +157,7 @@ def added_app(
     plain = load(whole, str(path))
     whole, more_sections = sites.added_to(whole, str(path), is_reached=is_reached(plain, services_named(plain, name)))
     notes = [*sites.notes, *_share_lines(shares, () if known.origin else _maybe_shared(imported))]
-    notes += _told_replaced(replaced) if replaced else () if known.origin else _told_twin(inventory, imported)
+    notes += _describe_replaced(replaced) if replaced else () if known.origin else _describe_twin(inventory, imported)
     after = load(whole, str(path))
     copied = _seed_notes(services_named(after, name), path, str(keys["compose"]))
     imported = replace(imported, changed=(*imported.changed, *copied))
@@ -220,12 +220,12 @@ def _warnings_of(text: str, before: str, source: str) -> tuple[Mistake, ...]:
 
 def _refuse_again(inventory: Inventory, name: str, project: ComposeProject, path: Path) -> None:
     if (app := apps_of(inventory).get(name)) is not None:
-        mend = (
+        fix = (
             "After an edit of its Compose file, run picluster up"
             if app.folder == str(project.folder)
             else "Say --set name=…"
         )
-        raise PiclusterError(f"{path} has the app {name} already. {mend}")
+        raise PiclusterError(f"{path} has the app {name} already. {fix}")
 
 
 def _from_inventory(project: ComposeProject, inventory: Path) -> str:
@@ -290,12 +290,12 @@ def _places_of_data(imported: Imported, replaced: Mapping[str, Service]) -> dict
     return places
 
 
-def _told_replaced(replaced: Mapping[str, Service]) -> Iterator[str]:
+def _describe_replaced(replaced: Mapping[str, Service]) -> Iterator[str]:
     names = ", ".join(service.name for service in replaced.values())
     yield f"It replaces {names}, and keeps their volumes and backups. Keys that you added to them are in the old file."
 
 
-def _told_twin(inventory: Inventory, imported: Imported) -> Iterator[str]:
+def _describe_twin(inventory: Inventory, imported: Imported) -> Iterator[str]:
     """The file may have been imported under another name."""
     programs = {program_of(keys.image) for keys in imported.services}
     containers = [(old, old.container.image) for old in inventory.services if old.container and not old.app]

@@ -13,7 +13,7 @@ from picluster.inventory import load
 from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document
-from picluster.inventory.survival import told_survival
+from picluster.inventory.survival import describe_survival
 from picluster.provision.secrets import place_of
 from picluster.services.commands.app_sizes import reserved_bytes, space_lines
 from picluster.services.recipes.commands.answers import collect_answers, given_answers, may_ask
@@ -83,7 +83,7 @@ def add_service(arguments: argparse.Namespace) -> int:
             print(f"{secrets / question.secret}  {question.words[0].lower()}{question.words[1:]}")
     print(*space_lines(inventory, after), "Next:", "  picluster up     brings it to the Pis", filled.then, sep="\n")
     if added := services_named(after, recipe.key):
-        show_lines(told_survival(after, recipe.key, added))
+        show_lines(describe_survival(after, recipe.key, added))
     return 0
 
 

@@ -20,7 +20,7 @@ from picluster.inventory.apps import AppSource, DataFolder, apps_of, services_na
 from picluster.inventory.value_reader import suggestion
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import alone, session
+from picluster.provision.commands.ssh_session import alone, open_session
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import open_secrets
 from picluster.services import incoming_data
@@ -50,8 +50,8 @@ def copy_data(arguments: argparse.Namespace) -> int:
     volumes = {volume.name: volume for service in services for volume in service.volumes}
     used = {volumes[data.volume] for data in found}
     if len(used) > 1 or not all(volume.is_copied for volume in used) or not all(data.path for data in found):
-        wrong = f"the key volumes of [apps.{app.name}] puts some of this data into other volumes"
-        raise PiclusterError(f"{wrong}. Copy it with `picluster ssh` and tar")
+        problem = f"the key volumes of [apps.{app.name}] puts some of this data into other volumes"
+        raise PiclusterError(f"{problem}. Copy it with `picluster ssh` and tar")
     [volume] = used
     show_lines(*(f"{old.path}  {size(old.size_bytes)}  → {volume.path}/{data.path}" for data, old in found.items()))
     if arguments.dry_run:
@@ -59,15 +59,15 @@ def copy_data(arguments: argparse.Namespace) -> int:
     if not confirmed(f"Replace these folders of {app.name}? It stops meanwhile, and its present data is kept.", arguments):
         show_message("nothing was done")
         return 0
-    with alone(path, "services copy"), session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
-        return swap_data(there, volume, [data.path for data in found], _Staging(volume, machine, found).on_node)
+    with alone(path, "services copy"), open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
+        return swap_data(session, volume, [data.path for data in found], _Staging(volume, machine, found).on_node)
 
 
 def _app_named(inventory: Inventory, name: str, path: Path) -> AppSource:
     apps = apps_of(inventory)
     if name not in apps:
-        mend = suggestion(name, tuple(apps)) if apps else "Add one: picluster services add FOLDER"
-        raise PiclusterError(f"there is no app {name} in {path}. {mend}")
+        fix = suggestion(name, tuple(apps)) if apps else "Add one: picluster services add FOLDER"
+        raise PiclusterError(f"there is no app {name} in {path}. {fix}")
     if not any(data.origin for data in apps[name].data):
         raise PiclusterError(f"the Compose file of {name} has no folder and no named volume, so there is nothing to copy")
     return apps[name]
@@ -122,8 +122,8 @@ class _Staging:
     def on_node(self, shell: Shell) -> None:
         path = self._volume.path
         if (free := int(must(shell, incoming_data.free_space(path))[-1])) < self._total:
-            wrong = f"it has {size(self._total)}, and its volume has room for {size(free)}"
-            raise ProvisionError(f"{wrong}. Raise its size in the inventory, and run picluster up")
+            problem = f"it has {size(self._total)}, and its volume has room for {size(free)}"
+            raise ProvisionError(f"{problem}. Raise its size in the inventory, and run picluster up")
         for number, old in enumerate(self._found.values()):
             with closing(self._machine.archive(old.path)) as pieces:
                 must(shell, incoming_data.unpacking(path, number), self._counted(pieces))

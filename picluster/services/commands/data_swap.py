@@ -28,7 +28,7 @@ from picluster.services.control import view_of
 
 
 def swap_data(
-    there: Session,
+    session: Session,
     volume: Volume,
     folders: Sequence[str],
     stage: Callable[[Shell], None],
@@ -40,7 +40,7 @@ def swap_data(
     """`stage` puts the data for each folder into `picluster.services.incoming_data.INCOMING`, on that node or else on the
     holder of the address. `writer` is the mark that the data gets. If it `is_first`, nothing is printed, and what
     was staged stays after a failure. Returns the exit code. Raises PiclusterError."""
-    inventory, cluster = there.inventory, Cluster(there.pool, there.inventory)
+    inventory, cluster = session.inventory, Cluster(session.pool, session.inventory)
     user = next(service for service in inventory.services if volume in service.volumes)
     name, words = user.app or user.name, shlex.join([volume.name, user.name])
     aside = f".replaced-{'all-' * (list(folders) == [''])}{time.strftime('%Y-%m-%d-%H%M%S')}"
@@ -60,7 +60,7 @@ def swap_data(
         finally:
             must(shell, f"{VOLUME_CLIENT} close {words}") if volume.is_copied else None
 
-    there.ask_for_password(one for one in inventory.nodes if one.name in volume.nodes)
+    session.ask_for_password(one for one in inventory.nodes if one.name in volume.nodes)
     snapshot = cluster.snapshot()
     running = [
         one.name for one in group_of(inventory.services, user.name).services if not view_of(snapshot, one.name).stopped
@@ -69,7 +69,7 @@ def swap_data(
         if not all(view.stopped and not view.active_on for view in change_all(cluster, "stop", running)):
             raise PiclusterError(f"{name} does not stop, so its data is as it was. See picluster services")
         node = holder_with(cluster, volume, str(user.address), node) if volume.is_copied else node
-        [outcome] = there.pool.each(
+        [outcome] = session.pool.each(
             [one for one in inventory.nodes if one.name == node], task, math.inf, quietly=True
         ).values()
         if not outcome.ok:

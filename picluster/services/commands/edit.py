@@ -20,13 +20,13 @@ from pathlib import Path, PurePosixPath
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import StartService
 from picluster.core.console.dialogue import show_lines, show_message
-from picluster.core.texts.services import told_place
+from picluster.core.texts.services import describe_place
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import add_inventory_option
 from picluster.inventory.value_reader import suggestion
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import session
+from picluster.provision.commands.ssh_session import open_session
 from picluster.services.control import change, view_of
 from picluster.services.system.editor import edited
 from picluster.services.volume_files import MOST_BYTES, VolumeFile, VolumeFiles, locate
@@ -49,9 +49,9 @@ def run(arguments: argparse.Namespace) -> int:
     if (name := arguments.service) not in services:
         raise PiclusterError(f"there is no service {name} in {path}. {suggestion(name, list(services))}")
     file, given = locate(services[name], arguments.file), read_source(arguments.source)
-    with session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
-        cluster = Cluster(there.pool, inventory)
-        files = VolumeFiles(there.pool, inventory, cluster, arguments.node)
+    with open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
+        cluster = Cluster(session.pool, inventory)
+        files = VolumeFiles(session.pool, inventory, cluster, arguments.node)
         try:
             changed = show(files, file) if arguments.print else edit(files, file, given)
         except BaseException:
@@ -67,7 +67,7 @@ def run(arguments: argparse.Namespace) -> int:
             show_message(f"{name} is stopped, as before. To start it: picluster services start {name}")
         elif files.stopped or arguments.restart:
             view = change(cluster, "start" if files.stopped else "restart", name)
-            show_lines(f"{'✓' if view.runs_on else '✗'} {name} {told_place(view)}")
+            show_lines(f"{'✓' if view.runs_on else '✗'} {name} {describe_place(view)}")
             return 0 if view.runs_on else 1
         else:
             show_message(f"If {name} reads it only at its start: picluster services restart {name}")

@@ -19,7 +19,7 @@ from picluster.errors import InventoryError, Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document
-from picluster.inventory.survival import program_of, told_survival
+from picluster.inventory.survival import describe_survival, program_of
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.syntax import parse, plain
 from picluster.provision.secrets import place_of
@@ -52,7 +52,7 @@ def import_services(arguments: argparse.Namespace) -> int:
     text = written(imported, address, node, answers["address"] if is_new else "", existing)
     whole = with_imported(rest.text, str(path), text)
     after, names = load(whole, str(path)), [keys.name for keys in imported.services]
-    survival = told_survival(after, answers["name"], [service for service in after.services if service.name in names])
+    survival = describe_survival(after, answers["name"], [service for service in after.services if service.name in names])
     new_volumes = tuple(volume for volume in imported.volumes if volume.name not in existing)
     imported = replace(imported, changed=(*imported.changed, *_volume_notes(project, imported, existing, node)))
     if arguments.dry_run:
@@ -132,11 +132,11 @@ def _target(answers: Mapping[str, str], node: str, address: str, others: Sequenc
 
 def _volume_notes(project: ComposeProject, imported: Imported, existing: Collection[str], node: str) -> Iterator[Mistake]:
     if taken := [volume.name for volume in imported.volumes if volume.name in existing]:
-        wrong = f"the inventory has {', '.join(taken)} already, and that data is used"
-        yield Mistake(str(project.path), None, "", wrong, "For a second app with its own data, say --set name=…")
+        problem = f"the inventory has {', '.join(taken)} already, and that data is used"
+        yield Mistake(str(project.path), None, "", problem, "For a second app with its own data, say --set name=…")
     if len(taken) < len(imported.volumes):
-        mend = "picluster services add keeps it on two Pis, and follows later edits of the file"
-        yield Mistake(str(project.path), None, "", f"the data is on {node} only", mend)
+        fix = "picluster services add keeps it on two Pis, and follows later edits of the file"
+        yield Mistake(str(project.path), None, "", f"the data is on {node} only", fix)
 
 
 def _write_files(path: Path, imported: Imported, own: Collection[str]) -> tuple[dict[Path, str], dict[Path, str]]:
@@ -169,9 +169,9 @@ def followed(inventory: Inventory, answers: Mapping[str, str], source: str) -> t
             there = (service for service in inventory.services if service.address == floating.name)
             nodes = {node for service in there for volume in service.volumes for node in volume.nodes}
             if "node" in answers and nodes and answers["node"] not in nodes:
-                wrong = f"the services of {floating.name} have their data on {', '.join(sorted(nodes))}"
+                problem = f"the services of {floating.name} have their data on {', '.join(sorted(nodes))}"
                 raise PiclusterError(
-                    f"{wrong}, and new ones at this address need theirs there too. Say --set node={min(nodes)}"
+                    f"{problem}, and new ones at this address need theirs there too. Say --set node={min(nodes)}"
                 )
             return floating.name, False
         if floating.name == answers["name"]:

@@ -12,7 +12,7 @@ from picluster.core.portable.processes import become
 from picluster.errors import PiclusterError
 from picluster.provision.commands.chosen_nodes import opened, target
 from picluster.provision.commands.console import Quiet
-from picluster.provision.commands.ssh_session import WayIn, session
+from picluster.provision.commands.ssh_session import WayIn, open_session
 from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.secrets import Secrets, open_secrets
 from picluster.provision.ssh.openssh import open_ssh_command
@@ -36,8 +36,8 @@ def run_in_container(arguments: argparse.Namespace) -> int:
         raise PiclusterError(f"{name} has several containers. Name one of {choices}")
     if service.container is None:
         raise PiclusterError(f"{name} is not a container. Log in to its node: picluster ssh NODE")
-    with session(path, inventory, Quiet(inventory.nodes)) as there:
-        places = view_of(Cluster(there.pool, inventory).snapshot(), service.name).active_on
+    with open_session(path, inventory, Quiet(inventory.nodes)) as session:
+        places = view_of(Cluster(session.pool, inventory).snapshot(), service.name).active_on
     node = next((node for node in inventory.nodes if node.name in places), None)
     if node is None:
         raise PiclusterError(f"{service.name} runs nowhere; see the reason with picluster services")

@@ -19,7 +19,7 @@ from picluster.core.texts.amounts import duration
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import Session, alone, session, who
+from picluster.provision.commands.ssh_session import Session, alone, open_session, who
 from picluster.provision.facts import Question
 from picluster.provision.nodes.calls import Call, ask, ask_for, call
 from picluster.provision.nodes.node_client import ask_facts
@@ -66,8 +66,8 @@ def kept_data(arguments: argparse.Namespace) -> int:
     path, inventory = opened(arguments)
     services = known(inventory, arguments.service, path) if arguments.service else ()
     names = {name for service in services for volume in service.volumes for name in (service.name, volume.name, volume.was)}
-    with session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
-        pieces, unseen = _listed(there)
+    with open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
+        pieces, unseen = _listed(session)
         pieces = [piece for piece in pieces if not services or piece.volume in names]
         if not (named := arguments.restore or arguments.delete):
             shown = [{key: value for key, value in plain(one).items() if key != "writer"} for one in pieces]  # type: ignore[union-attr]
@@ -87,13 +87,13 @@ def kept_data(arguments: argparse.Namespace) -> int:
                 f"all copies of a volume have to go at once: picluster services remove {piece.volume} --delete-data"
             )
         with alone(path, "services kept"):
-            return (_restore if arguments.restore else _delete)(there, piece, arguments)
+            return (_restore if arguments.restore else _delete)(session, piece, arguments)
 
 
 def lines_of(pieces: Sequence[Piece], unseen: Sequence[str], now_s: float) -> Iterator[str]:
     width = max((len(piece.volume) for piece in pieces), default=0)
     for piece in pieces:
-        yield f"{piece.id}  {piece.volume:<{width}}  {_told(piece, now_s)}"
+        yield f"{piece.id}  {piece.volume:<{width}}  {_describe_piece(piece, now_s)}"
         yield f"          {piece.place} on {piece.node}"
     yield from (f"! {why}" for why in unseen)
     if pieces:
@@ -102,18 +102,18 @@ def lines_of(pieces: Sequence[Piece], unseen: Sequence[str], now_s: float) -> It
         yield "no data is set aside on the Pis"
 
 
-def _told(piece: Piece, now_s: float) -> str:
+def _describe_piece(piece: Piece, now_s: float) -> str:
     amount = "of unknown size" if piece.bytes is None else size(piece.bytes)
     return f"{KINDS[piece.kind]}, {duration(max(0.0, now_s - piece.time_s))} ago, {amount}"
 
 
-def _listed(there: Session) -> tuple[list[Piece], list[str]]:
+def _listed(session: Session) -> tuple[list[Piece], list[str]]:
     """The newest first; and what was not seen."""
 
     def task(node: Node, shell: Shell) -> Answer:
-        return ask_for(shell, {**_request(there.inventory, node.name), "step": "list"})
+        return ask_for(shell, {**_request(session.inventory, node.name), "step": "list"})
 
-    pieces, unseen, outcomes = [], [], there.pool.each(there.inventory.nodes, task, ANSWER_S, quietly=True)
+    pieces, unseen, outcomes = [], [], session.pool.each(session.inventory.nodes, task, ANSWER_S, quietly=True)
     listing = [node for node, outcome in outcomes.items() if outcome.ok]
     for node, outcome in outcomes.items():
         answer = outcome.value or {"pieces": [], "unseen": []}
@@ -123,9 +123,11 @@ def _listed(there: Session) -> tuple[list[Piece], list[str]]:
             key = hashlib.sha256(f"{node} {words['place']}".encode(errors="replace")).hexdigest()[:8]
             pieces.append(rebuilt(Piece, {**words, "id": key, "node": node}))
     nodes = [
-        node for node in there.inventory.nodes if node.name in listing and _request(there.inventory, node.name)["volumes"]
+        node
+        for node in session.inventory.nodes
+        if node.name in listing and _request(session.inventory, node.name)["volumes"]
     ]
-    backups = there.pool.each(nodes if there.inventory.backup else [], _before_restores, ANSWER_S, quietly=True)
+    backups = session.pool.each(nodes if session.inventory.backup else [], _before_restores, ANSWER_S, quietly=True)
     pieces += {piece.id: piece for outcome in backups.values() for piece in outcome.value or ()}.values()
     unseen += [f"{node} cannot list the backups: {outcome.failure}" for node, outcome in backups.items() if not outcome.ok]
     return sorted(pieces, key=lambda piece: -piece.time_s), unseen
@@ -163,13 +165,15 @@ def _request(inventory: Inventory, node: str) -> dict[str, object]:
     }
 
 
-def _delete(there: Session, piece: Piece, arguments: argparse.Namespace) -> int:
+def _delete(session: Session, piece: Piece, arguments: argparse.Namespace) -> int:
     rollback = " Without it, that update cannot be rolled back there." * (piece.kind == "before-update")
-    question = f"Delete this data of {piece.volume} on {piece.node} for good: {_told(piece, time.time())}?{rollback}"
+    question = (
+        f"Delete this data of {piece.volume} on {piece.node} for good: {_describe_piece(piece, time.time())}?{rollback}"
+    )
     if not _is_agreed(question, arguments):
         return 0
-    request = {**_request(there.inventory, piece.node), "step": "delete", "place": piece.place}
-    outcome = there.pool.each(_node(there, piece), lambda _node, shell: ask(shell, request), math.inf, quietly=True)[
+    request = {**_request(session.inventory, piece.node), "step": "delete", "place": piece.place}
+    outcome = session.pool.each(_node(session, piece), lambda _node, shell: ask(shell, request), math.inf, quietly=True)[
         piece.node
     ]
     if not outcome.ok:
@@ -178,32 +182,33 @@ def _delete(there: Session, piece: Piece, arguments: argparse.Namespace) -> int:
     return 0
 
 
-def _restore(there: Session, piece: Piece, arguments: argparse.Namespace) -> int:
-    volumes = {volume: service for service in there.inventory.services for volume in service.volumes}
+def _restore(session: Session, piece: Piece, arguments: argparse.Namespace) -> int:
+    volumes = {volume: service for service in session.inventory.services for volume in service.volumes}
     volume = next((one for one in volumes if (arguments.into or piece.volume) in (one.name, one.was)), None)
     if volume is None or piece.node not in volume.nodes or not piece.folders:
         own = ", ".join(one.name for one in volumes if piece.node in one.nodes) or "it has none"
         raise PiclusterError(f"no volume of {piece.node} is known to be the place of this data. Name one with --into: {own}")
     service, stamp = volumes[volume], stamp_name(volumes[volume].name)
-    facts = there.pool.each(_node(there, piece), lambda _node, shell: ask_facts(shell, Question(stamps=(stamp,))), ANSWER_S)
+    facts = session.pool.each(
+        _node(session, piece), lambda _node, shell: ask_facts(shell, Question(stamps=(stamp,))), ANSWER_S
+    )
     if (found := facts[piece.node].value) is None:
         raise ProvisionError(f"{piece.node}: {facts[piece.node].failure}")
     installed, name = Version.read(found.stamps.get(stamp, "")), service.title
     if is_of_later_version(piece, installed) and not arguments.any_version:
         raise PiclusterError(f"a later version of {name} has written this data. Install that first, or add --any-version")
     what = " and ".join(volume.path + folder for folder in piece.folders)
-    question = (
-        f"Replace {what} on {piece.node} by {_told(piece, time.time())}? {name} stops meanwhile; its present data is kept."
-    )
+    about = _describe_piece(piece, time.time())
+    question = f"Replace {what} on {piece.node} by {about}? {name} stops meanwhile; its present data is kept."
     if not _is_agreed(question, arguments):
         return 0
-    request = {**_request(there.inventory, piece.node), "step": "stage", "place": piece.place}
+    request = {**_request(session.inventory, piece.node), "step": "stage", "place": piece.place}
     request |= {"path": volume.path, "is_copied": volume.is_copied}
 
     def stage(shell: Shell) -> None:
         ask(shell, request)
 
-    return swap_data(there, volume, piece.folders, stage, piece.node, installed.mark if installed.digest else "")
+    return swap_data(session, volume, piece.folders, stage, piece.node, installed.mark if installed.digest else "")
 
 
 def is_of_later_version(piece: Piece, installed: Version) -> bool:
@@ -224,5 +229,5 @@ def _is_agreed(question: str, arguments: argparse.Namespace) -> bool:
     return True
 
 
-def _node(there: Session, piece: Piece) -> list[Node]:
-    return [node for node in there.inventory.nodes if node.name == piece.node]
+def _node(session: Session, piece: Piece) -> list[Node]:
+    return [node for node in session.inventory.nodes if node.name == piece.node]

@@ -17,7 +17,7 @@ from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory import load
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import alone, session, who
+from picluster.provision.commands.ssh_session import alone, open_session, who
 from picluster.provision.nodes.calls import NO_RESULT, ask
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Answer, Shell
@@ -34,13 +34,13 @@ def delete_data(arguments: argparse.Namespace) -> int:
     name = arguments.service
     if any(name in (service.name, service.app) for service in inventory.services) or name in _volumes(inventory):
         raise PiclusterError(f"{path} still has {name}. First run picluster services remove {name}, and picluster up")
-    with alone(path, "services remove"), session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
-        left = left_volumes(inventory, _holdings(there.pool, inventory, []))
-        holdings = _holdings(there.pool, inventory, [volume.path for volume in left.values() if not volume.is_copied])
+    with alone(path, "services remove"), open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
+        left = left_volumes(inventory, _holdings(session.pool, inventory, []))
+        holdings = _holdings(session.pool, inventory, [volume.path for volume in left.values() if not volume.is_copied])
         if name is not None:
             _refuse_unless_left(name, holdings, left)
         chosen = [volume for volume in left.values() if name in (None, volume.name)]
-        on_disks = {volume: _on_disks(there.pool, inventory, volume, must=name is not None) for volume in chosen}
+        on_disks = {volume: _on_disks(session.pool, inventory, volume, must=name is not None) for volume in chosen}
         for volume in chosen:
             show_lines(f"{volume.name}  {', '.join((*places(volume, holdings), *on_disks[volume])) or 'no data'}")
         if name is None:
@@ -55,7 +55,7 @@ def delete_data(arguments: argparse.Namespace) -> int:
             return 0
         for node in inventory.nodes:  # one voter at a time, since its replicator restarts
             request = {**_request(volume, node), "folder": folder if node.name in volume.nodes else ""}
-            outcome = there.pool.each([node], partial(_ask, request), ANSWER_S, quietly=True)[node.name]
+            outcome = session.pool.each([node], partial(_ask, request), ANSWER_S, quietly=True)[node.name]
             if not outcome.ok:
                 raise PiclusterError(f"{node.name}: {outcome.failure}\nThe deletion is not complete. Run this again")
     show_lines(f"✓ the data of {name} is deleted")

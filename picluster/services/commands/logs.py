@@ -17,7 +17,7 @@ from picluster.inventory.apps import services_named
 from picluster.monitoring.commands import logs as agent_logs
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import JournalLines
-from picluster.provision.commands.ssh_session import session
+from picluster.provision.commands.ssh_session import open_session
 from picluster.provision.nodes.privileges import READS_JOURNAL
 from picluster.provision.nodes.progress import Progress
 from picluster.provision.nodes.run_command import run_everywhere, worst
@@ -46,8 +46,8 @@ def run(arguments: argparse.Namespace) -> int:
 def show_logs(arguments: argparse.Namespace, name: str = "") -> int:
     path, inventory = opened(arguments)
     names = [service.name for service in known(inventory, name or arguments.service, path)]
-    with session(path, inventory, (JournalLines if arguments.all else _OwnLines)(inventory.nodes)) as there:
-        return print_logs(Cluster(there.pool, inventory), arguments, names)
+    with open_session(path, inventory, (JournalLines if arguments.all else _OwnLines)(inventory.nodes)) as session:
+        return print_logs(Cluster(session.pool, inventory), arguments, names)
 
 
 def print_logs(cluster: Cluster, arguments: argparse.Namespace, parts: Sequence[str] = ()) -> int:

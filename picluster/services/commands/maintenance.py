@@ -37,11 +37,11 @@ def run(arguments: argparse.Namespace) -> int:
     if asks_here(arguments):
         return _switch(own_agent(arguments), arguments)
     from picluster.provision.commands.chosen_nodes import opened  # noqa: PLC0415  SSH is loaded only if needed
-    from picluster.provision.commands.ssh_session import session  # noqa: PLC0415  SSH is loaded only if needed
+    from picluster.provision.commands.ssh_session import open_session  # noqa: PLC0415  SSH is loaded only if needed
 
     path, inventory = opened(arguments)
-    with session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
-        return _switch(Cluster(there.pool, inventory), arguments)
+    with open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
+        return _switch(Cluster(session.pool, inventory), arguments)
 
 
 def _switch(agents: Agents, arguments: argparse.Namespace) -> int:
@@ -60,12 +60,12 @@ def _lines(nodes: Sequence[NodeView], *, on: bool) -> Iterator[str]:
     width = max(len(node.name) for node in nodes)
     for node in nodes:
         is_as_asked = (node.maintenance_s is not None) is on
-        told = "in maintenance" if node.maintenance_s is not None else "no maintenance"
+        text = "in maintenance" if node.maintenance_s is not None else "no maintenance"
         if not _heard(node):
-            told = f"{node.state.value}; it gets the change when it is back"
+            text = f"{node.state.value}; it gets the change when it is back"
         elif not is_as_asked:
-            told = f"does not report the change yet; see picluster logs {node.name}"
-        yield f"{'✓' if is_as_asked and _heard(node) else '!'} {node.name:<{width}}  {told}"
+            text = f"does not report the change yet; see picluster logs {node.name}"
+        yield f"{'✓' if is_as_asked and _heard(node) else '!'} {node.name:<{width}}  {text}"
     if on:
         yield "Services there are neither started, stopped nor moved until: picluster maintenance off"
 

@@ -14,7 +14,7 @@ from picluster.core.texts.services import takeover_json
 from picluster.errors import PiclusterError
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import session
+from picluster.provision.commands.ssh_session import open_session
 from picluster.services.commands.start_stop import known
 from picluster.services.rehearsals.schedule import could_take_over, rehearsed
 from picluster.services.rehearsals.waiting import takeover_lines, takeovers, until_rehearsed
@@ -30,8 +30,8 @@ def rehearse_takeovers(arguments: argparse.Namespace) -> int:
     if not names:
         section = f"[{'apps' if services[0].app else 'services'}.{services[0].title}]" if services else "its section"
         raise PiclusterError(f"nothing is set to be rehearsed. Write rehearse = true in {section}, and run picluster up")
-    with session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
-        return rehearse_on(Cluster(there.pool, inventory), names, as_json=arguments.json)
+    with open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
+        return rehearse_on(Cluster(session.pool, inventory), names, as_json=arguments.json)
 
 
 def rehearse_on(agents: Agents, names: list[str], *, as_json: bool) -> int:

@@ -53,7 +53,7 @@ def remove_service(arguments: argparse.Namespace) -> int:
         show_lines(
             f"{path} loses {', '.join(f'[{spelled_out(section)}]' for section in paths)}",
             f"The next picluster up stops {', '.join(stopping)}{backups}.",
-            *(map(_told_data, left) if before else [f"Its data stays on its nodes, in {COPIES}."]),
+            *(map(_describe_data, left) if before else [f"Its data stays on its nodes, in {COPIES}."]),
         )
     if not arguments.dry_run:
         if not confirmed("Remove it?", arguments):
@@ -137,7 +137,7 @@ def _unused(content: Mapping[str, Any], inventory: Inventory, names: set[str], n
         yield "addresses", name
 
 
-def _told_data(volume: Volume) -> str:
+def _describe_data(volume: Volume) -> str:
     place = COPIES if volume.is_copied else volume.path
     if volume.disks:
         place = f"its disk, or {place}"

@@ -23,7 +23,7 @@ from picluster.inventory.groups import Group, group_of
 from picluster.inventory.value_reader import suggestion
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import alone, session, who
+from picluster.provision.commands.ssh_session import alone, open_session, who
 from picluster.provision.facts import Question
 from picluster.provision.node_context import services_of
 from picluster.provision.nodes.node_client import ask_facts
@@ -48,8 +48,11 @@ def rollback(arguments: argparse.Namespace) -> int:
     if not parts:
         raise PiclusterError(f"there is no service {arguments.service} in {path}. {suggestion(arguments.service, names)}")
     whole = group_of(inventory.services, parts[0])
-    with alone(path, "rollback"), session(path, inventory, watcher_for(inventory.nodes, quiet=arguments.json)) as there:
-        rollout = Rollout(there.pool, inventory, who(), time.sleep, lambda question: confirmed(question, arguments))
+    with (
+        alone(path, "rollback"),
+        open_session(path, inventory, watcher_for(inventory.nodes, quiet=arguments.json)) as session,
+    ):
+        rollout = Rollout(session.pool, inventory, who(), time.sleep, lambda question: confirmed(question, arguments))
         places, known, others = _last_update(rollout, inventory, whole, arguments.service, parts)
         silent = [name for name in others if name in rollout.cluster.silent]
         node = _with_data(whole, places, known, silent, keeps_data=arguments.keep_data)
@@ -61,7 +64,7 @@ def rollback(arguments: argparse.Namespace) -> int:
         left += [f"{' and '.join(others)} is left as it is, and needs picluster up afterwards"] if others else []
         with_data = last["uses_data"] and not arguments.keep_data
         moves = with_data and node not in places
-        there.watcher.leave()
+        session.watcher.leave()
         if not arguments.json:
             move = [f"it moves to {node} first, which has the earlier data"] if moves else []
             show_lines(*_plan(last, group, keeps_data=arguments.keep_data), *move, *left)
@@ -82,7 +85,7 @@ def rollback(arguments: argparse.Namespace) -> int:
             _tell_others(rollout, group.name, last, [name for name in rollout.cluster.statuses() if name not in known])
             ending.notes += [*left, _keep_images(rollout, path, group, node, known[node])]
             ending.notes += ["backups name the newer version until you run picluster up"] if inventory.backup else []
-        there.watcher.leave()
+        session.watcher.leave()
     told = ending.failure or f"{ending.subject} has its earlier version again"
     told += "" if ending.failure or ending.is_tried else ", which had no trial"
     if arguments.json:

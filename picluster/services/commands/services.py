@@ -34,9 +34,16 @@ from picluster.core.model.serialization import plain
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import listed
 from picluster.core.texts.app_rows import entries_of
-from picluster.core.texts.maintenance import told_maintenance
-from picluster.core.texts.services import is_well, takeover_json, told_failover, told_place, told_reason, told_successor
-from picluster.dashboard.commands.status import told, unheard
+from picluster.core.texts.maintenance import describe_maintenance
+from picluster.core.texts.services import (
+    describe_failover,
+    describe_place,
+    describe_reason,
+    describe_successor,
+    is_well,
+    takeover_json,
+)
+from picluster.dashboard.commands.status import fetch_status, unheard
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import add_inventory_option
@@ -230,7 +237,7 @@ def _named(snapshot: ClusterSnapshot, name: str | None) -> Sequence[ServiceView]
 
 def look(arguments: argparse.Namespace) -> ClusterSnapshot:
     """Raises PiclusterError where nobody is heard."""
-    snapshot = (told(arguments) if asks_here(arguments) else observed(arguments, strangers=False))[0]
+    snapshot = (fetch_status(arguments) if asks_here(arguments) else observed(arguments, strangers=False))[0]
     if words := unheard(snapshot):
         raise PiclusterError(words)
     return snapshot
@@ -258,7 +265,7 @@ def lines_of(snapshot: ClusterSnapshot, only: str | None = None) -> Iterator[str
     """Some for each service: how it is, why there, and what then."""
     if not snapshot.services:
         yield "the inventory has no services; docs/guides/services.md shows how to write one"
-    if maintenance := told_maintenance(snapshot.nodes):
+    if maintenance := describe_maintenance(snapshot.nodes):
         yield f"! {maintenance}"
     if has_no_majority := not snapshot.quorum.held and any(view.address for view in snapshot.services):
         yield "✗ the voters have no majority, so no address is held. See picluster status"
@@ -267,12 +274,12 @@ def lines_of(snapshot: ClusterSnapshot, only: str | None = None) -> Iterator[str
     lasts = {view.app or view.name: view for _, view in entries}.values()
     failovers, shared = Counter(_failover_of(snapshot, view) for view in lasts), dict[tuple[str, ...], list[str]]()
     for number, (name, service) in enumerate(entries):
-        yield f"{SIGNS[severity_of(service, snapshot)]} {name:<{width}}  {told_place(service)}"
+        yield f"{SIGNS[severity_of(service, snapshot)]} {name:<{width}}  {describe_place(service)}"
         before = " " * (width + 4)
         yield from (f"{before}{line}" for line in _advice(snapshot, name, service))
         if service.app and any(later.app == service.app for _, later in entries[number + 1 :]):
             continue  # the rest is said once for an app
-        if not has_no_majority and (reason := told_reason(snapshot, service)):
+        if not has_no_majority and (reason := describe_reason(snapshot, service)):
             yield f"{before}{reason}"
         failover = _failover_of(snapshot, service)
         if failovers[failover] < FEW or succession(snapshot, service).successor:
@@ -295,7 +302,7 @@ def _advice(snapshot: ClusterSnapshot, name: str, service: ServiceView) -> Itera
 
 
 def _failover_of(snapshot: ClusterSnapshot, service: ServiceView) -> tuple[str, ...]:
-    return *filter(None, [told_failover(snapshot, service)]), *_cures_of_failover(snapshot, service)
+    return *filter(None, [describe_failover(snapshot, service)]), *_cures_of_failover(snapshot, service)
 
 
 def _cures_of_failover(snapshot: ClusterSnapshot, service: ServiceView) -> Iterator[str]:
@@ -318,9 +325,9 @@ def words_of(snapshot: ClusterSnapshot, service: ServiceView) -> dict[str, objec
         "address": service.address,
         "unit": service.unit,
         "run": service.run.value,
-        "state": told_place(service),
-        "reason": told_reason(snapshot, service),
-        "if_it_died": told_successor(snapshot, service),
+        "state": describe_place(service),
+        "reason": describe_reason(snapshot, service),
+        "if_it_died": describe_successor(snapshot, service),
         "takeover": takeover_json(succession(snapshot, service)),
         "nodes": plain(service.nodes),
         "sites": list(service.sites),
@@ -330,7 +337,7 @@ def words_of(snapshot: ClusterSnapshot, service: ServiceView) -> dict[str, objec
 def watch(arguments: argparse.Namespace) -> int:
     """Where there is no terminal, what has changed comes below."""
     if asks_here(arguments):
-        return draw(lambda: told(arguments)[0], arguments)
+        return draw(lambda: fetch_status(arguments)[0], arguments)
     feed = joined(arguments)
     try:
         return draw(feed.latest, arguments)
@@ -357,11 +364,11 @@ def act(arguments: argparse.Namespace) -> int:
     from picluster.agent.clients.cluster import Cluster  # noqa: PLC0415  the list does not need it
     from picluster.provision.commands.chosen_nodes import opened  # noqa: PLC0415  SSH is loaded where it is wanted
     from picluster.provision.commands.console import watcher_for  # noqa: PLC0415  SSH is loaded where it is wanted
-    from picluster.provision.commands.ssh_session import session  # noqa: PLC0415  SSH is loaded where it is wanted
+    from picluster.provision.commands.ssh_session import open_session  # noqa: PLC0415  SSH is loaded where it is wanted
 
     path, inventory = opened(arguments)
-    with session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as there:
-        return act_on(Cluster(there.pool, inventory), inventory, arguments)
+    with open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
+        return act_on(Cluster(session.pool, inventory), inventory, arguments)
 
 
 def act_on(cluster: Agents, inventory: Inventory | None, arguments: argparse.Namespace) -> int:

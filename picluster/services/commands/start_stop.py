@@ -13,7 +13,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Run, Service
 from picluster.core.model.snapshot import ServiceView
 from picluster.core.texts.app_rows import entries_of
-from picluster.core.texts.services import told_place
+from picluster.core.texts.services import describe_place
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import services_named
 from picluster.inventory.value_reader import suggestion
@@ -55,5 +55,5 @@ def finish(service: ServiceView, do: str, name: str = "") -> int:
     if do == "restart" and service.run is Run.EVERYWHERE:  # it ends at the first node where the service does not come back
         done = done and not any(report.state.is_trouble for report in service.nodes)
     more = f", until picluster services start {name or service.name}" if do == "stop" else ""
-    show_lines(f"{'✓' if done else '✗'} {service.name} {told_place(service)}{more}")
+    show_lines(f"{'✓' if done else '✗'} {service.name} {describe_place(service)}{more}")
     return 0 if done else 1

@@ -76,7 +76,7 @@ def update_images(arguments: argparse.Namespace) -> int:
     findings = [_look_up(service, service.container.image, images) for service in services if service.container]
     for finding in findings:
         if not arguments.json:
-            show_lines(*_told(finding))
+            show_lines(*_describe_finding(finding))
         finding.chosen = _choice(finding, arguments)
     digests = {found.image: found.latest for found in findings if found.before != found.latest and not found.is_held_back}
     written: dict[Path, None] = {}
@@ -100,8 +100,8 @@ def _named(inventory: Inventory, path: Path, arguments: argparse.Namespace) -> S
     named = inventory.services if arguments.service is None else services_named(inventory, arguments.service)
     images = {service.name: service.container.image for service in named if service.container}
     if arguments.service is not None and not images:
-        mend = suggestion(arguments.service, names) if names else "docs/guides/services.md shows how to write one"
-        raise PiclusterError(f"{path} has no service {arguments.service} with an image. {mend}")
+        fix = suggestion(arguments.service, names) if names else "docs/guides/services.md shows how to write one"
+        raise PiclusterError(f"{path} has no service {arguments.service} with an image. {fix}")
     if arguments.to in (None, NEWEST):
         return named
     if not TAG.fullmatch(arguments.to):
@@ -142,7 +142,7 @@ def _version(registry: ImageRegistry, image: str, digest: str) -> str:
     return ""
 
 
-def _told(finding: Finding) -> Iterator[str]:
+def _describe_finding(finding: Finding) -> Iterator[str]:
     name, newer, (old, new) = finding.service.name, finding.newer, finding.versions
     change = f" ({old} → {new})" if old and new and old != new else ""
     head, take = f"{name}: {finding.image.partition('@')[0]}", f"picluster services update {name} --to"

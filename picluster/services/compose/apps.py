@@ -86,8 +86,8 @@ def expand_apps(root: Table, content: Mapping[str, Any], text: str) -> Expansion
         _open_to_the_door(draft, sections, list(_sites(content)))
         for path in sections:
             if path in written or path in origins:
-                mend = "Delete that section, or rename one of the two"
-                root.findings.add(draft.table.path, f"it needs the name of [{'.'.join(path)}]", mend)
+                fix = "Delete that section, or rename one of the two"
+                root.findings.add(draft.table.path, f"it needs the name of [{'.'.join(path)}]", fix)
             origins |= _origins(path, draft)
         apps.append(app := _app(draft, sections, tuple(data.values())))
         _warn_of_split_folders(draft, app, apps[:-1])
@@ -119,8 +119,8 @@ def _read_app(
     except InventoryError as error:
         table.findings.include(error.mistakes)
     except PiclusterError as error:
-        wrong, _, mend = str(error).rpartition(". ")
-        table.add("compose", wrong, f"{mend}. To take the app out, run picluster services remove {name}")
+        wrong, _, fix = str(error).rpartition(". ")
+        table.add("compose", wrong, f"{fix}. To take the app out, run picluster services remove {name}")
     else:
         if target.main and target.main not in imported.names:
             wrong = f"the Compose file has no service {quoted(target.main)}"
@@ -158,8 +158,8 @@ def _warn_of_idle_shares(draft: _Draft) -> None:
     used = [path for service in draft.imported.services for path in service.shares]
     for share in (share for share in draft.target.shares if not any(is_within(path, share) for path in used)):
         folders = [volume.origin for volume in draft.imported.volumes if volume.origin.startswith("/")]
-        mend = f"So {folders[0]} goes into its volume. Correct the path" if folders else "Delete it"
-        draft.table.warn("shares", f"the Compose file mounts nothing in {share}", mend)
+        fix = f"So {folders[0]} goes into its volume. Correct the path" if folders else "Delete it"
+        draft.table.warn("shares", f"the Compose file mounts nothing in {share}", fix)
 
 
 def _sites(content: Mapping[str, Any]) -> Iterator[tuple[str, int]]:
@@ -186,8 +186,8 @@ def _meet_neighbours(draft: _Draft, drafts: Sequence[_Draft], source: str) -> No
         elif other.imported.published_hosts and ":" not in other.ip_address:
             names = dict.fromkeys(other.imported.published_hosts, other.ip_address) | names
         elif names_one_of(draft.imported, {alias for _, alias in other.imported.hosts}):
-            wrong = f"{draft.name} is in its network, but has another address and so cannot reach it by name"
-            other.table.warn("address", wrong, f'Write address = "{draft.address}", or publish a port as in "8080:8080"')
+            problem = f"{draft.name} is in its network, but has another address and so cannot reach it by name"
+            other.table.warn("address", problem, f'Write address = "{draft.address}", or publish a port as in "8080:8080"')
     if names:
         draft.imported = draft.project.converted(replace(draft.target, neighbours=names), source)
 
@@ -199,8 +199,8 @@ def names_one_of(imported: Imported, hosts: Collection[str]) -> bool:
         for keys in imported.services
         for text in (*keys.environment.values(), *keys.passwords.values(), keys.others.get("command", ""))
     )
-    words = {word for text in texts for word in re.findall(r"[\w.-]+", text)}
-    return not words.difference(alias for _, alias in imported.hosts).isdisjoint(hosts)
+    data = {word for text in texts for word in re.findall(r"[\w.-]+", text)}
+    return not data.difference(alias for _, alias in imported.hosts).isdisjoint(hosts)
 
 
 def _warn_of_split_folders(draft: _Draft, app: AppSource, earlier: Sequence[AppSource]) -> None:
@@ -209,11 +209,11 @@ def _warn_of_split_folders(draft: _Draft, app: AppSource, earlier: Sequence[AppS
     for data, (other, theirs) in product(app.data, others):
         place, outer = sorted((app.place_of(data), other.place_of(theirs)), key=len, reverse=True)
         if data.origin and theirs.origin and data.volume != theirs.volume and is_within(place, outer):
-            wrong = f"{other.name} mounts {place} too, but each has its own files there"
-            mend = (
+            problem = f"{other.name} mounts {place} too, but each has its own files there"
+            fix = (
                 f"Name it in shares if it is on a NAS. Otherwise give both one address, and use volumes for {theirs.volume}"
             )
-            draft.table.warn("compose", wrong, mend)
+            draft.table.warn("compose", problem, fix)
             return
 
 
@@ -242,8 +242,8 @@ def _place_data(draft: _Draft) -> dict[str, DataFolder]:
             if folder not in known and not (
                 key == "folders" and any(folder == one.origin for one in draft.imported.volumes)
             ):
-                mend = suggestion(folder, known) if known else "Delete it"
-                table.add(key, f"the Compose file mounts no folder {quoted(folder)}", mend)
+                fix = suggestion(folder, known) if known else "Delete it"
+                table.add(key, f"the Compose file mounts no folder {quoted(folder)}", fix)
             elif not is_path(f"/{place}") or {"", "."} & set(place.split("/")):
                 table.add(
                     key, f"{quoted(place)} is not a name of a {key[:-1]}", "Write it without dots or slashes around it"
@@ -262,8 +262,8 @@ def _check_apart(table: Table, volumes: Sequence[Volume], data: Mapping[str, Dat
     for volume, place in places.items():
         for other in (other for other in volumes if other is not volume and is_within(place, places[other])):
             example = quoted(volume.origin or other.origin)
-            wrong = f"two mounts of the Compose file would share the folder {quoted(places[other])}"
-            table.add("folders", wrong, f'Give the new one another, as in folders = {{ {example} = "other" }}')
+            problem = f"two mounts of the Compose file would share the folder {quoted(places[other])}"
+            table.add("folders", problem, f'Give the new one another, as in folders = {{ {example} = "other" }}')
             return
 
 

@@ -148,11 +148,11 @@ def parse_document(text: str, source: str, *, is_part: bool = False) -> Document
 
 def _without_services(source: str, content: Mapping[object, object]) -> InventoryError:
     if any(isinstance(value, dict) and ("image" in value or "build" in value) for value in content.values()):
-        mend = 'Write a line "services:" above them, and two more spaces before each of theirs'
-        return _mistake(source, None, "its services stand at the top, as in the first compose files", mend)
+        fix = 'Write a line "services:" above them, and two more spaces before each of theirs'
+        return _mistake(source, None, "its services stand at the top, as in the first compose files", fix)
     found = ", ".join(str(key)[:20] for key in [*content][:5])
-    wrong = f"this is not a compose file: it has no services, but {found or 'nothing'}"
-    return _mistake(source, None, wrong, "Name the file that `docker compose` reads")
+    problem = f"this is not a compose file: it has no services, but {found or 'nothing'}"
+    return _mistake(source, None, problem, "Name the file that `docker compose` reads")
 
 
 def _refuse_twins(root: yaml.Node | None) -> None:
@@ -176,5 +176,5 @@ def _refuse_twins(root: yaml.Node | None) -> None:
                 ahead += (key, value)
 
 
-def _mistake(source: str, line: int | None, wrong: str, mend: str) -> InventoryError:
-    return InventoryError([Mistake(source, line, "", wrong, mend)])
+def _mistake(source: str, line: int | None, problem: str, fix: str) -> InventoryError:
+    return InventoryError([Mistake(source, line, "", problem, fix)])

@@ -100,8 +100,8 @@ def _sort(section: Section, keys: Keys, stack: Stack, found: Mapping[str, str | 
         path = (*section.at("environment"), name)
         value = given if given is not None else stack.notes.variables.get(name)
         if value is None:
-            mend = f"Add a line {name}=… to .env, or to the service's environment"
-            stack.notes.leave(path, "Compose takes its value from your shell", mend)
+            fix = f"Add a line {name}=… to .env, or to the service's environment"
+            stack.notes.leave(path, "Compose takes its value from your shell", fix)
         elif not VARIABLE.fullmatch(name):
             stack.notes.leave(path, "this is not a variable name", "Use letters, digits and underscores")
         elif set(value) & set("\r\0"):

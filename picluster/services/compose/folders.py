@@ -37,8 +37,8 @@ def add_volumes_from(section: Section, keys: Keys, services: Mapping[str, Keys],
     for text in section.texts("volumes_from"):
         name, _, how = text.removeprefix("service:").partition(":")
         if (other := services.get(name)) is None:
-            wrong = f"{quoted(text)} is no service that is imported with it"
-            stack.notes.leave(section.at("volumes_from"), wrong, "Name its volumes here too")
+            problem = f"{quoted(text)} is no service that is imported with it"
+            stack.notes.leave(section.at("volumes_from"), problem, "Name its volumes here too")
             continue
         own = {*keys.files, *keys.secrets, *(mount.split(":")[1] for mount in keys.volumes)}
         mounts = [mount for mount in other.volumes if mount.split(":")[1] not in own]
@@ -46,8 +46,8 @@ def add_volumes_from(section: Section, keys: Keys, services: Mapping[str, Keys],
         keys.shares += [path for path in other.shares if path not in keys.shares]
         keys.packages += [package for package in other.packages if package not in keys.packages]
         keys.files |= {path: source for path, source in other.files.items() if path not in own}
-        wrong = f"it gets the mounts that the file gives {name}, but no VOLUME of that image"
-        stack.notes.change(section.at("volumes_from"), wrong, f"If it needs one, give {name} a volume there")
+        problem = f"it gets the mounts that the file gives {name}, but no VOLUME of that image"
+        stack.notes.change(section.at("volumes_from"), problem, f"If it needs one, give {name} a volume there")
 
 
 def add_image_volumes(name: str, keys: Keys, stack: Stack) -> None:
@@ -83,8 +83,8 @@ def _in_inventory(volume: Volume, stack: Stack) -> str:
     around = [other for other in target.folders if is_within(volume.path, other.path)]
     found = _within(volume.path, {other.path: other.name for other in around if target.node in other.nodes})
     if around and not found:
-        wrong = f"{volume.path} on {target.node} is another folder than that of the volume {around[0].name}"
-        stack.notes.change(("services",), wrong, f"To share it, say --set node={around[0].nodes[0]}")
+        problem = f"{volume.path} on {target.node} is another folder than that of the volume {around[0].name}"
+        stack.notes.change(("services",), problem, f"To share it, say --set node={around[0].nodes[0]}")
     return found
 
 

@@ -72,9 +72,9 @@ def read_health_check(name: str, section: Section, keys: Keys, stack: Stack) -> 
         if found:
             keys.others["check"] = {**found, **timing}
         else:
-            wrong = "this check runs only until it first passes" if name in stack.awaited else "this check does not run"
-            mend = "picluster notices when the container ends. For more, add check = { inside = […] } with this command"
-            inner.notes.change(inner.at("test"), wrong, mend)
+            problem = "this check runs only until it first passes" if name in stack.awaited else "this check does not run"
+            fix = "picluster notices when the container ends. For more, add check = { inside = […] } with this command"
+            inner.notes.change(inner.at("test"), problem, fix)
     else:
         if name in stack.awaited:
             keys.others["ready"] = [*IMAGE_CHECK]
@@ -90,8 +90,8 @@ def _note_waiting(section: Section, test: str, keys: Keys, stack: Stack) -> None
     if stack.target.is_app and BY_SOCKET.search(test):
         section.notes.differ(section.at("healthcheck"), Difference.EARLY_CHECKS)
     elif not stack.target.is_app:
-        wrong = f"it is restarted if its health check has not passed {keys.others['start_s']} s after its start"
-        section.notes.change(section.path, wrong, "If it needs longer, raise its start_s in the inventory")
+        problem = f"it is restarted if its health check has not passed {keys.others['start_s']} s after its start"
+        section.notes.change(section.path, problem, "If it needs longer, raise its start_s in the inventory")
 
 
 def _without_password(command: list[str], inner: Section, keys: Keys, stack: Stack) -> list[str]:

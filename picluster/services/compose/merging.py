@@ -100,8 +100,8 @@ class _Merger:
             entry = item if isinstance(item, dict) else {"path": item}
             paths = [posixpath.join(folder, str(path)) for path in _listed(entry.get("path"))]
             if not paths or depth > DEEPEST:
-                wrong = "the files include each other in a circle" if paths else "an entry has no path"
-                raise _mistake(document, ("include",), wrong, "Correct it")
+                problem = "the files include each other in a circle" if paths else "an entry has no path"
+                raise _mistake(document, ("include",), problem, "Correct it")
             there = posixpath.join(folder, str(entry.get("project_directory"))) if entry.get("project_directory") else ""
             there = there or posixpath.dirname(paths[0]) or "."
             named = [posixpath.join(folder, str(path)) for path in _listed(entry.get("env_file"))]
@@ -231,5 +231,5 @@ def _from(folder: str, path: str) -> str:
     return whole if whole.startswith(("/", "../")) or whole in (".", "..") else f"./{whole}"
 
 
-def _mistake(document: Document, path: KeyPath, wrong: str, mend: str) -> InventoryError:
-    return InventoryError([Mistake(document.source, document.line_of(path), spelled_out(path), wrong, mend)])
+def _mistake(document: Document, path: KeyPath, problem: str, fix: str) -> InventoryError:
+    return InventoryError([Mistake(document.source, document.line_of(path), spelled_out(path), problem, fix)])

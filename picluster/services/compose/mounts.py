@@ -186,8 +186,8 @@ def _relative(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, bo
         _data(keys, stack, path, words)
     elif is_file is None:
         keys.files[target] = stack.beside_inventory(source)
-        mend = f"Put the file at {keys.files[target]} beside the inventory. If it is a folder, create it first"
-        stack.notes.leave(path, f"there is no {source}", mend, Weight.DOUBTFUL)
+        fix = f"Put the file at {keys.files[target]} beside the inventory. If it is a folder, create it first"
+        stack.notes.leave(path, f"there is no {source}", fix, Weight.DOUBTFUL)
     elif is_binary:
         weight = Weight.DOUBTFUL if read_only else Weight.LOSES_DATA
         stack.notes.leave(path, f"{source} is not text, or too long", "Put it into a directory, and mount that", weight)
@@ -221,8 +221,8 @@ def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, st
     source, target, read_only, how = words
     notes = stack.notes
     if source in SOCKETS:
-        mend = f'If it needs one, add "/run/podman/podman.sock:{target}" to its volumes, and run `{ENABLE}`'
-        notes.leave(path, Difference.NO_SOCKET.what, mend)
+        fix = f'If it needs one, add "/run/podman/podman.sock:{target}" to its volumes, and run `{ENABLE}`'
+        notes.leave(path, Difference.NO_SOCKET.what, fix)
         stack.without_socket.append(keys.name)
     elif _is_share(source, stack) and is_path(source) and not set(how) & set(PROPAGATION):
         _share(keys, source, f"{target}{read_only}")
@@ -232,17 +232,17 @@ def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, st
         notes.change(path, "Debian 13 has no such file", "The node's time zone comes with --tz=local")
         keys.options.append("--tz=local")
     elif not is_path(source):
-        mend = "Use one without .. and special characters"
+        fix = "Use one without .. and special characters"
         notes.leave(
-            path, f"{quoted(source)} is not a path for Podman", mend, Weight.DOUBTFUL if read_only else Weight.LOSES_DATA
+            path, f"{quoted(source)} is not a path for Podman", fix, Weight.DOUBTFUL if read_only else Weight.LOSES_DATA
         )
     elif spread := [word for word in how if word in PROPAGATION]:
         keys.options.append(f"--volume={source}:{target}:{'ro,' if read_only else ''}{','.join(spread)}")
     elif SYSTEM.fullmatch(source) and not (stack.target.is_app and not read_only and DATA_IN_SYSTEM.fullmatch(source)):
         if re.fullmatch(r"/(?:home|root|opt|srv)(?:/.*)?", source) or (MAY_HAVE_DATA.match(source) and not read_only):
-            wrong = f"{source} is the folder of whichever node runs the service, and is not copied or backed up"
+            problem = f"{source} is the folder of whichever node runs the service, and is not copied or backed up"
             weight = Weight.DOUBTFUL if read_only or MAY_HAVE_DATA.match(source) else Weight.LOSES_DATA
-            notes.change(path, wrong, "If it has data, mount the folder with the data instead", weight)
+            notes.change(path, problem, "If it has data, mount the folder with the data instead", weight)
         keys.volumes.append(f"{source}:{target}{read_only}")
     elif stack.target.is_app and stack.files.text(source) is not None:
         _relative(keys, stack, path, (source, target, bool(read_only)))
@@ -256,6 +256,6 @@ def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, st
         keys.volumes.append(f"{source}:{target}{read_only}")
     else:
         if REMOVABLE.match(source) and not stack.target.is_app:
-            mend = f'If it is a share that all Pis mount, write this path in its volumes, and shares = ["{source}"]'
-            notes.change(path, f"{source} becomes a volume of one node", mend)
+            fix = f'If it is a share that all Pis mount, write this path in its volumes, and shares = ["{source}"]'
+            notes.change(path, f"{source} becomes a volume of one node", fix)
         keys.volumes.append(f"{stack.volume(source, posixpath.basename(source), source)}:{target}{read_only}")

@@ -54,8 +54,8 @@ def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -
             stack.containers[name] = address
     pairs = () if stack.target.is_app else combinations(joined, 2)
     if separate := next(((first, other) for first, other in pairs if not joined[first] & joined[other]), None):
-        wrong = f"{' and '.join(separate)} were in separate networks, but all containers of a node can reach each other"
-        stack.notes.change(("networks",), wrong, "Protect them with passwords")
+        problem = f"{' and '.join(separate)} were in separate networks, but all containers of a node can reach each other"
+        stack.notes.change(("networks",), problem, "Protect them with passwords")
 
 
 def _read_declared(top: Section, stack: Stack) -> tuple[dict[str, str], set[str]]:
@@ -67,12 +67,12 @@ def _read_declared(top: Section, stack: Stack) -> tuple[dict[str, str], set[str]
         named[key] = network.text("name") or old_form or (key if is_external else f"{stack.project}_{key}")
         stack.networks.add(named[key])
         if is_external and not stack.target.neighbours:
-            mend = "Give both the same floating address, or write the other's address and a port instead"
+            fix = "Give both the same floating address, or write the other's address and a port instead"
             note = stack.notes.change if stack.target.is_app else stack.notes.leave
-            note(network.path, "containers of other compose files have no names here", mend)
+            note(network.path, "containers of other compose files have no names here", fix)
         if network.text("driver") in OWN_ADDRESSES:
-            wrong, in_home = "containers get no addresses of their own in your home", {*in_home, key}
-            stack.notes.leave(network.at("driver"), wrong, "Use the floating address")
+            problem, in_home = "containers get no addresses of their own in your home", {*in_home, key}
+            stack.notes.leave(network.at("driver"), problem, "Use the floating address")
         if network.flag("internal") and stack.target.is_app:
             stack.internal.add(named[key])
         elif network.flag("internal"):
@@ -111,10 +111,12 @@ def join_networks(services: Mapping[str, Keys], stack: Stack) -> None:
 
 def note_docker_addresses(section: Section, keys: Keys) -> None:
     for name, value in keys.environment.items():
-        if found := DOCKER_ADDRESS.search(value):
-            wrong = f"{found[0]} looks like an address in a network of Docker"
+        if match := DOCKER_ADDRESS.search(value):
+            problem = f"{match[0]} looks like an address in a network of Docker"
             section.notes.change(
-                (*section.at("environment"), name), wrong, "Here containers are in 10.88.0.0/16, and their node is 10.88.0.1"
+                (*section.at("environment"), name),
+                problem,
+                "Here containers are in 10.88.0.0/16, and their node is 10.88.0.1",
             )
 
 
@@ -126,8 +128,8 @@ def add_hosts(name: str, section: Section, keys: Keys, stack: Stack) -> None:
     elif own and own <= stack.internal:
         keys.options.append(f"--annotation={INTERNAL}=yes")
     if keys.ports and (section.text("network_mode") == "none" or (own and own <= stack.internal)):
-        wrong = "its networks lead nowhere, so its ports are closed, as with Docker"
-        section.notes.change(section.at("ports"), wrong, "Add a network that is not internal")
+        problem = "its networks lead nowhere, so its ports are closed, as with Docker"
+        section.notes.change(section.at("ports"), problem, "Add a network that is not internal")
         keys.ports.clear()
     if name not in stack.containers:
         return

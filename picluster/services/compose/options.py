@@ -102,8 +102,10 @@ def _read_security(section: Section, keys: Keys, stack: Stack) -> None:
         elif name == "systempaths":
             keys.options.append("--security-opt=unmask=ALL")
         elif name == "seccomp" and value != "unconfined":
-            wrong = "the profile is a file of another machine"
-            stack.notes.leave(section.at("security_opt"), wrong, f"Copy it to the node, and add --security-opt={name}=FILE")
+            problem = "the profile is a file of another machine"
+            stack.notes.leave(
+                section.at("security_opt"), problem, f"Copy it to the node, and add --security-opt={name}=FILE"
+            )
         else:
             _add(section, "security_opt", keys, f"security-opt={name}={value}")
 

@@ -32,8 +32,8 @@ def read_conditions(services: Mapping[str, Section], carried: Mapping[str, Secti
             inner.skip("restart")
             condition, required = inner.text("condition") or CONDITIONS[0], inner.text("required") != "false"
             if condition not in CONDITIONS:
-                mend = suggestion(condition, CONDITIONS)
-                stack.notes.mistake(inner.at("condition"), f"{quoted(condition)} is no condition", mend)
+                fix = suggestion(condition, CONDITIONS)
+                stack.notes.mistake(inner.at("condition"), f"{quoted(condition)} is no condition", fix)
             elif other not in services and required:
                 stack.notes.mistake(inner.path, f"the file has no service {quoted(other)}", suggestion(other, [*services]))
             if condition in (HEALTHY, COMPLETED):
@@ -71,8 +71,8 @@ def _read_policy(name: str, section: Section, keys: Keys, stack: Stack) -> None:
     written = (section.text("restart") or "").lower()
     policy = {"unless-stopped": "always", "false": "no", "on-failure:0": "on-failure"}.get(written, written)
     if written and not RESTART.fullmatch(policy):
-        mend = suggestion(written, ("no", "always", "unless-stopped", "on-failure"))
-        section.notes.mistake(section.at("restart"), f"{quoted(written)} is no policy", mend)
+        fix = suggestion(written, ("no", "always", "unless-stopped", "on-failure"))
+        section.notes.mistake(section.at("restart"), f"{quoted(written)} is no policy", fix)
     elif not written:
         is_server = bool(keys.ports or keys.host_network) or name in stack.joined or name in stack.joined.values()
         policy = "always" if is_server else "on-failure"

@@ -61,8 +61,8 @@ def _read_port(stack: Stack, keys: Keys, path: KeyPath, words: tuple[str, str, s
     if host in LOOPBACK or len(inner) > MOST or protocol not in ("tcp", "udp"):
         if host in LOOPBACK:
             site = f'Add a site with service = "{stack.target.name}" and port = {outer[0]}, or remove {host} from it'
-            mend = site if stack.target.is_app else f"For a site, or for other machines, remove {host} from it"
-            stack.notes.change(path, "it is open only to programs on the Pi itself, and not at the floating address", mend)
+            fix = site if stack.target.is_app else f"For a site, or for other machines, remove {host} from it"
+            stack.notes.change(path, "it is open only to programs on the Pi itself, and not at the floating address", fix)
         here = f"{host}:" if host in LOOPBACK else ""
         here = {"localhost:": "127.0.0.1:", "::1:": "[::1]:"}.get(here, here)  # Podman takes neither spelling
         keys.options.append(f"--publish={here}{_range(outer)}:{_range(inner)}/{protocol}")
@@ -75,8 +75,8 @@ def _read_port(stack: Stack, keys: Keys, path: KeyPath, words: tuple[str, str, s
 
 def _numbers(text: str) -> range:
     """The ports from the first to the last; empty where the text has none."""
-    found = RANGE.fullmatch(text.strip())
-    first, last = (int(found[1]), int(found[2] or found[1])) if found else (0, 0)
+    match = RANGE.fullmatch(text.strip())
+    first, last = (int(match[1]), int(match[2] or match[1])) if match else (0, 0)
     return range(first, last + 1) if 0 < first <= last < 65_536 else range(0)
 
 

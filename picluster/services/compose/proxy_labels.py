@@ -41,9 +41,9 @@ def routes_of(labels: Mapping[str, Labels], variables: Mapping[str, Labels]) -> 
     """Both are by service. A name has one route, which is guarded if any of its ways is."""
     defined: dict[str, dict[str, str]] = {}
     for key, value in (pair for some in labels.values() for pair in some.items()):
-        if found := re.fullmatch(r"traefik\.http\.middlewares\.([^.]+)\.([^.]+).*", key.lower()):
-            kinds = defined.setdefault(found[1], {})
-            kinds[found[2]] = value
+        if match := re.fullmatch(r"traefik\.http\.middlewares\.([^.]+)\.([^.]+).*", key.lower()):
+            kinds = defined.setdefault(match[1], {})
+            kinds[match[2]] = value
     routes: dict[str, Route] = {}
     for part, own in labels.items():
         lower = {key.lower(): value for key, value in own.items()}

@@ -48,22 +48,22 @@ class Notes:
         self._unset: dict[str, str] = {}
         """By key, a variable without a value that it uses."""
 
-    def mistake(self, path: KeyPath, wrong: str, mend: str) -> None:
-        self.mistakes.append(self._at(path, wrong, mend))
+    def mistake(self, path: KeyPath, problem: str, fix: str) -> None:
+        self.mistakes.append(self._at(path, problem, fix))
 
-    def leave(self, path: KeyPath, wrong: str, mend: str, weight: Weight | None = None) -> None:
-        self.left.append(self._at(path, wrong, mend))
-        self.weighed += [(weight, f"{wrong}. {mend}")] if weight else []
+    def leave(self, path: KeyPath, problem: str, fix: str, weight: Weight | None = None) -> None:
+        self.left.append(self._at(path, problem, fix))
+        self.weighed += [(weight, f"{problem}. {fix}")] if weight else []
 
-    def change(self, path: KeyPath, wrong: str, mend: str, weight: Weight | None = None) -> None:
-        self.changed.append(self._at(path, wrong, mend))
-        self.weighed += [(weight, f"{wrong}. {mend}")] if weight else []
+    def change(self, path: KeyPath, problem: str, fix: str, weight: Weight | None = None) -> None:
+        self.changed.append(self._at(path, problem, fix))
+        self.weighed += [(weight, f"{problem}. {fix}")] if weight else []
 
     def differ(self, path: KeyPath, difference: Difference, cure: str = "") -> None:
         self.change(path, difference.what, cure or difference.cure)
 
-    def _at(self, path: KeyPath, wrong: str, mend: str) -> Mistake:
-        return Mistake(*self.document.place_of(path), spelled_out(path), wrong, mend)
+    def _at(self, path: KeyPath, problem: str, fix: str) -> Mistake:
+        return Mistake(*self.document.place_of(path), spelled_out(path), problem, fix)
 
     def fill(self, text: str, path: KeyPath) -> str:
         """The text with variables filled in."""
@@ -94,8 +94,8 @@ class Notes:
         """Anchors, variables and shared files can multiply a short file. Raises InventoryError at the limits."""
         self._values, self._characters = self._values + values, self._characters + characters
         if self._values > MOST_VALUES or self._characters > MOST_CHARACTERS:
-            wrong = f"written out, the file has more than {MOST_VALUES:_} values or {MOST_CHARACTERS:_} characters"
-            raise InventoryError([self._at(path, wrong, "Split it into several files")])
+            problem = f"written out, the file has more than {MOST_VALUES:_} values or {MOST_CHARACTERS:_} characters"
+            raise InventoryError([self._at(path, problem, "Split it into several files")])
 
     def _how_to_set(self, name: str) -> str:
         return f"Add a line {name}=… to the file .env beside {self.document.source}"
@@ -139,18 +139,18 @@ class Section:
 
     def text(self, key: str) -> str | None:
         """A single value; None where it is missing or empty."""
-        found = self._take(key)
-        return None if found is None else self._scalar(found, self.at(key))
+        value = self._take(key)
+        return None if value is None else self._scalar(value, self.at(key))
 
     def flag(self, key: str) -> bool:
         return (self.text(key) or "").lower() in TRUE
 
     def texts(self, key: str) -> tuple[str, ...]:
         """A list of values, or a single one."""
-        found = self._take(key)
-        if found is None:
+        value = self._take(key)
+        if value is None:
             return ()
-        items = found if isinstance(found, list) else [found]
+        items = value if isinstance(value, list) else [value]
         read = [self._scalar(item, (*self.at(key), str(number))) for number, item in enumerate(items) if item is not None]
         return tuple(item for item in read if item is not None)
 
@@ -173,8 +173,8 @@ class Section:
 
     def items(self, key: str) -> Iterator[str | Section]:
         """A list whose items are texts or sections."""
-        found = self._take(key)
-        for number, item in enumerate(found if isinstance(found, list) else [found]):
+        value = self._take(key)
+        for number, item in enumerate(value if isinstance(value, list) else [value]):
             path = (*self.at(key), str(number))
             if isinstance(item, dict):
                 yield self._inner(item, path)
@@ -183,18 +183,18 @@ class Section:
 
     def section(self, key: str) -> Section:
         """The section with that name; an empty one where there is none."""
-        found = self._take(key)
-        if found is not None and not isinstance(found, dict):
+        value = self._take(key)
+        if value is not None and not isinstance(value, dict):
             self.notes.mistake(self.at(key), "expected keys with values", "Write them below it, further to the right")
-        return self._inner(found if isinstance(found, dict) else {}, self.at(key))
+        return self._inner(value if isinstance(value, dict) else {}, self.at(key))
 
     def sections(self, key: str) -> dict[str, Section]:
         """The named sections below it; a list of names has empty ones."""
-        found = self._take(key)
-        if isinstance(found, list):
-            names = [self._scalar(name, (*self.at(key), str(number))) for number, name in enumerate(found)]
+        value = self._take(key)
+        if isinstance(value, list):
+            names = [self._scalar(name, (*self.at(key), str(number))) for number, name in enumerate(value)]
             return {name: self._inner({}, (*self.at(key), name)) for name in names if name}
-        outer = Section(self.notes, found if isinstance(found, dict) else {}, self.at(key))
+        outer = Section(self.notes, value if isinstance(value, dict) else {}, self.at(key))
         self._sections.append(outer)
         return {name: outer.section(name) for name in outer.keys}
 
@@ -219,8 +219,8 @@ class Section:
     def finish(self, reasons: Reasons) -> None:
         """Name all keys that nobody has read."""
         for key in [key for key in self._content if key not in self._read and not key.startswith("x-")]:
-            wrong, mend = reasons.get(key) or _unknown(key, (*self._read, *reasons))
-            self.notes.leave(self.at(key), wrong, mend)
+            wrong, fix = reasons.get(key) or _unknown(key, (*self._read, *reasons))
+            self.notes.leave(self.at(key), wrong, fix)
         self._read.update(self._content)
         for inner in self._sections:
             inner.finish({})
@@ -243,5 +243,5 @@ class Section:
 
 def _unknown(key: str, known: tuple[str, ...]) -> tuple[str, str]:
     near = nearest(key, known)
-    mend = f"Perhaps you mean {near}" if near else "If podman run has an option for it, add that to the service's options"
-    return f"picluster does not know {quoted(key)}", mend
+    fix = f"Perhaps you mean {near}" if near else "If podman run has an option for it, add that to the service's options"
+    return f"picluster does not know {quoted(key)}", fix

@@ -125,8 +125,8 @@ def _read_command(section: Section, keys: Keys, stack: Stack) -> None:
         elif words:
             keys.options.append(f"--entrypoint={json.dumps(words, ensure_ascii=False)}")
         if has_password(words) and not stack.target.is_app:
-            wrong = "a password stands in the command, and so in the inventory"
-            section.notes.change(section.at(key), wrong, "Let the program read it from a variable or a file, if it can")
+            problem = "a password stands in the command, and so in the inventory"
+            section.notes.change(section.at(key), problem, "Let the program read it from a variable or a file, if it can")
 
 
 def _hide_passwords(keys: Keys, stack: Stack) -> None:
@@ -163,8 +163,8 @@ def _split(section: Section, key: str, text: str) -> list[str]:
         section.notes.mistake(section.at(key), str(error), "Correct it, or write the command as a list")
         return []
     if operator:
-        wrong = f"all from {operator} on is dropped, as Compose drops it"
-        section.notes.change(section.at(key), wrong, 'If a shell should read it, write [sh, -c, "…"]')
+        problem = f"all from {operator} on is dropped, as Compose drops it"
+        section.notes.change(section.at(key), problem, 'If a shell should read it, write [sh, -c, "…"]')
     return words
 
 
@@ -205,9 +205,9 @@ def _secret(section: Section, stack: Stack, name: str, shared: Shared) -> str:
     if text:
         stack.private[place] = text
     else:
-        wrong = f"there is no {shared.file or name}"
+        problem = f"there is no {shared.file or name}"
         section.notes.leave(
-            section.at("secrets"), wrong, f"Write the secret into the file {place}, with the cluster's secrets"
+            section.at("secrets"), problem, f"Write the secret into the file {place}, with the cluster's secrets"
         )
     return place
 
@@ -235,8 +235,8 @@ def _note_lost_data(section: Section, keys: Keys, stack: Stack) -> None:
         and keeps_no_data(keys.image, keys.options)
         and not facts_in(stack.target.images, keys.image).volumes
     ):
-        wrong = "this database has no volume, so its data is not copied or backed up, and a failover finds it empty"
-        section.notes.change(section.path, wrong, "Add a volume for its data to the compose file")
+        problem = "this database has no volume, so its data is not copied or backed up, and a failover finds it empty"
+        section.notes.change(section.path, problem, "Add a volume for its data to the compose file")
 
 
 def _replace_addresses(keys: Keys, stack: Stack) -> None:

@@ -14,7 +14,7 @@ from picluster.services.compose.section import Section
 
 def exposed_ports(section: Section, keys: Keys) -> tuple[int, ...]:
     """Those for TCP that the file names, in the container."""
-    exposed = (found[1] for text in section.texts("expose") if (found := re.fullmatch(r"(\d{1,5})(?:/tcp)?", text)))
+    exposed = (match[1] for text in section.texts("expose") if (match := re.fullmatch(r"(\d{1,5})(?:/tcp)?", text)))
     return tuple(sorted({*map(int, exposed), *(port for port, protocol in keys.published if protocol == "tcp")}))
 
 
@@ -40,11 +40,11 @@ def _publish(routes: Sequence[Route], services: Mapping[str, Keys], stack: Stack
     for route in routes:
         keys, place = services[route.part], ("services", route.part, "labels")
         if route.port and not route.guard and (number := _published(route.port, keys, services)):
-            mend = f'The front door does that, with [sites."{route.name}"], service = "{keys.name}" and port = {number}'
-            stack.notes.change(place, f"{route.proxy} does not forward {route.name} to it", mend)
+            fix = f'The front door does that, with [sites."{route.name}"], service = "{keys.name}" and port = {number}'
+            stack.notes.change(place, f"{route.proxy} does not forward {route.name} to it", fix)
         else:
-            mend = "Publish its port, and add a site for it. Sites have no middlewares, and no rules for paths"
-            stack.notes.leave(place, f"no proxy reads its labels for {route.proxy}", mend)
+            fix = "Publish its port, and add a site for it. Sites have no middlewares, and no rules for paths"
+            stack.notes.leave(place, f"no proxy reads its labels for {route.proxy}", fix)
 
 
 def _published(inside: int, keys: Keys, services: Mapping[str, Keys]) -> int:

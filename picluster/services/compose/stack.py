@@ -148,10 +148,10 @@ def _joined_networks(services: dict[str, Section], notes: Notes) -> dict[str, st
     joined = {name: names.get(mode, "") for name, mode in modes.items() if mode.startswith(OF_ANOTHER)}
     for name in [name for name, other in joined.items() if not other or other in joined]:
         section = services.pop(name)
-        wrong = f"{name} is left out: it needs the network of a container that has none in this file, such as a VPN"
+        problem = f"{name} is left out: it needs the network of a container that has none in this file, such as a VPN"
         notes.leave(
             section.at("network_mode"),
-            wrong,
+            problem,
             "Put both into one file, and write network_mode: service:NAME",
             Weight.DOES_NOT_WORK,
         )
@@ -173,14 +173,14 @@ def _is_carried(name: str, section: Section, stack: Stack) -> bool:
     has_image = "image" in section or name in stack.target.part_images
     chosen = {name.strip() for name in notes.variables.get("COMPOSE_PROFILES", "").split(",")}
     if not has_image and "build" in section:
-        mend = f"Build it for the Pis' processor, push it to a registry, and write image: REGISTRY/{name}:1 here"
-        mend += ". Or take the one that Docker has built: picluster services add --from USER@HOST" * stack.target.is_app
-        notes.leave(section.at("build"), f"{name} is left out: picluster builds no images", mend, Weight.DOES_NOT_WORK)
+        fix = f"Build it for the Pis' processor, push it to a registry, and write image: REGISTRY/{name}:1 here"
+        fix += ". Or take the one that Docker has built: picluster services add --from USER@HOST" * stack.target.is_app
+        notes.leave(section.at("build"), f"{name} is left out: picluster builds no images", fix, Weight.DOES_NOT_WORK)
     elif not has_image:
         notes.mistake(section.path, "it has no image", "Write image: and the name of one")
     elif (profiles := section.texts("profiles")) and not {"*", *profiles} & chosen:
-        wrong = f"{name} is left out: Compose starts it only with --profile"
-        notes.leave(section.at("profiles"), wrong, f"If it should run, add COMPOSE_PROFILES={profiles[0]} to .env")
+        problem = f"{name} is left out: Compose starts it only with --profile"
+        notes.leave(section.at("profiles"), problem, f"If it should run, add COMPOSE_PROFILES={profiles[0]} to .env")
     else:
         if network not in ("", "host", "bridge", "default", "none") and not network.startswith(OF_ANOTHER):
             notes.leave(section.at("network_mode"), f"picluster has no network {network}", "It uses the default one now")
@@ -198,20 +198,20 @@ def _read_volumes(top: Section, stack: Stack) -> None:
         old_form = section.section("external").text("name") if section.is_section("external") else ""
         docker_name = section.text("name") or old_form or (name if external else f"{stack.project}_{name}")
         if is_share := kind not in ("none", "bind", "tmpfs", "ext4"):
-            server = found[1] if device.startswith(":") and (found := re.search(r"\baddr=([^,]+)", how)) else ""
-            mend = f"Mount {server}{device} at /mnt/{name} on each of its Pis, in /etc/fstab"
-            stack.notes.differ(options.path, Difference.SHARES, mend)
+            server = match[1] if device.startswith(":") and (match := re.search(r"\baddr=([^,]+)", how)) else ""
+            fix = f"Mount {server}{device} at /mnt/{name} on each of its Pis, in /etc/fstab"
+            stack.notes.differ(options.path, Difference.SHARES, fix)
             device = f"/mnt/{name}"
         elif device.startswith("/dev/"):
-            mend = f"Mount it on the node, and write the directory as path of the volume {name}"
-            stack.notes.leave(options.path, f"the data is on the disk {device}", mend, Weight.DOUBTFUL)
+            fix = f"Mount it on the node, and write the directory as path of the volume {name}"
+            stack.notes.leave(options.path, f"the data is on the disk {device}", fix, Weight.DOUBTFUL)
             device = ""
         elif kind == "tmpfs":
             stack.notes.change(options.path, "the data was in memory", "It is on the node's disk now")
             device = ""
         elif device and not device.startswith("/"):
-            wrong = f"picluster does not know the device {quoted(device)}"
-            stack.notes.leave(options.path, wrong, f"Write its directory on the node as path of the volume {name}")
+            problem = f"picluster does not know the device {quoted(device)}"
+            stack.notes.leave(options.path, problem, f"Write its directory on the node as path of the volume {name}")
         elif (driver := section.text("driver")) not in (None, "local"):
             stack.notes.leave(
                 section.at("driver"), f"picluster has no driver {driver}", "The data is on the node's disk now"

@@ -119,7 +119,7 @@ def read_exposed_ports(configuration: bytes) -> list[int]:
 def exposed_in(settings: Mapping[str, Any]) -> list[int]:
     """`settings` are those of an image, or of a container of Docker."""
     names = map(str, settings["ExposedPorts"]) if isinstance(settings.get("ExposedPorts"), dict) else ()
-    return sorted(int(found[1]) for name in names if (found := re.fullmatch(r"([0-9]{1,5})(?:/tcp)?", name)))
+    return sorted(int(match[1]) for name in names if (match := re.fullmatch(r"([0-9]{1,5})(?:/tcp)?", name)))
 
 
 def read_health_check(configuration: bytes) -> tuple[str, ...]:
@@ -160,10 +160,10 @@ def _table(document: bytes) -> dict[str, Any]:
 
 
 def _digest(described: dict[str, Any]) -> str:
-    found = DIGEST.fullmatch(str(described["digest"]))
-    if found is None:
+    match = DIGEST.fullmatch(str(described["digest"]))
+    if match is None:
         raise ProvisionError("the registry names it by another digest than SHA-256")
-    return found[1]
+    return match[1]
 
 
 def page_size_advice(lines: Sequence[str]) -> list[str]:
@@ -171,5 +171,5 @@ def page_size_advice(lines: Sequence[str]) -> list[str]:
     has 16 KiB (fluent/fluent-bit issue 9730)."""
     if not any("unsupported system page size" in line.lower() for line in lines):
         return []
-    mend = "On each Pi 5, add kernel=kernel8.img to /boot/firmware/config.txt, and reboot it"
-    return [f"picluster: this program needs memory pages of 4 KiB. {mend}"]
+    fix = "On each Pi 5, add kernel=kernel8.img to /boot/firmware/config.txt, and reboot it"
+    return [f"picluster: this program needs memory pages of 4 KiB. {fix}"]

@@ -72,8 +72,8 @@ def read_notes(text: str, source: str) -> Notes:
             raise PiclusterError(f"{source}: {newer}. Use the picluster that wrote it, or a newer one")
         return {str(name): str(digest) for name, digest in found.items()}
     except (ValueError, AttributeError):
-        mend = "Correct it, or delete it: then the next run notes the present versions"
-        raise PiclusterError(f"{source} is not the list of images that picluster writes. {mend}") from None
+        fix = "Correct it, or delete it: then the next run notes the present versions"
+        raise PiclusterError(f"{source} is not the list of images that picluster writes. {fix}") from None
 
 
 def written_notes(notes: Notes) -> str:

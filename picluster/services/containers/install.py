@@ -149,12 +149,12 @@ class ContainerImage:
         return f"{self.service} {self.image.digest}"
 
     def changes(self, facts: Facts) -> Iterator[Change]:
-        found = facts.files.get(image_marker(self.service))
-        if found is not None and found.digest == self.image.digest:
+        file = facts.files.get(image_marker(self.service))
+        if file is not None and file.digest == self.image.digest:
             return
         image = self.image
         size = sum(part.size for part in image.parts if part.digest not in facts.blobs) // 1_000_000
-        reason = f"{'missing' if found is None else 'another version'}, {size} MB"
+        reason = f"{'missing' if file is None else 'another version'}, {size} MB"
         step = steps.LoadImage(self.service, image.reference, image.number, image.manifest, image.parts)
         yield Change(self.part, image.reference, reason, (step,))
 

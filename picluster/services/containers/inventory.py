@@ -116,20 +116,20 @@ def read_ports(section: Table, *, mapped: bool, address: str = "") -> tuple[Port
     """`mapped`: whether the port in the container may differ. `address` is the IP address that the service holds."""
     wants_address = section.choice("ports_at", ("node", "address"), "node") == "address"
     if wants_address and not (mapped and address):
-        wrong = "only a container that runs once, with a network of its own and an IPv4 address, can choose this"
-        section.add("ports_at", wrong, "Delete the line")
+        problem = "only a container that runs once, with a network of its own and an IPv4 address, can choose this"
+        section.add("ports_at", problem, "Delete the line")
     ports = []
     for text in section.names("ports", '["8080:80"]') or ():
-        found = PORT.fullmatch(text)
-        numbers = (int(found[1] or found[2]), int(found[2])) if found else (0, 0)
-        if found is None or not all(0 < number < 65_536 for number in numbers):
-            mend = 'Write the port on the node and the one in the container, "8080:80", or one for both, "53/udp"'
-            section.add("ports", f"{quoted(text)} is not a port", mend)
+        match = PORT.fullmatch(text)
+        numbers = (int(match[1] or match[2]), int(match[2])) if match else (0, 0)
+        if match is None or not all(0 < number < 65_536 for number in numbers):
+            fix = 'Write the port on the node and the one in the container, "8080:80", or one for both, "53/udp"'
+            section.add("ports", f"{quoted(text)} is not a port", fix)
         elif numbers[0] != numbers[1] and not mapped:
-            wrong = f"{quoted(text)} names two ports, but the service uses the node's network"
-            section.add("ports", wrong, f'Write "{numbers[1]}"')
+            problem = f"{quoted(text)} names two ports, but the service uses the node's network"
+            section.add("ports", problem, f'Write "{numbers[1]}"')
         else:
-            ports.append(Port(*numbers, found[3] or "tcp", address if wants_address else ""))
+            ports.append(Port(*numbers, match[3] or "tcp", address if wants_address else ""))
     return tuple(ports)
 
 
@@ -137,8 +137,8 @@ def read_door_ports(section: Table, service: str, address: str) -> tuple[Port, .
     """Each gets a number on the node that follows from the service's name, below those of outgoing connections."""
     texts = section.names("door_ports", '["3000"]') or ()
     if texts and not (address and all(re.fullmatch(r"[1-9][0-9]{0,4}", text) and int(text) < 65_536 for text in texts)):
-        wrong = "these have to be numbers of a container that runs once, with a network of its own and an IPv4 address"
-        section.add("door_ports", wrong, 'Write ["3000"], or delete the line')
+        problem = "these have to be numbers of a container that runs once, with a network of its own and an IPv4 address"
+        section.add("door_ports", problem, 'Write ["3000"], or delete the line')
         return ()
     return tuple(Port(20_000 + zlib.crc32(f"{service} {text}".encode()) % 12_000, int(text), at=address) for text in texts)
 
@@ -167,8 +167,8 @@ def read_data(section: Table, volumes: Mapping[str, Volume]) -> Data:
                 section.add("volumes", f"{quoted(source)} is not a path", "Write it without .. and special characters")
             target = target or source
         elif volume is None:
-            mend = suggestion(name, tuple(volumes)) if volumes else f"Add a section [volumes.{name or 'data'}]"
-            section.add("volumes", f"{quoted(name)} names no volume", mend)
+            fix = suggestion(name, tuple(volumes)) if volumes else f"Add a section [volumes.{name or 'data'}]"
+            section.add("volumes", f"{quoted(name)} names no volume", fix)
             continue
         else:
             used.append(volume)
@@ -177,8 +177,8 @@ def read_data(section: Table, volumes: Mapping[str, Volume]) -> Data:
             source = posixpath.normpath(f"{volume.path}/{folder}") if folder else volume.path
             target = target or source
         if not is_path(target) or how not in ("", "ro", "rw"):
-            mend = 'Write the volume and the path in the container, "home:/config", and :ro after it for reading only'
-            section.add("volumes", f"{quoted(text)} is not a volume of a container", mend)
+            fix = 'Write the volume and the path in the container, "home:/config", and :ro after it for reading only'
+            section.add("volumes", f"{quoted(text)} is not a volume of a container", fix)
             continue
         mounts.append(Mount(source, target, read_only=how == "ro"))
     return tuple(dict.fromkeys(used)), tuple(mounts)

@@ -61,8 +61,8 @@ def limits_of(options: Sequence[str]) -> Limits:
 
 def megabytes(text: str) -> int | None:
     """Of a size such as `1.5g`, rounded up; None if it is not a size."""
-    found = SIZE.fullmatch(text.strip())
-    return math.ceil(float(found[1]) * BYTES[found[2].lower()] / (1 << 20)) if found else None
+    match = SIZE.fullmatch(text.strip())
+    return math.ceil(float(match[1]) * BYTES[match[2].lower()] / (1 << 20)) if match else None
 
 
 def _memory(memory_mb: int, with_swap: str) -> list[str]:

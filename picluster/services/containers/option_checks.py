@@ -75,11 +75,11 @@ def _of_names(options: Sequence[str]) -> Iterator[tuple[str, str]]:
         name = word.partition("=")[0]
         if before.startswith("-") and before not in FLAGS and not re.search("[= ]", before) and not word.startswith("--"):
             continue  # the value of the option before it
-        if found := re.fullmatch(r"(--?[a-z-]+) +(.*)", word):
-            yield f"Podman gets {quoted(word)} as one word", f"Write {quoted(f'{found[1]}={found[2]}')}"
+        if match := re.fullmatch(r"(--?[a-z-]+) +(.*)", word):
+            yield f"Podman gets {quoted(word)} as one word", f"Write {quoted(f'{match[1]}={match[2]}')}"
         elif name in CONFLICTS:
-            wrong, mend = CONFLICTS[name]
-            yield f"{name} does not work, since {wrong}", mend
+            wrong, fix = CONFLICTS[name]
+            yield f"{name} does not work, since {wrong}", fix
         elif name.startswith("--") and name[2:] not in KNOWN:
             near = nearest(name[2:], KNOWN)
             yield f"Podman has no option {quoted(name)}", f"Perhaps you mean --{near}" if near else "See man podman-run"
@@ -89,8 +89,8 @@ def _of_names(options: Sequence[str]) -> Iterator[tuple[str, str]]:
 
 def _of_values(options: Sequence[str]) -> Iterator[tuple[str, str]]:
     for name in limits_of(options).ignored:
-        mend = "Limits that work look like --memory=512m, --cpus=1.5 and --pids-limit=200"
-        yield f"{quoted(name)} has no effect, or its value is not valid", mend
+        fix = "Limits that work look like --memory=512m, --cpus=1.5 and --pids-limit=200"
+        yield f"{quoted(name)} has no effect, or its value is not valid", fix
     for value in option_values(options, "--memory", "-m"):
         if value.isdecimal() and 0 < len(value.lstrip("0")) < 7:
             yield f"a memory limit without a unit means {value} bytes", f"Write --memory={value}m"

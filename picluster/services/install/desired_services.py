@@ -194,8 +194,8 @@ def _container_notes(service: Service, container: Container, image: NodeImage, c
     if paths and service.app in apps_of(context.inventory):  # the list of images lacks it yet, as in a dry run
         yield f"the image of {service.name} has data in {' and '.join(paths)}, which goes into the volume of {service.app}"
     elif paths:
-        wrong = f"{service.name} keeps data in {' and '.join(paths)} without a volume, so it is not copied or backed up"
-        yield f'{wrong}. Add "VOLUME:{paths[0]}" to its volumes, or "--tmpfs={paths[0]}" to its options'
+        problem = f"{service.name} keeps data in {' and '.join(paths)} without a volume, so it is not copied or backed up"
+        yield f'{problem}. Add "VOLUME:{paths[0]}" to its volumes, or "--tmpfs={paths[0]}" to its options'
     if container.ready == IMAGE_CHECK and not image.health and image is not UNKNOWN:
         yield f"the image of {service.name} has no HEALTHCHECK, so nothing waits for it. Write a command as its key ready"
     if limits_of(container.options).memory_mb and not context.counts_memory:

@@ -49,15 +49,15 @@ def read_service_files(
 ) -> ServiceFiles:
     """`path` is the inventory's. Raises InventoryError with all mistakes."""
     mistakes = [
-        Mistake(str(path), None, f"services.{name}", wrong, mend) for name, wrong, mend in _conflicts(inventory.services)
+        Mistake(str(path), None, f"services.{name}", wrong, fix) for name, wrong, fix in _conflicts(inventory.services)
     ]
 
     def read(service: Service, key: str, name: str, reader: Callable[[str], Value]) -> dict[str, Value]:
         try:
             return {name: reader(name)}
         except PiclusterError as error:
-            wrong, _, mend = str(error).partition(". ")
-            mistakes.append(Mistake(str(path), None, f"services.{service.name}.{key}", wrong, mend))
+            wrong, _, fix = str(error).partition(". ")
+            mistakes.append(Mistake(str(path), None, f"services.{service.name}.{key}", wrong, fix))
             return {}
 
     files: dict[str, Source] = {}
@@ -115,13 +115,13 @@ def _secret(secrets: Secrets, name: str) -> bytes:
 def _read(path: Path) -> tuple[bytes, int]:
     """The content and the mode. Raises PiclusterError with the problem and its fix."""
     try:
-        found = path.stat()
-        if not stat.S_ISREG(found.st_mode):
+        status = path.stat()
+        if not stat.S_ISREG(status.st_mode):
             raise PiclusterError(f"{path} is not a regular file. Name each file separately")
-        if found.st_size > SMALL_BYTES:
+        if status.st_size > SMALL_BYTES:
             limit = f"at most {SMALL_BYTES // 1024} KiB"
-            raise PiclusterError(f"{path} has {found.st_size // 1024} KiB, and may have {limit}. Install it by a package")
-        return path.read_bytes(), found.st_mode
+            raise PiclusterError(f"{path} has {status.st_size // 1024} KiB, and may have {limit}. Install it by a package")
+        return path.read_bytes(), status.st_mode
     except OSError as error:
         raise PiclusterError(f"{path} cannot be read: {error.strerror}. Create it, or name another file") from error
 

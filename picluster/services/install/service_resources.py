@@ -217,8 +217,8 @@ class Leftovers:
 def _stopped_by_hand(facts: Facts) -> frozenset[str]:
     """Names of services, from the agent's file. The boot's name in it is ignored: /run is empty after each boot, and a
     container may show the agent another name."""
-    found = facts.files.get(ORDERS)
-    lines = ((found.content if found else None) or b"").decode(errors="replace").splitlines()
+    file = facts.files.get(ORDERS)
+    lines = ((file.content if file else None) or b"").decode(errors="replace").splitlines()
     words = (line.split() for line in lines[1:])
     return frozenset(some[2] for some in words if len(some) == 3 and some[1] == "stopped")
 

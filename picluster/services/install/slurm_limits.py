@@ -29,5 +29,5 @@ def slurm_notes(inventory: Inventory, name: str, facts: Mapping[str, Facts]) -> 
     releases = {node: facts[node].release for node, wanted in packages.items() if wanted & DAEMONS}
     if name in releases and {"bookworm", "trixie"} <= set(releases.values()) and releases[name] == "bookworm":
         newer = ", ".join(node for node, release in releases.items() if release == "trixie")
-        wrong = f"Slurm will not work between it and {newer}, since Slurm of Debian 12 cannot talk to that of Debian 13"
-        yield f"{wrong}. Write cards with one release for all Pis"
+        problem = f"Slurm will not work between it and {newer}, since Slurm of Debian 12 cannot talk to that of Debian 13"
+        yield f"{problem}. Write cards with one release for all Pis"

@@ -43,12 +43,12 @@ def paired_folders(inventory: Inventory, app: AppSource, project: OldProject) ->
         raise PiclusterError(f"its data is in several volumes. Move it without the key volumes of [apps.{app.name}]")
     for part, service in parts.items():
         if (container := project.container(part)) is None:
-            mend = f'Run docker compose create there; or, if it has no data, write without = ["{part}"] in [apps.{app.name}]'
-            raise PiclusterError(f"Docker has no container for {part}, so its data is unknown. {mend}")
+            fix = f'Run docker compose create there; or, if it has no data, write without = ["{part}"] in [apps.{app.name}]'
+            raise PiclusterError(f"Docker has no container for {part}, so its data is unknown. {fix}")
         for pair in _pairs(service, container):
             if sources.setdefault(pair.folder, pair.source) != pair.source:
-                wrong = f"{pair.source} and {sources[pair.folder]} would both become its folder {pair.folder}"
-                raise PiclusterError(f"{wrong}. Run docker compose up -d there, with the same Compose file")
+                problem = f"{pair.source} and {sources[pair.folder]} would both become its folder {pair.folder}"
+                raise PiclusterError(f"{problem}. Run docker compose up -d there, with the same Compose file")
     pairs = sorted(FolderPair(*pair) for pair in sources.items())
     return next(iter(volumes), None), [pair for pair in pairs if not any(_has(outer, pair) for outer in pairs)]
 

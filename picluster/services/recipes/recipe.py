@@ -167,17 +167,17 @@ def _filled(line: str, answers: Mapping[str, str], lists: set[str], salt: bytes)
         words, rest = answers[several].replace(",", " ").split(), lists - {several}
         return "".join(_filled(line, {**answers, several: word}, rest, salt) for word in words)
 
-    def answer(found: re.Match[str]) -> str:
-        if _is_variable(found, answers):
-            return found[0]
-        return FORMS[found[2]](answers[found[1]], salt) if found[2] else answers[found[1]]
+    def answer(match: re.Match[str]) -> str:
+        if _is_variable(match, answers):
+            return match[0]
+        return FORMS[match[2]](answers[match[1]], salt) if match[2] else answers[match[1]]
 
     return NAME.sub(answer, line)
 
 
-def _is_variable(found: re.Match[str], questions: Collection[str]) -> bool:
-    return found.string.endswith("$", 0, found.start()) and found[1] not in questions
+def _is_variable(match: re.Match[str], questions: Collection[str]) -> bool:
+    return match.string.endswith("$", 0, match.start()) and match[1] not in questions
 
 
-def _mistake(source: str, wrong: str) -> InventoryError:
-    return InventoryError([Mistake(source, None, "", wrong, "inventory/services/dns.toml is one that works")])
+def _mistake(source: str, problem: str) -> InventoryError:
+    return InventoryError([Mistake(source, None, "", problem, "inventory/services/dns.toml is one that works")])

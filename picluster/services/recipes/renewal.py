@@ -76,12 +76,12 @@ def _templates(inventory: str) -> Iterator[tuple[KeyPath, Any]]:
             yield from leaves(tomllib.loads(f"{header}\n{line}"))
 
 
-def _as_toml(found: re.Match[str]) -> str:
+def _as_toml(match: re.Match[str]) -> str:
     """A place for an answer, such that the template is TOML."""
-    if found[2] in ("list", "quoted"):
-        return f'"{{{found[1]}}}"'
-    is_quoted = found.string[: found.start()].rpartition("\n")[2].count('"') % 2
-    return found[0] if is_quoted else "0"
+    if match[2] in ("list", "quoted"):
+        return f'"{{{match[1]}}}"'
+    is_quoted = match.string[: match.start()].rpartition("\n")[2].count('"') % 2
+    return match[0] if is_quoted else "0"
 
 
 def _words(value: object) -> str:

@@ -11,7 +11,7 @@ from picluster.core.conditions.services import cure_of_failure
 from picluster.core.conditions.successors import Succession, succession
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import listed
-from picluster.core.texts.services import told_takeover
+from picluster.core.texts.services import describe_takeover
 from picluster.services.rehearsals.schedule import holder_of, is_open, rehearsed
 
 STALLED_S = 90.0
@@ -47,7 +47,7 @@ def takeover_lines(name: str, view: ServiceView, found: Succession) -> Iterator[
     """A ✓ only for one that was tried."""
     verdict = found.verdict
     sign = {Proof.TRIED: "✓", Proof.FAILED: "✗"}.get(verdict.proof, "!") if verdict else "!"
-    yield f"{sign} {name}: {told_takeover(found)}"
+    yield f"{sign} {name}: {describe_takeover(found)}"
     if verdict and verdict.proof is Proof.FAILED and verdict.rehearsal:
         yield from (f"    | {line}" for line in verdict.rehearsal.lines)
         yield f"    {': '.join(cure_of_failure(view, verdict.rehearsal))}"

@@ -33,7 +33,7 @@ RESULTS = {
 """By the property Result of a service (man 5 systemd.exec, $SERVICE_RESULT)."""
 
 
-def told_result(result: str, status: str) -> str:
+def describe_result(result: str, status: str) -> str:
     """Why a unit has failed; `status` is the exit code or signal of its main process. Empty if systemd does not tell."""
     if result == "exit-code" and status == "0":
         return "a command before or after its start has failed"
@@ -45,7 +45,7 @@ def told_result(result: str, status: str) -> str:
 def ending_reason(result: str, status: str) -> Reason | None:
     if result == "start-limit-hit":
         return Reason(Code.KEEPS_CRASHING)
-    return reason(Code.ENDED, text) if (text := told_result(result, status)) else None
+    return reason(Code.ENDED, text) if (text := describe_result(result, status)) else None
 
 
 @dataclass(slots=True)

@@ -207,8 +207,8 @@ def _authorization(reference: Reference, challenge: str, login: Login | None) ->
     web = Web(plain=plain, headers={"Authorization": login.header} if login else {})
     answer = web.get(f"{words['realm']}?{urlencode(asked)}", LONGEST_DOCUMENT)
     with suppress(ValueError, AttributeError, KeyError):
-        told = json.loads(answer)
-        token = str(told.get("token") or told["access_token"])
+        data = json.loads(answer)
+        token = str(data.get("token") or data["access_token"])
         return f"Bearer {token}" if token.isascii() and token.isprintable() else ""
     return ""
 

@@ -74,8 +74,8 @@ class OldMachine:
             done = capture(self._command(FIND, self._from_home(self._folder), *whole), None)
         lines = done.output.split()[-len(paths) :]
         if done.code or len(lines) != len(paths):
-            mend = "Log in as root, or allow sudo without a password" if self._sudo else "Check the machine and the folder"
-            raise PiclusterError(f"the data on {self._name} cannot be read ({done.reason}). {mend}")
+            fix = "Log in as root, or allow sudo without a password" if self._sudo else "Check the machine and the folder"
+            raise PiclusterError(f"the data on {self._name} cannot be read ({done.reason}). {fix}")
         return [
             Found(path, int(line) * 1_024) if line.isdecimal() else None for path, line in zip(whole, lines, strict=True)
         ]

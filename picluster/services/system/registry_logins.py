@@ -86,8 +86,8 @@ class Logins:
             done = capture([program, "get"], HELPER_S, text=asked, environment=self._environment)
             if "credentials not found" in done.output:
                 return None
-            told = json.loads(done.output)
-            return Login(told["Username"], told["Secret"], program)
+            data = json.loads(done.output)
+            return Login(data["Username"], data["Secret"], program)
         except (OSError, ValueError, KeyError, TypeError):
             raise ImageError(f"{program} gave no login for {registry}. Write one into {self.path}") from None
 

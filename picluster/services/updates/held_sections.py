@@ -46,8 +46,8 @@ def _is_due(old: App, new: App) -> bool:
 
 
 def installed_text(facts: Facts) -> str:
-    found = facts.files.get(INVENTORY)
-    return ((found and found.content) or b"").decode(errors="replace")
+    file = facts.files.get(INVENTORY)
+    return ((file and file.content) or b"").decode(errors="replace")
 
 
 def held_sections(inventory: Inventory, text: str, names: Iterable[str], facts: Mapping[str, Facts]) -> HeldSections:

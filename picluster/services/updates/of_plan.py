@@ -204,8 +204,8 @@ class PlanUpdates:
         absent = sorted({name for volume in update.group.volumes if volume.is_copied for name in volume.nodes} - {*ready})
         has_image = any(isinstance(step, LoadImage) for step in update.steps())
         if has_image and (unaware := self.rollout.unaware(absent, list(offers))):
-            wrong = f"{names} stays as it was, since {' and '.join(unaware)} might run the old version on the new data"
-            ending.failure = f"{wrong}. Run this with all of its nodes, or add --no-undo"
+            problem = f"{names} stays as it was, since {' and '.join(unaware)} might run the old version on the new data"
+            ending.failure = f"{problem}. Run this with all of its nodes, or add --no-undo"
         else:
             self.rollout.update(update.group, offers, ending, rehearses=self.rehearses and not update.running.services)
         if ending.is_undone:

@@ -124,7 +124,7 @@ class Rollout:
                 continue
             waiting.remove(name)
             if result.verdict is not Verdict.PROVEN:
-                ending.failure, ending.is_undone = _told_failure(result, name, ending, group), True
+                ending.failure, ending.is_undone = _describe_failure(result, name, ending, group), True
                 self._finish(group, waiting, ending, "old")
                 return
             ending.updated.append(name)
@@ -132,8 +132,8 @@ class Rollout:
             users = self._users_apart(group, nodes)
             ending.is_tried = any(self._installed(group, name) in digests for name in users)
             if follows or (users and not ending.is_tried) or not nodes:
-                mend = f"Run this again with {' and '.join(users)}" if users else "Run this again"
-                ending.failure = f"{ending.subject} stays as it was, since no node has tried it. {mend}"
+                fix = f"Run this again with {' and '.join(users)}" if users else "Run this again"
+                ending.failure = f"{ending.subject} stays as it was, since no node has tried it. {fix}"
                 self._finish(group, waiting, ending, "old")
                 return
         self._finish(group, waiting, ending, "follow" if follows and group.run is Run.ONCE else "new")
@@ -232,7 +232,7 @@ def _is_of(view: ServiceView, names: Collection[str], app: str) -> bool:
     return view.name in names or view.app == app != ""
 
 
-def _told_failure(result: Result, node: str, ending: Ending, group: Group) -> str:
+def _describe_failure(result: Result, node: str, ending: Ending, group: Group) -> str:
     names = ending.subject
     left = " and ".join((*result.unsaved, *(service.name for service in group.outside)))
     if result.verdict is Verdict.REFUSED:

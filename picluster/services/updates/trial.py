@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from picluster.core.model.service_notes import exit_code
 from picluster.core.model.services import Service
-from picluster.services.rules.crash_loops import told_result
+from picluster.services.rules.crash_loops import describe_result
 
 CHECKED_S, UNCHECKED_S = 2, 10
 """A database may still refuse clients for so long after its port has opened; and after its start, if it has no check."""
@@ -117,7 +117,7 @@ class Trial:
         if (has_ended or has_restarted) and not self._has_ended and not self._is_excused(now_s):
             if unit.result == "exec-condition":
                 return "was not started, since its volume or its address is not available"
-            return ("" if has_restarted else told_result(unit.result, unit.status)) or "ended by itself"
+            return ("" if has_restarted else describe_result(unit.result, unit.status)) or "ended by itself"
         if has_restarted or self._began_s is None:
             self._began_s, self._active_s, self.answers_s, self._silent_s = now_s, None, None, None
         self._has_ended = has_ended and not has_restarted
@@ -167,5 +167,5 @@ class Trial:
     def _lateness(self, waited_s: float, limit_s: int, text: str, detail: str = "") -> str:
         if waited_s > limit_s + self._extra_s and self.is_working(waited_s, limit_s):
             self._extra_s += limit_s
-        told = f"{text.format(round(limit_s + self._extra_s))}{detail}. If it needs longer, raise its start_s"
-        return told if waited_s > limit_s + self._extra_s else ""
+        message = f"{text.format(round(limit_s + self._extra_s))}{detail}. If it needs longer, raise its start_s"
+        return message if waited_s > limit_s + self._extra_s else ""

@@ -84,13 +84,13 @@ def read_domains(root: Table, sites: Sequence[str]) -> tuple[Domain, ...]:
     for name, section in sections.items():
         domain = _read_domain(name, section, [site for site in sites if owners[site] == name])
         if "." not in name or domain_of(f"site.{name}"):
-            mend = "Delete the section: picluster itself certifies sites in private domains"
-            section.findings.add(section.path, f"{name} is no public domain", mend)
+            fix = "Delete the section: picluster itself certifies sites in private domains"
+            section.findings.add(section.path, f"{name} is no public domain", fix)
         elif domain.names:
             domains.append(domain)
         else:
-            mend = f"Add a section such as [sites.{quoted(f'photos.{name}')}]"
-            section.findings.warn(section.path, f"no site is in {name}, so no certificate is requested", mend)
+            fix = f"Add a section such as [sites.{quoted(f'photos.{name}')}]"
+            section.findings.warn(section.path, f"no site is in {name}, so no certificate is requested", fix)
     return tuple(domains)
 
 
@@ -117,8 +117,8 @@ def _options(section: Table) -> tuple[str, ...]:
     """Which options exist depends on the Pis' version of lego, so only their shape is checked."""
     options = section.words("options", '["--dns.disable-cp"]')
     for before, option in itertools.pairwise(("", *options)):
-        if found := re.fullmatch(r"(--?[\w.-]+) +(.*)", option):
-            section.warn("options", f"lego gets {quoted(option)} as one word", f"Write {quoted(f'{found[1]}={found[2]}')}")
+        if match := re.fullmatch(r"(--?[\w.-]+) +(.*)", option):
+            section.warn("options", f"lego gets {quoted(option)} as one word", f"Write {quoted(f'{match[1]}={match[2]}')}")
         elif not option.startswith("-") and not re.fullmatch(r"-[^= ]+", before):
             section.warn("options", f"lego takes {quoted(option)} for a command", "Begin each option with --")
     return options
@@ -126,10 +126,10 @@ def _options(section: Table) -> tuple[str, ...]:
 
 def _text(section: Table, key: str, default: str | None) -> str:
     shape, example, wrong = TEXTS[key]
-    found = section.text(key, quoted(example), required=default is None)
-    if found is not None and not (found.isprintable() and re.fullmatch(shape, found)):
-        section.add(key, f"{quoted(found)} {wrong}", f"Write one such as {quoted(example)}")
-    return found or default or ""
+    value = section.text(key, quoted(example), required=default is None)
+    if value is not None and not (value.isprintable() and re.fullmatch(shape, value)):
+        section.add(key, f"{quoted(value)} {wrong}", f"Write one such as {quoted(example)}")
+    return value or default or ""
 
 
 def renewing_service(root: Table, inventory: Inventory, address: str, domains: tuple[Domain, ...]) -> Service:

@@ -39,13 +39,13 @@ def look(evidence: Evidence) -> Iterator[Finding]:
 
 def _judged(site: str, found: Certificate, store: Store, up: str) -> Finding:
     is_own = found.origin is Origin.OWN
-    mend = f"Put a new one with its key into {store.place(site)}, then" if is_own else refusal(site, store)
+    fix = f"Put a new one with its key into {store.place(site)}, then" if is_own else refusal(site, store)
     if wrong := shortcoming(site, found, store.now_s):
-        return bad(f"{site}: {wrong}", mend, up)
+        return bad(f"{site}: {wrong}", fix, up)
     if ends_soon(found.begins_s, found.ends_s, store.now_s):
-        return warning(f"the certificate of {site} ends on {date(found.ends_s)}", mend, up)
-    if not is_own and mend:
-        return warning(f"the certificate of {site} cannot be renewed: {mend}")
+        return warning(f"the certificate of {site} ends on {date(found.ends_s)}", fix, up)
+    if not is_own and fix:
+        return warning(f"the certificate of {site} cannot be renewed: {fix}")
     return good(f"{site}: until {date(found.ends_s)}, issued by {found.issuer}")
 
 

@@ -50,10 +50,12 @@ def run(arguments: argparse.Namespace) -> int:
         certificates = certificates_of(path, inventory)
         store = certificates.store(())
         written = write_roots(certificates, store.roots, arguments.to)
-        show_lines(json.dumps(roots_as_json(store, written)) if arguments.json else "\n".join(told_roots(store, written)))
+        show_lines(
+            json.dumps(roots_as_json(store, written)) if arguments.json else "\n".join(describe_roots(store, written))
+        )
         return 0
     store = store_of(path, inventory)
-    show_lines(json.dumps(as_json(store), indent=2) if arguments.json else "\n".join(told(store)))
+    show_lines(json.dumps(as_json(store), indent=2) if arguments.json else "\n".join(describe_store(store)))
     return 1 if any(problem_of(site, store) for site in (*store.sites, *store.served)) else 0
 
 
@@ -78,7 +80,7 @@ def problem_of(site: str, store: Store) -> str:
     return shortcoming(site, found, store.now_s) if found else refusal(site, store) or "none yet; picluster up makes it"
 
 
-def told(store: Store) -> Iterator[str]:
+def describe_store(store: Store) -> Iterator[str]:
     if not listed(store):
         yield "there are no certificates: the inventory has no sites"
     width = max(map(len, listed(store)), default=0)
@@ -129,7 +131,7 @@ def write_roots(certificates: SiteCertificates, roots: Mapping[str, Root], place
     return written
 
 
-def told_roots(store: Store, written: Mapping[str, Path]) -> Iterator[str]:
+def describe_roots(store: Store, written: Mapping[str, Path]) -> Iterator[str]:
     for domain, path in written.items():
         root = store.roots[domain]
         yield f"✓ {path}: {root.name}, until {date(root.ends_s)}"

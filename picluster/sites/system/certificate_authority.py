@@ -176,11 +176,11 @@ def _first_certificate(content: bytes) -> x509.Certificate:
 
 def _key(content: bytes) -> PrivateKeyTypes:
     """Raises ValueError."""
-    found = KEY.search(content)
-    if found is None:
+    match = KEY.search(content)
+    if match is None:
         raise ValueError("it has no private key")
     try:
-        return load_pem_private_key(found[0], None)
+        return load_pem_private_key(match[0], None)
     except TypeError as error:
         raise ValueError("its private key has a password") from error
 

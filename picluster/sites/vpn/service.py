@@ -79,8 +79,8 @@ def with_vpn_rules(root: Table, inventory: Inventory) -> Inventory:
     floating = inventory.configuration.floating(service.address or "")
     ports = [port.number for port in service.ports if port.protocol == "udp"]
     if floating is None or floating.address.version != 4 or len(ports) != 1:
-        mend = 'Write address = "wireguard" for one with IPv4, and ports = ["51820/udp"] as its ListenPort'
-        root.findings.add(("services", service.name), "the VPN needs a floating IPv4 address and one UDP port", mend)
+        fix = 'Write address = "wireguard" for one with IPv4, and ports = ["51820/udp"] as its ListenPort'
+        root.findings.add(("services", service.name), "the VPN needs a floating IPv4 address and one UDP port", fix)
         return inventory
     rules = RULES_TEXT.format(
         interface=INTERFACE, address=floating.address, port=ports[0], to_door=_to_door(inventory, floating)

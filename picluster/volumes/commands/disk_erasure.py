@@ -64,8 +64,8 @@ def _named(word: str, inventory: Inventory) -> list[NodeDisk]:
     name, _, serial = word.rpartition("=")
     nodes = [node.name for node in inventory.nodes if serial in serials(services_of(inventory, node), node.name)]
     if not name and len(nodes) > 1:
-        wrong = f"the disks of {' and '.join(nodes)} have the same serial number"
-        raise PiclusterError(f"--erase {serial} is ambiguous, since {wrong}. Name the node: --erase {nodes[0]}={serial}")
+        problem = f"the disks of {' and '.join(nodes)} have the same serial number"
+        raise PiclusterError(f"--erase {serial} is ambiguous, since {problem}. Name the node: --erase {nodes[0]}={serial}")
     return [(node, serial) for node in nodes if name in ("", node)]
 
 

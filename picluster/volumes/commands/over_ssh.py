@@ -10,7 +10,7 @@ from picluster.core.console.dialogue import show_message
 from picluster.errors import PiclusterError
 from picluster.provision.commands.chosen_nodes import chosen, opened
 from picluster.provision.commands.console import Prefixed, Quiet
-from picluster.provision.commands.ssh_session import session
+from picluster.provision.commands.ssh_session import open_session
 from picluster.provision.nodes.calls import Call, call_each, results_of
 from picluster.provision.nodes.run_command import worst
 
@@ -27,7 +27,7 @@ def run_on_nodes(arguments: argparse.Namespace) -> int:
         print("{}" if arguments.json else "no copied volumes")
         return 0
     nodes, words = chosen(inventory, names), [*words, "--json"] if arguments.json else words
-    with session(path, inventory, Quiet(nodes) if arguments.json else Prefixed(nodes)) as opened_session:
+    with open_session(path, inventory, Quiet(nodes) if arguments.json else Prefixed(nodes)) as opened_session:
         outcomes = call_each(opened_session.pool, nodes, Call(tuple(words), only_reads=not arguments.do))
     if arguments.json:
         results, problems = results_of(outcomes)

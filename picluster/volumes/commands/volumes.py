@@ -27,7 +27,7 @@ from typing import Any
 from picluster.core.console.dialogue import show_message
 from picluster.core.portable.host import LINUX
 from picluster.core.texts.amounts import duration
-from picluster.core.texts.copies import told_lost, told_sending
+from picluster.core.texts.copies import describe_lost, describe_sending
 from picluster.core.units import DAY_S
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import ENVIRONMENT, add_inventory_option, inventories
@@ -99,7 +99,7 @@ def show(volumes: Mapping[str, Mapping[str, Any]], *, as_json: bool) -> int:
 
 def lines_of(name: str, volume: Mapping[str, Any]) -> Iterator[str]:
     if volume.get("lost"):
-        yield f"{name}: {told_lost(name)}"
+        yield f"{name}: {describe_lost(name)}"
         return
     if "mirror" in volume:
         done = volume["done_percent"]
@@ -117,4 +117,4 @@ def lines_of(name: str, volume: Mapping[str, Any]) -> Iterator[str]:
     for node, problem in volume.get("problems", {}).items():
         yield f"  {node} gets no copy: {problem}"
     for node, sending in volume["sending"].items():
-        yield f"  {node} gets what it lacks: {told_sending(sending)}"
+        yield f"  {node} gets what it lacks: {describe_sending(sending)}"

@@ -112,7 +112,7 @@ class DamageChecks:
             self._sound_ns = NEVER_NS if found else self._node.now_ns()
         self._node.log(f"{self._volume.name}: checked; {f'damaged: {list(found)}' if found else 'no damage'}")
         if is_news:
-            self._parts.report(self._told(found))
+            self._parts.report(self._describe_damage(found))
         return found
 
     def _is_check_due(self) -> bool:
@@ -161,7 +161,7 @@ class DamageChecks:
         except OSError as error:
             self._node.log(f"{self._volume.name}: the result of its check cannot be saved: {error}")
 
-    def _told(self, found: tuple[str, ...]) -> str:
+    def _describe_damage(self, found: tuple[str, ...]) -> str:
         node, volume = self._node.name, self._volume
         if self._parts.drop is None:
             return f"The copies of {volume.name} are damaged: {found[0]}. Test its data, or restore a backup"

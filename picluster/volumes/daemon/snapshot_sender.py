@@ -20,7 +20,7 @@ from typing import Any
 
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_notes import closing_note
-from picluster.core.texts.copies import told_sending
+from picluster.core.texts.copies import describe_sending
 from picluster.core.units import NS_PER_S
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.majority_record import MajorityRecord
@@ -154,7 +154,7 @@ class Sender:
                 while not self._change.wait_for(lambda: self._ended or copy.finished_round_ns >= asked_ns, WATCH_S):  # noqa: B023  called at once
                     if self._has_stalled(copy, asked_ns):
                         raise VolumeError(f"{peer} has received nothing for {STALL_S} s")
-                    report(told_sending(self._sending(copy.progress)) if copy.progress else "")
+                    report(describe_sending(self._sending(copy.progress)) if copy.progress else "")
                 if self._ended:
                     return
                 if copy.problem:

@@ -50,6 +50,6 @@ def _note(volume: Volume) -> str:
 
 def _present_mb(volume: Volume, facts: Facts) -> int:
     """0 if it has no file here."""
-    found = facts.files.get(_note(volume))
-    content = (found.content if found else None) or b""
+    file = facts.files.get(_note(volume))
+    content = (file.content if file else None) or b""
     return int(content) if content.isdigit() else 0

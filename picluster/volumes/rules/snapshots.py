@@ -51,5 +51,5 @@ def obsolete(here: Iterable[str], needed: Iterable[str]) -> list[str]:
 
 
 def _order(name: str) -> tuple[int, int]:
-    found = NAME.fullmatch(name)
-    return (int(found[1]), int(found[2])) if found else (0, 0)
+    match = NAME.fullmatch(name)
+    return (int(match[1]), int(match[2])) if match else (0, 0)

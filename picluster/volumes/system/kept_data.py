@@ -58,8 +58,8 @@ class KeptData:
 
 def creation_time(subvolume: Path) -> str:
     """`2026-12-19 03:31:07 +0100`; empty if it is not known. Raises VolumeError."""
-    found = re.search(r"Creation time:\s*(\d.*)", run("btrfs", "subvolume", "show", str(subvolume)))
-    return found[1] if found else ""
+    match = re.search(r"Creation time:\s*(\d.*)", run("btrfs", "subvolume", "show", str(subvolume)))
+    return match[1] if match else ""
 
 
 def _created_s(subvolume: Path) -> float:

@@ -5,7 +5,7 @@ from dataclasses import replace
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.events import EventKind
 from picluster.core.model.services import ServiceReport, ServiceState
-from picluster.core.texts.moves import told_move_time
+from picluster.core.texts.moves import describe_move_time
 from tests.agent.hosting.test_services import holding
 
 
@@ -41,12 +41,12 @@ def test_a_move_is_timed_until_its_service_answers():
         last = bench.agent.snapshot("").addresses[0].last_move
         return replace(last, cause="silence", outage_ms=3_000.0)
 
-    assert told_move_time(move()) == ""
+    assert describe_move_time(move()) == ""
     for _ in range(21):
         bench.executor.say(ServiceReport("home", ServiceState.STARTING))
         bench.run(1_000)
     for state in (ServiceState.RUNNING, ServiceState.STARTING, ServiceState.RUNNING):  # a later restart does not count
         bench.executor.say(ServiceReport("home", state, 60))
         bench.run(1_000)
-        assert told_move_time(move()) == " in 24 s"
-    assert told_move_time(replace(move(), cause="moved")) == ", started in 21 s"
+        assert describe_move_time(move()) == " in 24 s"
+    assert describe_move_time(replace(move(), cause="moved")) == ", started in 21 s"

@@ -13,7 +13,7 @@ from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Role
 from picluster.core.model.messages import Cause, Hearing, Heartbeat, Held
 from picluster.core.model.snapshot import ClusterSnapshot, Health, MoveView, NodeState, NodeView
-from picluster.core.texts.moves import told_cause, told_move
+from picluster.core.texts.moves import describe_cause, describe_move
 from picluster.dashboard.summary_sentence import sentence
 from picluster.inventory import load
 
@@ -317,14 +317,14 @@ def test_every_cause_has_its_words() -> None:
     for cause in Cause:
         after = well("nobody")
         after["pi2"] = replace(after["pi2"], heartbeat=heartbeat("pi2", held(previous="pi1", cause=cause)))
-        told = told_move(seen(after).addresses[0])
+        told = describe_move(seen(after).addresses[0])
         assert "{" not in told
         assert not told.endswith(f": {cause.value}")
-    assert told_move(seen(well("nobody")).addresses[0]) == "web: nobody holds it"
+    assert describe_move(seen(well("nobody")).addresses[0]) == "web: nobody holds it"
 
 
 def test_an_unknown_cause_is_told_as_it_came() -> None:
-    assert told_cause(MoveView("pi1", "pi3", "{eclipse}", 1.0, 1.0)) == "{eclipse}"
+    assert describe_cause(MoveView("pi1", "pi3", "{eclipse}", 1.0, 1.0)) == "{eclipse}"
 
 
 def test_bad_news_look_bad() -> None:

@@ -13,7 +13,7 @@ from picluster.controller.edits.findings import Code
 from picluster.controller.edits.verdict import needs_up
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.errors import ProvisionError
-from picluster.provision.plan_text import told
+from picluster.provision.plan_text import describe_plan
 from picluster.provision.remote.edits import holdings
 from tests.controller.agents import KEY, Agents
 from tests.controller.edits.house import PLACE, App, House, parsed
@@ -243,9 +243,13 @@ def test_a_refusal_changes_no_file_and_is_shown_with_its_way(house_with, tmp_pat
     before = everything(tmp_path)
     plan = house.edit(nodes=("pi2",))
     assert everything(tmp_path) == before
-    assert told(plan)[-2] == "✗ the data of data is in /srv/data on pi1, and would stay behind"
+    assert describe_plan(plan)[-2] == "✗ the data of data is in /srv/data on pi1, and would stay behind"
     [refusal] = json.loads(json.dumps(plan.as_json()))["refusals"]
-    assert (refusal["code"], refusal["subject"], f"    {refusal['way']}") == ("data-elsewhere", "data", told(plan)[-1])
+    assert (refusal["code"], refusal["subject"], f"    {refusal['way']}") == (
+        "data-elsewhere",
+        "data",
+        describe_plan(plan)[-1],
+    )
 
 
 def test_a_service_leaves_its_port_before_the_front_door_starts(house_with):

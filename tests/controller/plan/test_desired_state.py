@@ -17,7 +17,7 @@ from picluster.lights.boards import wiring_of
 from picluster.provision.compare import question
 from picluster.provision.facts import AgentFact, Facts, InterfaceFact, UnitFact, covers
 from picluster.provision.plan import NodePlan, Plan
-from picluster.provision.plan_text import told
+from picluster.provision.plan_text import describe_plan
 from picluster.provision.settings import Packages
 from picluster.provision.steps import encoded
 from tests.provision.example_nodes import (
@@ -125,7 +125,7 @@ def test_the_key_is_in_its_file_and_nowhere_else(name: str, fresh: Facts) -> Non
     changed = plan(name, half, material=replace(MATERIAL, cluster_key=KEY * 2))
     assert [one for one in what(changed) if one.startswith("/etc/")] == ["/etc/picluster/cluster.key"]
     for one in (found, changed):
-        lines = told(Plan((one,)), diff=True)
+        lines = describe_plan(Plan((one,)), diff=True)
         shown = json.dumps([Plan((one,)).as_json(), lines, one.problem, one.notes])
         secret = [KEY.decode().strip(), base64.b64encode(KEY).decode().rstrip("=")[:40]]
         assert not [text for text in secret if text in shown]

@@ -3,7 +3,7 @@
 import pytest
 
 from picluster.core.conditions.notes import is_lossy, note_text, notices_with, reasons_in, unable_in, unable_note
-from picluster.core.conditions.reasons import SENTENCES, Code, Reason, reason, reason_of, told
+from picluster.core.conditions.reasons import SENTENCES, Code, Reason, describe_reasons, reason, reason_of
 from picluster.core.model.serialization import rebuilt
 from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.errors import VolumeError
@@ -31,7 +31,7 @@ OF_0_3 = {
 @pytest.mark.parametrize(("note", "reasons"), OF_0_3.items())
 def test_both_releases_understand_each_other(note, reasons):
     assert list(reasons_in(note)) == reasons
-    assert told(reasons) == note
+    assert describe_reasons(reasons) == note
     assert list(reasons_in(note_text(*reasons))) == reasons
 
 

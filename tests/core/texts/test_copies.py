@@ -3,7 +3,7 @@
 import pytest
 
 from picluster.core.conditions import reasons
-from picluster.core.texts.copies import copy_reasons, told_sending
+from picluster.core.texts.copies import copy_reasons, describe_sending
 from picluster.volumes.rules.progress import STEADY_NS, Progress
 
 BOTH = ("pi1", "pi2")
@@ -34,7 +34,7 @@ def test_one_copy_is_told(nodes, state, told):
 def test_only_what_is_known_of_a_transfer_is_told():
     difference = Progress(total_bytes=0, began_ns=0, sent_bytes=48_000)
     assert (difference.percent, difference.left_s(STEADY_NS)) == (None, None)
-    assert told_sending({"sent_bytes": 48_000, "percent": None, "left_s": None}) == "48.0 kB so far"
+    assert describe_sending({"sent_bytes": 48_000, "percent": None, "left_s": None}) == "48.0 kB so far"
     whole = Progress(total_bytes=4_000, began_ns=0, sent_bytes=1_000)
     assert (whole.percent, whole.left_s(STEADY_NS - 1), whole.left_s(STEADY_NS)) == (25.0, None, 15.0)
     assert Progress(1_000, 0, 1_001).percent == 99.0, "it is not confirmed yet"

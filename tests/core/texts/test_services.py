@@ -9,7 +9,7 @@ from picluster.core.model.events import Severity
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import NodeState, QuorumView, ServiceNodeView, ServiceView
 from picluster.core.texts.copies import damage_reason
-from picluster.core.texts.services import is_well, told_place, told_reason, told_successor
+from picluster.core.texts.services import describe_place, describe_reason, describe_successor, is_well
 from picluster.dashboard.summary import summary
 from picluster.dashboard.summary_sentence import sentence
 from tests.dashboard.example import SCENES
@@ -51,15 +51,19 @@ def once(*nodes):
     ],
 )
 def test_each_state_in_words(service, verdict, words):
-    assert (severity_of(service, SCENE), told_place(service)) == (verdict, words)
+    assert (severity_of(service, SCENE), describe_place(service)) == (verdict, words)
 
 
 def test_why_it_runs_there():
-    assert told_reason(SCENE, HOME) == "web moved to pi3 2 min ago because pi1 fell silent"
-    assert told_reason(SCENE, NAMES) == "dns is held by pi2"
+    assert describe_reason(SCENE, HOME) == "web moved to pi3 2 min ago because pi1 fell silent"
+    assert describe_reason(SCENE, NAMES) == "dns is held by pi2"
     nobody = replace(SCENE, addresses=tuple(replace(one, holder=None) for one in SCENE.addresses))
-    assert told_reason(nobody, HOME) == "nobody holds its address web"
-    assert (told_reason(SCENE, PHOTOS), told_successor(SCENE, PHOTOS), told_successor(nobody, HOME)) == ("", "", "")
+    assert describe_reason(nobody, HOME) == "nobody holds its address web"
+    assert (describe_reason(SCENE, PHOTOS), describe_successor(SCENE, PHOTOS), describe_successor(nobody, HOME)) == (
+        "",
+        "",
+        "",
+    )
 
 
 def heirs(*names):
@@ -67,10 +71,10 @@ def heirs(*names):
 
 
 def test_who_would_take_over():
-    assert told_successor(SCENE, HOME) == "pi1 takes over"
+    assert describe_successor(SCENE, HOME) == "pi1 takes over"
     standby = replace(heirs("pi2"), nodes=(replace(SCENE.nodes[0], state=NodeState.STANDBY), *SCENE.nodes[1:]))
-    assert told_successor(standby, HOME) == "nobody: pi1 is on standby; pi2 has no /dev/ttyUSB0"
-    assert told_successor(replace(SCENE, quorum=QuorumView(("pi2", "pi3"), ("pi2", "pi3"), 2)), HOME) == (
+    assert describe_successor(standby, HOME) == "nobody: pi1 is on standby; pi2 has no /dev/ttyUSB0"
+    assert describe_successor(replace(SCENE, quorum=QuorumView(("pi2", "pi3"), ("pi2", "pi3"), 2)), HOME) == (
         "nobody: no majority of the voters would be left"
     )
 
@@ -80,10 +84,10 @@ def test_an_app_has_no_successor_where_its_database_cannot_run():
     database = replace(HOME, name="db", nodes=(running, on("pi1", ServiceState.MISSING, "its data is only on pi3")))
     scene = replace(SCENE, addresses=(replace(SCENE.addresses[0], successors=("pi1",), candidates=("pi1", "pi3")),))
     assert (
-        told_successor(replace(scene, services=(HOME, database)), HOME)
+        describe_successor(replace(scene, services=(HOME, database)), HOME)
         == "nobody: db cannot follow: its data is only on pi3"
     )
-    assert told_successor(replace(scene, services=(HOME, replace(database, stopped=True))), HOME) == "pi1 takes over"
+    assert describe_successor(replace(scene, services=(HOME, replace(database, stopped=True))), HOME) == "pi1 takes over"
 
 
 def test_a_service_whose_card_has_returned_damaged_data_is_not_called_healthy():
@@ -92,16 +96,16 @@ def test_a_service_whose_card_has_returned_damaged_data_is_not_called_healthy():
 
 def test_a_node_in_maintenance_starts_no_service_that_comes_to_it():
     nodes = tuple(replace(node, maintenance_s=5) for node in SCENE.nodes)
-    assert told_successor(replace(SCENE, nodes=nodes), HOME) == "nobody: pi1 is in maintenance"
+    assert describe_successor(replace(SCENE, nodes=nodes), HOME) == "nobody: pi1 is in maintenance"
     stopped = ServiceNodeView("pi1", ServiceState.STOPPED, 5, "stopped, and in maintenance")
-    assert told_place(replace(HOME, nodes=(stopped,))) == "runs nowhere: pi1: stopped, and in maintenance"
+    assert describe_place(replace(HOME, nodes=(stopped,))) == "runs nowhere: pi1: stopped, and in maintenance"
 
 
 def test_a_service_without_an_address_goes_on_where_else_it_runs():
     alone = ServiceView("exporter", "exporter.service", Run.EVERYWHERE, None, (on("pi1", ServiceState.RUNNING),))
-    assert told_successor(SCENE, alone) == "nobody: it runs on no other node"
+    assert describe_successor(SCENE, alone) == "nobody: it runs on no other node"
     more = replace(alone, nodes=(*alone.nodes, on("pi2", ServiceState.RUNNING), on("pi3", ServiceState.RUNNING)))
-    assert told_successor(SCENE, more) == "pi2 and pi3 go on"
+    assert describe_successor(SCENE, more) == "pi2 and pi3 go on"
 
 
 def test_maintenance_is_in_the_headline_before_what_it_may_have_caused():

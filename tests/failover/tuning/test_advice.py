@@ -14,7 +14,7 @@ from picluster.core.model.timing import PRESETS, Timing
 from picluster.failover.tuning.advice import FEWEST_ROUNDS, SECONDS_PER_YEAR, Advice, Adviser, never_seen_a_year
 from picluster.failover.tuning.gate_time import gate_holds_ms
 from picluster.failover.tuning.measurement import Measurement, Path
-from picluster.failover.tuning.text import TUNED, a_year, changes, told
+from picluster.failover.tuning.text import TUNED, a_year, changes, describe_advice
 from picluster.inventory import load
 from tests.failover.tuning.test_measurement import distribution
 
@@ -153,16 +153,16 @@ def test_what_no_lease_can_mend_is_said() -> None:
     assert found.recommended is None
     assert found.longest is not None
     assert changes(found) == {}
-    assert "No lease stays within 1 unwanted move a year" in told(found)
+    assert "No lease stays within 1 unwanted move a year" in describe_advice(found)
     slow = advise(measured(slowness=2_000))
     assert (slow.recommended, slow.longest) == (None, None)
-    assert "leaves time for four retries" in told(slow)
+    assert "leaves time for four retries" in describe_advice(slow)
     with pytest.raises(ValueError, match="no majority of the voters ever answered"):
         advise(replace(measured(), waits=distribution([]), failed=ROUNDS))
 
 
 def test_the_report_has_the_formula_with_its_values() -> None:
-    report = told(advise(measured(lost=30, tick_ns=4_000_000)))
+    report = describe_advice(advise(measured(lost=30, tick_ns=4_000_000)))
     lines = report.splitlines()
     assert lines[0] == "pi1: 1,500 rounds in 60 s, 30 of them lost (milliseconds below)"
     assert any(
@@ -177,8 +177,8 @@ def test_the_report_has_the_formula_with_its_values() -> None:
 def test_a_voter_that_hardly_answers_is_named() -> None:
     good = measured()
     silent = Path("pi3", ROUNDS, 0, distribution([]), ((ROUNDS, 1),))
-    assert "pi3 hardly answers" in told(advise(replace(good, paths=(*good.paths, silent))))
-    assert "hardly answers" not in told(advise(good))
+    assert "pi3 hardly answers" in describe_advice(advise(replace(good, paths=(*good.paths, silent))))
+    assert "hardly answers" not in describe_advice(advise(good))
 
 
 def test_small_figures_are_not_made_up() -> None:

@@ -15,7 +15,7 @@ from picluster.core.model.vitals import Vitals
 from picluster.notifications.rules import upkeep
 from picluster.notifications.rules.absences import Absences, absent_nodes
 from picluster.notifications.rules.ledger import Entry, Ledger
-from picluster.notifications.rules.outages import Outages, no_agent, told_protection
+from picluster.notifications.rules.outages import Outages, describe_protection, no_agent
 from picluster.notifications.settings import Expiry
 from tests.notifications.rules.snapshots import ADDRESS, LEFT, SILENT, cluster, wiki
 
@@ -223,7 +223,7 @@ def test_a_failure_of_100_s_ago_is_not_told_again_if_its_outage_was(told, severi
     ],
 )
 def test_what_the_end_of_an_outage_says_of_the_rest(snapshot, sentence):
-    assert told_protection(snapshot) == sentence
+    assert describe_protection(snapshot) == sentence
 
 
 @pytest.mark.parametrize(

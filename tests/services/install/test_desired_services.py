@@ -16,7 +16,7 @@ from picluster.inventory import load
 from picluster.provision.facts import Facts, UnitFact
 from picluster.provision.node_context import Source
 from picluster.provision.plan import NodePlan, Plan
-from picluster.provision.plan_text import told
+from picluster.provision.plan_text import describe_plan
 from picluster.provision.restarts import digest_of
 from picluster.provision.steps import encoded
 from tests.controller.plan.test_desired_state import what, written
@@ -251,7 +251,7 @@ def test_secrets_are_shown_nowhere() -> None:
     found = planned(BOOKWORM, HOME)
     (step,) = [step for step in found.steps if encoded(step).get("path") == "/etc/home.password"]
     assert (encoded(step)["mode"], encoded(step)["owner"], step.secret) == (0o600, "root:root", True)
-    shown = json.dumps([Plan((found,)).as_json(), told(Plan((found,)), diff=True)])
+    shown = json.dumps([Plan((found,)).as_json(), describe_plan(Plan((found,)), diff=True)])
     assert PASSWORD.decode().strip() not in shown + repr(WITH_SERVICES)
     assert "colour = green" in shown
 

@@ -15,7 +15,7 @@ from picluster.core.console.dialogue import show_lines, show_message, typed
 from picluster.core.model.inventory import DEFAULT_SSH_PORT, Node
 from picluster.errors import BackupError, PiclusterError
 from picluster.provision.commands.console import Quiet
-from picluster.provision.commands.ssh_session import session
+from picluster.provision.commands.ssh_session import open_session
 from picluster.provision.nodes.shell import Shell
 
 HOST = re.compile(
@@ -56,8 +56,8 @@ def archives_of_nodes(path: Path) -> set[bytes]:
         return base64.b64decode("".join(lines))
 
     inventory = read(path)[0]
-    with session(path, inventory, Quiet(inventory.nodes)) as there:
-        return {outcome.value for outcome in there.pool.each(inventory.nodes, archive, ASK_S).values() if outcome.value}
+    with open_session(path, inventory, Quiet(inventory.nodes)) as session:
+        return {outcome.value for outcome in session.pool.each(inventory.nodes, archive, ASK_S).values() if outcome.value}
 
 
 def asked_line() -> str:
@@ -74,10 +74,10 @@ def host_in(place: str) -> tuple[str, int] | None:
     """The Pi and its port; None for a repository or a folder. Raises BackupError if it is none of these."""
     if place.partition(":")[0] in KINDS or Path(place).is_dir():
         return None
-    if found := HOST.fullmatch(place):
-        return found["name"] or found["bracketed"] or found["bare"], int(found["port"] or DEFAULT_SSH_PORT)
-    mend = "Name the address of the Pi, a folder that exists, or a repository of restic such as sftp:me@nas:/backup"
-    raise BackupError(f"--from {place} is no place of backups. {mend}")
+    if match := HOST.fullmatch(place):
+        return match["name"] or match["bracketed"] or match["bare"], int(match["port"] or DEFAULT_SSH_PORT)
+    fix = "Name the address of the Pi, a folder that exists, or a repository of restic such as sftp:me@nas:/backup"
+    raise BackupError(f"--from {place} is no place of backups. {fix}")
 
 
 def fetched_archive(place: str, line: str) -> bytes:

@@ -56,15 +56,15 @@ NOT_SERVING = (Kind.NO_MAJORITY, Kind.ADDRESS_VACANT, Kind.SERVICE_DOWN, Kind.SE
 class Recovery:
     """Every method raises PiclusterError."""
 
-    def __init__(self, there: Session, arguments: argparse.Namespace) -> None:
-        self._there, self._arguments, self._agents = there, arguments, Cluster(there.pool, there.inventory)
+    def __init__(self, session: Session, arguments: argparse.Namespace) -> None:
+        self._session, self._arguments, self._agents = session, arguments, Cluster(session.pool, session.inventory)
         self._installed = Installed()
         self._unable: dict[str, str] = {}
         """By service, why no node can run it."""
         self.has_begun = False
 
     def survey(self) -> Found:
-        found = survey(self._there, self._agents, dict(self._arguments.use), with_edits=self._arguments.with_edits)
+        found = survey(self._session, self._agents, dict(self._arguments.use), with_edits=self._arguments.with_edits)
         self._installed = found.installed
         return found
 
@@ -81,7 +81,7 @@ class Recovery:
     def hold(self, held: Mapping[str, Sequence[Service]], released: Mapping[str, Sequence[Service]]) -> None:
         nodes = self._nodes([name for some in (held, released) for name, services in some.items() if services])
         edit_step(
-            self._there.pool, nodes, who(), "await", lambda node: hold_request(held.get(node, ()), released.get(node, ()))
+            self._session.pool, nodes, who(), "await", lambda node: hold_request(held.get(node, ()), released.get(node, ()))
         )
 
     def finish_edit(self, found: Found) -> None:
@@ -90,7 +90,7 @@ class Recovery:
 
     def write_inventory(self, found: Found, decision: Decision) -> None:
         """Agents restart for a leap of the epoch, so they hold nothing from before."""
-        path, voters = self._there.path, decision.voters
+        path, voters = self._session.path, decision.voters
         document = read_document(path)
         text, source = document.text, str(path)
         for name in (*found.fresh, *(found.silent if voters else ())):
@@ -108,8 +108,8 @@ class Recovery:
             replace_file(path, document.encode(text))
         if voters or found.behind:
             time.sleep(LONGEST_LEASE_MS / 1_000)  # a survivor may have a lease by the votes of the dead
-            files = PushedFiles(*self._installed.merged(*read(path)), self._there.secrets.cluster_key())
-            dispatch = Dispatch(self._there.pool, who())
+            files = PushedFiles(*self._installed.merged(*read(path)), self._session.secrets.cluster_key())
+            dispatch = Dispatch(self._session.pool, who())
             outcomes = dispatch.deliver(files, self._nodes(found.nodes), "taking the new inventory")
             if failures := {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}:
                 raise ProvisionError("\n".join((*by_reason(failures), AGAIN)))
@@ -140,8 +140,8 @@ class Recovery:
         assert version is not None
         place = ["--also"] if version.id in found.second_place else []
         left = [f"--into={path}=" for path, volume in targets_of(service, version).items() if volume in rescue.kept]
-        self._there.watcher.leave()
-        with cluster_at(self._there.path, self._installed.merged(*read(self._there.path))[0]) as backups:
+        self._session.watcher.leave()
+        with cluster_at(self._session.path, self._installed.merged(*read(self._session.path))[0]) as backups:
             for _ in Wait(CHANGE_S):  # the replicator has to find out that the data is lost
                 listing = backups.run(["backup", service.name, "--list", *place], backups.named([node]))[0]
                 if node not in listing or service.name in listing[node]["able"]:
@@ -161,12 +161,12 @@ class Recovery:
             has_started = all(view.runs_on for view in snapshot.services if view.name in outcome.started - outcome.down)
             return has_started and all(map(is_expected, of_kind(snapshot, *NOT_SERVING)))
 
-        self._there.watcher.leave()
+        self._session.watcher.leave()
         if self.has_begun:
-            relist_backups(self._there.path, found.inventory, list(found.nodes))
+            relist_backups(self._session.path, found.inventory, list(found.nodes))
         patience_s = CHANGE_S if self.has_begun else 0
         snapshot = self._agents.wait(is_done, patience_s, busy=lambda snapshot: of_kind(snapshot, Kind.SERVICE_CHANGING))
-        self._there.watcher.leave()
+        self._session.watcher.leave()
         waiting = {rescue.name: None for rescue in outcome.decision.rescues if rescue.waits and rescue.node}
         troubles = [*outcome.failures, *(f"{name} waits for its data" for name in waiting)]
         for service, why in self._unable.items():
@@ -181,7 +181,7 @@ class Recovery:
             *([f"✗ {text}" for text in troubles] or [serves]),
             *(f"! {condition}" for condition in warnings if not is_expected(condition)),
             *(choices(found, outcome.decision) if outcome.is_agreed else ()),
-            *next_steps(found, read(self._there.path)[0].configuration.voters),
+            *next_steps(found, read(self._session.path)[0].configuration.voters),
         )
         return 1 if troubles else 0
 
@@ -189,10 +189,10 @@ class Recovery:
         """That the others are missed is no failure."""
         options = UpOptions(yes=True, json=True, only=only, wheels=self._arguments.wheels, installed=self._installed)
         options.lost, options.keeps_versions, options.expects_data = lost, not self._arguments.with_edits, True
-        self._there.watcher.leave()
+        self._session.watcher.leave()
         show_message(f"setting up {listed(names)}")
         try:
-            done = UpRun(self._there, options).once(names)
+            done = UpRun(self._session, options).once(names)
         except ImageError as error:
             raise PiclusterError(f"{error}\n{OTHER_IMAGE}\n{AGAIN}") from error
         failures = [f"{refusal.reason}. {refusal.way}" for refusal in done.plan.refusals]
@@ -210,16 +210,16 @@ class Recovery:
             return (" ".join(reply.lines) or reply.problem) if reply.code else ""
 
         if not volume.is_copied:
-            edit_step(self._there.pool, self._nodes([name]), who(), "give_up", lambda _node: {"paths": [volume.path]})
+            edit_step(self._session.pool, self._nodes([name]), who(), "give_up", lambda _node: {"paths": [volume.path]})
             return
         for _ in Wait(ASK_S):
-            outcome = self._there.pool.each(self._nodes([name]), task, ASK_S, quietly=True)[name]
+            outcome = self._session.pool.each(self._nodes([name]), task, ASK_S, quietly=True)[name]
             if outcome.value == "":
                 return
         raise ProvisionError(f"{name}: {outcome.failure or outcome.value}")
 
     def _nodes(self, names: Iterable[str]) -> list[Node]:
-        return [node for node in self._there.inventory.nodes if node.name in {*names}]
+        return [node for node in self._session.inventory.nodes if node.name in {*names}]
 
 
 def _unable_everywhere(plans: Iterable[NodePlan], found: Found) -> dict[str, str]:

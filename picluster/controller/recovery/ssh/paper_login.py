@@ -27,7 +27,7 @@ def archive_on_node(host: str, port: int, private_key: str) -> bytes:
             names = sorted(name for name in files.listdir(folder) if name.startswith(first))
             return b"".join(files.open(f"{folder}/{name}").read() for name in names)
     except paramiko.AuthenticationException as error:
-        mend = "Check the line, and that this is the Pi which [backup] names"
-        raise BackupError(f"{host} does not know this password, or had picluster 0.3.0 or earlier. {mend}") from error
+        fix = "Check the line, and that this is the Pi which [backup] names"
+        raise BackupError(f"{host} does not know this password, or had picluster 0.3.0 or earlier. {fix}") from error
     except (OSError, EOFError, paramiko.SSHException) as error:
         raise BackupError(f"{host} does not answer ({error}). To find the Pis: picluster discover") from error

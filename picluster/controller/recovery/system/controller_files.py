@@ -31,12 +31,12 @@ def archive_in_repository(place: str, password: str) -> bytes:
             with start(["restic", "--no-lock", "--no-cache", *words], environment=environment) as restic:
                 output, errors = restic.communicate()
         except FileNotFoundError as error:
-            mend = "Install it, such as with apt, brew or winget, and run this again"
-            raise BackupError(f"this machine has no restic, which reads the repository. {mend}") from error
+            fix = "Install it, such as with apt, brew or winget, and run this again"
+            raise BackupError(f"this machine has no restic, which reads the repository. {fix}") from error
         if restic.returncode != 0:
             said = "; ".join(errors.decode(errors="replace").split("\n")[:2])
-            mend = "Check the place, the password, and credentials in the environment, such as AWS_ACCESS_KEY_ID"
-            raise BackupError(f"the repository cannot be read ({said}). {mend}")
+            fix = "Check the place, the password, and credentials in the environment, such as AWS_ACCESS_KEY_ID"
+            raise BackupError(f"the repository cannot be read ({said}). {fix}")
         return output
 
     versions = [

@@ -56,8 +56,8 @@ def listen(port: int, host: str = "") -> Listener:
     try:
         return socket.create_server((host, port), family=family, dualstack_ipv6=everywhere)
     except OSError as error:
-        mend = "another program uses it; set another port" if error.errno == errno.EADDRINUSE else "set another port"
-        raise KernelError(f"cannot listen on TCP port {port} ({error.strerror}): {mend}") from error
+        fix = "another program uses it; set another port" if error.errno == errno.EADDRINUSE else "set another port"
+        raise KernelError(f"cannot listen on TCP port {port} ({error.strerror}): {fix}") from error
 
 
 @dataclass(eq=False, slots=True)

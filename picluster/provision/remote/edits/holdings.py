@@ -98,5 +98,5 @@ def _used_bytes(node: Node, path: str) -> int:
 def _free_bytes(node: Node, path: str) -> int:
     """Once the volume at this path is closed."""
     place = node.at(path).parent if mounts(node).get(path) else node.at(path)
-    found = os.statvfs(next(folder for folder in (place, *place.parents) if folder.exists()))
-    return found.f_bavail * found.f_frsize
+    status = os.statvfs(next(folder for folder in (place, *place.parents) if folder.exists()))
+    return status.f_bavail * status.f_frsize

@@ -183,8 +183,8 @@ def _change_about(work: Work, path: str, place: Path, mode: int, numbers: tuple[
 
 
 def _about(place: Path) -> tuple[int, int, int]:
-    found = place.lstat()
-    return stat.S_IMODE(found.st_mode), found.st_uid, found.st_gid
+    status = place.lstat()
+    return stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid
 
 
 def set_about(place: Path, mode: int, numbers: tuple[int, int] | None) -> None:

@@ -50,10 +50,10 @@ def restore_path(work: Work, entry: Entry) -> bool:
 
 def _take_away(work: Work, place: Path, path: str) -> bool:
     try:
-        found = place.lstat()
+        status = place.lstat()
     except (FileNotFoundError, NotADirectoryError):
         return False
-    if not stat.S_ISDIR(found.st_mode):
+    if not stat.S_ISDIR(status.st_mode):
         place.unlink()
     elif path in WHOLLY_OURS:
         shutil.rmtree(place)

@@ -56,8 +56,8 @@ def refresh_unit(work: Work, step: dict[str, Any]) -> bool:
     name, state = str(step["name"]), str(step["state"])
     now, stale = _look_anew(work, name)
     if now["LoadState"] != "loaded":
-        mend = f"Run: systemctl status {name}. Check the unit and its packages in the inventory"
-        raise Failure(f"systemd cannot load the unit {name} ({now['LoadState']}). {mend}")
+        fix = f"Run: systemctl status {name}. Check the unit and its packages in the inventory"
+        raise Failure(f"systemd cannot load the unit {name} ({now['LoadState']}). {fix}")
     work.manifest.remember_unit(name, {**now, "ActiveState": "inactive"})
     verbs = _for_now(now, state) if now["ActiveState"] not in STOPPED else []
     for verb in verbs:

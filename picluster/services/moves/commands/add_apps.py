@@ -21,7 +21,7 @@ from picluster.inventory import load
 from picluster.inventory.apps import Weight, apps_of, services_named
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document
-from picluster.inventory.survival import program_of, survives, told_survival
+from picluster.inventory.survival import describe_survival, program_of, survives
 from picluster.services.commands.add_app import PROXIES, Added, Known, added_app, answers_of
 from picluster.services.commands.import_services import notes_of
 from picluster.services.compose.apps import DOCKER_TOOLS
@@ -123,8 +123,8 @@ class _Survey:
         self.fetched[name] = folder
         files = FetchedFolder(folder, host, old, host.output('printf %s "$HOME"', as_login=True))
         if not files.is_file(old.files[0]) or "/" in old.files[0]:
-            wrong = f"{old.files[0]} is not in {old.folder}"
-            raise PiclusterError(f"{wrong}. Put it there, and run docker compose up -d in that folder")
+            problem = f"{old.files[0]} is not in {old.folder}"
+            raise PiclusterError(f"{problem}. Put it there, and run docker compose up -d in that folder")
         if (project := ComposeProject(folder / old.files[0], files)).names != list(old.files):
             with files.place(".env").open("a", encoding="utf-8") as variables:
                 variables.write(f"\nCOMPOSE_FILE={':'.join(old.files)}\n")
@@ -150,7 +150,7 @@ def add_apps(arguments: argparse.Namespace) -> int:
     if arguments.json:
         print(json.dumps([_fields(next((own for own in taken if own.name == one.name), one)) for one in found], indent=2))
     elif taken:
-        show_lines(*_told(taken, path, arguments))
+        show_lines(*_describe_projects(taken, path, arguments))
     return 0 if taken or any(one.added for one in found) else 1
 
 
@@ -204,7 +204,7 @@ def _table(found: Sequence[_Found]) -> Iterator[str]:
         nodes = "".join(f" on {' and '.join(volume.nodes)}" for volume in {v for part in parts for v in part.volumes})
         facts = [size(added.data_bytes)] if added.data_bytes else []
         facts += [f"{share} stays where it is" for part in parts if part.container for share in part.container.shares]
-        facts += [] if survives(added.after, one.name, parts) else [told_survival(added.after, one.name, parts)]
+        facts += [] if survives(added.after, one.name, parts) else [describe_survival(added.after, one.name, parts)]
         yield f"{one.name:<{width}}  {places}{nodes}   {'; '.join(dict.fromkeys(facts))}".rstrip()
 
 
@@ -213,7 +213,7 @@ def _loose(projects: Sequence[OldProject]) -> Iterator[str]:
         yield f"Without a Compose file, and so left with Docker: {', '.join(names)}"
 
 
-def _told(taken: Sequence[_Found], path: Path, arguments: argparse.Namespace) -> Iterator[str]:
+def _describe_projects(taken: Sequence[_Found], path: Path, arguments: argparse.Namespace) -> Iterator[str]:
     apps = [one.added for one in taken if one.added]
     for added in apps:
         yield from ("", *(f"    {line}" for line in added.sections.splitlines()), *notes_of(added.imported), *added.notes)
@@ -221,7 +221,7 @@ def _told(taken: Sequence[_Found], path: Path, arguments: argparse.Namespace) ->
     if not arguments.dry_run:
         how = "copies their data while they run, asks, and moves them in" if arguments.source else "brings them to the Pis"
         yield from ("Next:", f"  picluster up     {how}")
-    yield from (told_survival(apps[-1].after, one.name, services_named(apps[-1].after, one.name)) for one in taken)
+    yield from (describe_survival(apps[-1].after, one.name, services_named(apps[-1].after, one.name)) for one in taken)
 
 
 def _fields(found: _Found) -> dict[str, object]:

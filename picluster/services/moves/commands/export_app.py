@@ -22,7 +22,7 @@ from picluster.inventory.apps import AppSource, apps_of, services_named
 from picluster.inventory.value_reader import suggestion
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import Quiet
-from picluster.provision.commands.ssh_session import Session, alone, session
+from picluster.provision.commands.ssh_session import Session, alone, open_session
 from picluster.provision.nodes.shell import Shell
 from picluster.services.commands.container_images import container_images
 from picluster.services.commands.data_swap import holder_with, must
@@ -46,8 +46,8 @@ PIN = 'docker image inspect "$1" >/dev/null 2>&1 || docker pull --quiet "$1" || 
 def export_app(arguments: argparse.Namespace) -> int:
     path, inventory = opened(arguments)
     if (app := apps_of(inventory).get(arguments.service)) is None or app.origin:
-        mend = suggestion(arguments.service, [name for name, one in apps_of(inventory).items() if not one.origin] or ["ps"])
-        raise PiclusterError(f"the Pis run no app {arguments.service}. {mend}")
+        fix = suggestion(arguments.service, [name for name, one in apps_of(inventory).items() if not one.origin] or ["ps"])
+        raise PiclusterError(f"the Pis run no app {arguments.service}. {fix}")
     if not arguments.to:
         raise PiclusterError(f"where to? Name a machine with Docker: picluster services export {app.name} --to USER@HOST")
     name, folder = host_and_rest(arguments.to)
@@ -59,8 +59,8 @@ def export_app(arguments: argparse.Namespace) -> int:
         show_lines(f"{app.name} stops on the Pis, and starts on {name} in {folder}. What it replaces there is kept.")
         if arguments.dry_run or not confirmed("Go on?", arguments):
             return 0
-        with alone(path, "services export"), session(path, inventory, Quiet(inventory.nodes)) as there:
-            suffix = _Export(replace(app, without=()), host, there, known[0].name if known else app.name).run(folder)
+        with alone(path, "services export"), open_session(path, inventory, Quiet(inventory.nodes)) as session:
+            suffix = _Export(replace(app, without=()), host, session, known[0].name if known else app.name).run(folder)
     show_lines(
         f"✓ {app.name} runs on {name} with its data. What it had there before ends with .{suffix}",
         f"  The Pis keep it stopped, with their copy. To take it out: picluster services remove {app.name}",
@@ -69,19 +69,19 @@ def export_app(arguments: argparse.Namespace) -> int:
 
 
 class _Export:
-    def __init__(self, app: AppSource, host: DockerHost, there: Session, project: str) -> None:
-        self._app, self._host, self._there, self._project = app, host, there, project
+    def __init__(self, app: AppSource, host: DockerHost, session: Session, project: str) -> None:
+        self._app, self._host, self._session, self._project = app, host, session, project
         self._suffix, self._folder = f"before-{time.strftime('%Y-%m-%d-%H%M%S')}", ""
         self._may_run = False
 
     def run(self, folder: str) -> str:
         """Returns the suffix of what was replaced. Raises PiclusterError."""
-        inventory, host, name = self._there.inventory, self._host, self._app.name
+        inventory, host, name = self._session.inventory, self._host, self._app.name
         folder = folder.removeprefix("~/")
         self._folder = host.output(PUT, folder, self._suffix, fed=_files_of(self._app), as_login=True).strip()
         self._give_images(inventory)
         self._compose("up", "--no-start", "--force-recreate")
-        cluster = Cluster(self._there.pool, inventory)
+        cluster = Cluster(self._session.pool, inventory)
         snapshot = cluster.snapshot()
         running = [one.name for one in services_named(inventory, name) if not view_of(snapshot, one.name).stopped]
         try:
@@ -111,16 +111,16 @@ class _Export:
 
     def _give_images(self, inventory: Inventory) -> None:
         """The data may not open with the image that a tag names there."""
-        images = container_images(self._there.path, show_message)
+        images = container_images(self._session.path, show_message)
         for image in {one.container.image for one in services_named(inventory, self._app.name) if one.container}:
             tagged, _, digest = image.partition("@")
             digest = digest or images.notes.get(image, "")
-            if digest and not (self._there.path.with_suffix(".images") / digest.removeprefix("sha256:")).exists():
+            if digest and not (self._session.path.with_suffix(".images") / digest.removeprefix("sha256:")).exists():
                 folder, last = posixpath.split(tagged)
                 self._host.output(PIN, f"{folder}/{last.partition(':')[0]}@{digest}", tagged)
 
     def _give_data(self, cluster: Cluster, running: Sequence[str]) -> None:
-        inventory, project = self._there.inventory, old_project(self._host, self._project)
+        inventory, project = self._session.inventory, old_project(self._host, self._project)
         volume, pairs = paired_folders(inventory, self._app, project)
         if not all(view.stopped and not view.active_on for view in change_all(cluster, "stop", running)):
             raise PiclusterError("it does not stop. See picluster ps")
@@ -141,8 +141,8 @@ class _Export:
                 must(shell, f"{VOLUME_CLIENT} close {words}")
 
         nodes = [node for node in inventory.nodes if node.name == holder]
-        self._there.ask_for_password(nodes)
-        [outcome] = self._there.pool.each(nodes, task, math.inf, quietly=True).values()
+        self._session.ask_for_password(nodes)
+        [outcome] = self._session.pool.each(nodes, task, math.inf, quietly=True).values()
         if not outcome.ok:
             raise PiclusterError(str(outcome.failure))
 

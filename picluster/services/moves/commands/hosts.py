@@ -18,9 +18,9 @@ from picluster.services.moves.system.docker_host import THIS_MACHINE, DockerHost
 
 def host_and_rest(word: str) -> tuple[str, str]:
     """Of `me@oldpi:immich`. Raises PiclusterError."""
-    if (found := ORIGIN.fullmatch(word)) is None:
+    if (match := ORIGIN.fullmatch(word)) is None:
         raise PiclusterError(f"{word!r} names no machine. Write USER@HOST as for ssh, one of your Pis, or {THIS_MACHINE}")
-    return found[1], found[2] or ""
+    return match[1], match[2] or ""
 
 
 def logged_in(name: str, inventory: Inventory, path: Path) -> AbstractContextManager[DockerHost]:

@@ -93,9 +93,9 @@ class MoveIn:
             container = project.container(part)
             made_on = self.host.image(container.image_id)["Architecture"] if container else ""
             if container and (other := [one for one in architectures if one and unfit_data(container.image, made_on, one)]):
-                wrong = f"{self.app.name} stays on {self.host.name}: the files of {part} are from {made_on}"
-                mend = f'Write without = ["{part}"] in [apps.{self.app.name}], and use a dump: picluster docs moving-in'
-                raise PiclusterError(f"{wrong}, and do not open on {other[0]}. {mend}")
+                problem = f"{self.app.name} stays on {self.host.name}: the files of {part} are from {made_on}"
+                fix = f'Write without = ["{part}"] in [apps.{self.app.name}], and use a dump: picluster docs moving-in'
+                raise PiclusterError(f"{problem}, and do not open on {other[0]}. {fix}")
 
     def _stop_old(self, content: bytes) -> None:
         """Those last that others wait for."""
@@ -124,8 +124,8 @@ class MoveIn:
             try:
                 self.host.output(START, self.project_name)
             except PiclusterError as error:
-                mend = "Run docker compose up -d --force-recreate there, or picluster up to move it"
-                raise PiclusterError(f"{self.app.name} may run nowhere: it cannot be started {error}. {mend}") from error
+                fix = "Run docker compose up -d --force-recreate there, or picluster up to move it"
+                raise PiclusterError(f"{self.app.name} may run nowhere: it cannot be started {error}. {fix}") from error
 
     def _start_new(self) -> str:
         name, host = self.app.name, self.host.name

@@ -37,8 +37,8 @@ def pin_images(path: Path, inventory: Inventory, app: AppSource, host: DockerHos
             continue
         whole, tagged = references[name], references[name].partition("@")[0]
         if not tagged.startswith(BUILT) and _plain(tagged) != _plain(container.image):
-            wrong = f"{part} of {app.name} runs {container.image} on {host.name}, and would get {tagged}"
-            raise PiclusterError(f"{wrong}. A move is no update: write the same image, and update it afterwards")
+            problem = f"{part} of {app.name} runs {container.image} on {host.name}, and would get {tagged}"
+            raise PiclusterError(f"{problem}. A move is no update: write the same image, and update it afterwards")
         if whole == full_reference(container.image) != tagged:
             continue  # the file names its digest
         digest = _digest(images, tagged, host, container, path)

@@ -45,8 +45,8 @@ class Transfer:
         ]
         lacking = sum(entry.size for old, _ in both for entry in old.values())
         if (lacking := lacking - sum(entry.size for _, new in both for entry in new.values())) > free:
-            wrong = f"{size(lacking)} are to come, and its volume has room for {size(free)}"
-            raise PiclusterError(f"{wrong}. Raise its size in the inventory")
+            problem = f"{size(lacking)} are to come, and its volume has room for {size(free)}"
+            raise PiclusterError(f"{problem}. Raise its size in the inventory")
         names = [to_send(old, new, since_s if is_last else None) for old, new in both]
         self._sent, self._total = 0, sum(old[name].size for (old, _), some in zip(both, names, strict=True) for name in some)
         for number, (pair, (old, new)) in enumerate(zip(self._pairs, both, strict=True)):

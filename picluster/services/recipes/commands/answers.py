@@ -93,8 +93,8 @@ def _check_names(recipe: ServiceRecipe, given: Mapping[str, str], secrets: Path)
         if name not in kinds:
             raise PiclusterError(f"--set {name}: {recipe.key} asks for {open_names}")
         if kinds[name].kind == PASSWORD:
-            wrong = "others could read a password in a command line"
-            raise PiclusterError(f"--set {name}: {wrong}. Write it into {secrets / kinds[name].secret} (chmod 600)")
+            problem = "others could read a password in a command line"
+            raise PiclusterError(f"--set {name}: {problem}. Write it into {secrets / kinds[name].secret} (chmod 600)")
 
 
 def proposed(question: RecipeQuestion, inventory: Inventory) -> str:

@@ -63,6 +63,6 @@ def added_recipes(inventory: Path, name: str | None) -> list[ServiceRecipe]:
     services = {service.name for service in read_inventory(inventory).services if not service.app}
     added = {key: recipe for key, recipe in {**recipes(), **own_recipes(inventory)}.items() if key in services}
     if name is not None and name not in added:
-        mend = suggestion(name, list(added)) if added else "`picluster services add` lists the recipes"
-        raise PiclusterError(f"{inventory} has no service {name} from a recipe. {mend}")
+        fix = suggestion(name, list(added)) if added else "`picluster services add` lists the recipes"
+        raise PiclusterError(f"{inventory} has no service {name} from a recipe. {fix}")
     return [added[name]] if name else list(added.values())

@@ -127,8 +127,10 @@ class CopiedFiles:
 
     def check_whole(self) -> None:
         if self._volume.mirrored and (self._path / REFILLING).exists():
-            wrong = f"{self._path} has only a part of its files, since a node was interrupted while it put earlier data back"
-            raise VolumeError(f"{wrong}. Move the service to that node, or run picluster restore")
+            problem = (
+                f"{self._path} has only a part of its files, since a node was interrupted while it put earlier data back"
+            )
+            raise VolumeError(f"{problem}. Move the service to that node, or run picluster restore")
 
     def has_arrived(self) -> bool:
         return True

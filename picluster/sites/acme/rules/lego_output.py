@@ -33,8 +33,8 @@ def problem_in(output: str) -> str:
     problem = next((line for line in reversed(lines) if line), "lego ended without a message")
     while (shorter := NOISE.sub("", problem)) != problem:
         problem = shorter
-    if found := re.match(r"unrecognized DNS provider: (\S+)", problem):
-        return f"this build of lego lacks the provider {found[1]}"
+    if match := re.match(r"unrecognized DNS provider: (\S+)", problem):
+        return f"this build of lego lacks the provider {match[1]}"
     if "Found CNAME entry" in output:
         problem = f"lego followed a CNAME record: {problem}"
     return "".join(filter(str.isprintable, problem.replace(" :: ", ": ")))[:LONGEST_PROBLEM]
