@@ -72,6 +72,9 @@ def measure(world: FreshWorld, registry: images.Registry, watch_s: float) -> int
                 tracer.terminate()
                 tracer.wait()
     counts = Counter((unit, deed, node) for (node, unit, _), file in traces.items() for deed in deeds(file.read_text()))
+    if any(deed.startswith("starts umount") for _, deed, _ in counts):
+        print("a service has moved meanwhile, so the cluster was not idle. Run this on a quiet machine", file=sys.stderr)
+        return 2
     print(f"| daemon | what, in an hour | {' | '.join(stage.names)} |\n{'|---' * (2 + len(stage.names))}|")
     for unit, deed in sorted({key[:2] for key in counts}):
         print(f"| {unit} | {deed} |", *(f"{counts[unit, deed, name] * 3_600 / watch_s:.0f} |" for name in stage.names))
