@@ -20,7 +20,7 @@ import json, sys
 import picluster
 from picluster.core.model import executor_messages
 from picluster.core.model.status import read_status
-from picluster.core.texts.services import describe_successor
+from picluster.core.texts.services import told_successor
 from picluster.failover.wire.body import read_body, write_body
 
 body, status, snapshot = json.load(sys.stdin)
@@ -29,7 +29,7 @@ said = executor_messages.read(status.encode())
 print(json.dumps({
     "version": picluster.__version__,
     "note": heard.message.reports[0].note,
-    "successor": describe_successor(cluster, cluster.services[-1]),
+    "successor": told_successor(cluster, cluster.services[-1]),
     "body": write_body(heard, 1_000).hex(),
     "status": executor_messages.written(said).decode(),
 }))

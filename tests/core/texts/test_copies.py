@@ -28,7 +28,7 @@ SENDING = {"sent_bytes": 1_200_000_000, "percent": 42.6, "left_s": 130.0}
     ],
 )
 def test_one_copy_is_told(nodes, state, told):
-    assert reasons.told(copy_reasons(nodes, state)) == told
+    assert reasons.describe_reasons(copy_reasons(nodes, state)) == told
 
 
 def test_only_what_is_known_of_a_transfer_is_told():
