@@ -3,7 +3,8 @@ household's: DNS, five programs with copied volumes, a site, backups and notific
 
     make bench-idle ARGS=600
 
-It watches for so many seconds, and scales the counts to an hour. Needs root. The exit code is 2 if nothing was measured.
+It watches for so many seconds, and scales the counts to an hour. A connection to `localhost` counts four times, since the
+resolver tries both kinds of address. Needs root. The exit code is 2 if nothing was measured.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ def deeds(trace: str) -> Iterator[str]:
     for line in trace.splitlines():
         for verb, pattern in CALLS.items():
             if match := pattern.search(line):
-                yield re.sub(r"\d{6,}|[0-9a-f]{12,}", "N", " ".join((verb, *filter(None, match.groups()))))
+                yield re.sub(r"\d+-\d+|[0-9a-f]{12,}", "N", " ".join((verb, *filter(None, match.groups()))))
 
 
 def measure(world: FreshWorld, registry: images.Registry, watch_s: float) -> int:
