@@ -163,10 +163,6 @@ class Oracle:
     def service_ended(self, service: str, node: str) -> None:
         self._running.get(service, set()).discard(node)
 
-    def runs_service(self, service: str) -> str:
-        """The node on which the service runs; empty if none."""
-        return next(iter(self._running.get(service, ())), "")
-
     # ── recoveries ──────────────────────────────────────────────────────────────────────────────────────────────────
 
     def activities(self, now_ns: int, node: str) -> list[str]:
