@@ -143,6 +143,7 @@ VERBS = {
     "services stop album": 0,
     "services start album": 0,
     "services restart album": 0,
+    "services ps album": 0,
     "services logs album": 0,
     "services exec album -- sh -c :": 0,
     "services rehearse album": 0,
@@ -159,6 +160,7 @@ VERBS = {
     "drill album --dry-run": 0,
     "services rollback album --dry-run": 2,
     "services accept album --dry-run": 2,
+    "services export album --dry-run": 2,
     "services renew album --dry-run": 2,
     "services password album --yes": 2,
 }
@@ -166,11 +168,14 @@ VERBS = {
 SHOW_PARTS = ("logs", "update", "remove")
 
 
-@fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_its_name_works_in_every_verb(stage):
+def test_every_verb_that_takes_a_name_is_tried():
     assert {line.split()[1] for line in VERBS} >= {
         name for name, part in VERB_PARTS.items() if re.search("NAME|APP", part.words)
     }
+
+
+@fresh(3, powered=False, prepared=True, most_s=900.0)
+def test_its_name_works_in_every_verb(stage):
     owner, file, registry = start(stage)
     (stage.desk / "home.toml").write_text((stage.desk / "home.toml").read_text() + '[backup]\nto = "pi3"\n')
     file.write_text(compose(JOBS, mounts="./note.db:/data/note"))
@@ -185,7 +190,7 @@ def test_its_name_works_in_every_verb(stage):
                 stage.settled("album-server", nodes=PIS, most_s=120.0)
             said = stage.picluster(*line.split(), code=None, most_s=300.0)
             names_parts = re.search("[✓!✗] album-", said.text) and not any(verb in line for verb in SHOW_PARTS)
-            if said.code != code or names_parts or re.search("(is|names) no (service|app)", said.text):
+            if said.code != code or names_parts or re.search("(is|names|run) no (service|app)", said.text):
                 wrong[line] = (said.code, said.text)
         assert not wrong, "\n".join(f"$ {line}: {code}\n{text}" for line, (code, text) in wrong.items())
         owner.until_served(album="summer")
