@@ -31,7 +31,7 @@ from picluster.services.rehearsals.schedule import holder_of, rehearsed
 from picluster.services.rehearsals.system.record_file import read_records, this_machine, write_records
 from picluster.services.rehearsals.system.second_copy import ILLEGAL_INSTRUCTION, SecondCopy, lack_of_memory
 from picluster.services.rehearsals.system.snapshots import obstacle_of, snapshots_of
-from picluster.services.rehearsals.system.stage import Stage, stage
+from picluster.services.rehearsals.system.stage import RESERVE_BYTES, Stage, stage
 from picluster.services.system.reported_version import reported_version
 from picluster.volumes.system.btrfs import PLACE
 
@@ -82,7 +82,7 @@ def _rehearse(reserved: Stage, inventory: Inventory, node: str, group: Group, sk
     left_out = names - {service.name for service in able}
     able = [replace(one, after=tuple(name for name in one.after if name not in left_out)) for one in able]
     group = replace(group, services=tuple(replace(one, memory_mb=views[one.name].memory_mb or 0) for one in able))
-    if obstacle := obstacle_of(group) or lack_of_memory(group.services):
+    if obstacle := obstacle_of(group) or lack_of_memory(group.services, RESERVE_BYTES):
         return replace(skipped, cause=obstacle)
     silent = {name for name, view in views.items() if any(one.code is Code.PORT_SILENT for one in view.running_reasons)}
     with snapshots_of(group.volumes) as place:

@@ -36,7 +36,7 @@ from picluster.services.rehearsals.copy_units import (
     slice_text,
     unit_copy,
 )
-from picluster.services.rehearsals.system.stage import RESERVE_BYTES, SCRATCH, UNITS, Stage, free_memory, has_hit_its_limit
+from picluster.services.rehearsals.system.stage import SCRATCH, UNITS, Stage, free_memory, has_hit_its_limit
 from picluster.services.system.health_checks import problem_of
 from picluster.services.updates.system.units import StartProgress, follow, journal_since, state_of, trials_of
 from picluster.services.updates.trial import Trial
@@ -194,7 +194,7 @@ class SecondCopy:
             with suppress(BackupError, OSError):  # some file systems cannot be covered, so the share is read-only
                 self._layers[source] = _cover(source, SCRATCH / f"share-{number}")
         UNITS.mkdir(parents=True, exist_ok=True)
-        (UNITS / SLICE).write_text(slice_text(_spare_memory()), encoding="utf-8")
+        (UNITS / SLICE).write_text(slice_text(_spare_memory(free_memory(), self._stage.reserve_bytes)), encoding="utf-8")
         for service in self._services:
             text = self._container_text(service) if service.container else self._unit_text(service)
             text = GUARD + text + limits(_path_of(spaces[service.name]))
@@ -323,13 +323,12 @@ def image_number(service: str) -> str:
         raise BackupError(f"{service} has no image on this node. Run picluster up") from error
 
 
-def _spare_memory() -> int:
-    free = free_memory()
-    return max(0, min(int(free * MEMORY_SHARE), free - RESERVE_BYTES))
+def _spare_memory(free_bytes: int, reserve_bytes: int) -> int:
+    return max(0, min(int(free_bytes * MEMORY_SHARE), free_bytes - reserve_bytes))
 
 
-def lack_of_memory(services: Sequence[Service]) -> str:
+def lack_of_memory(services: Sequence[Service], reserve_bytes: int = 0) -> str:
     """Empty if there is enough for their copies."""
     needed_mb = sum(max(service.memory_mb, LEAST_MEMORY_MB) for service in services)
-    free_mb = _spare_memory() // MEGABYTE
+    free_mb = _spare_memory(free_memory(), reserve_bytes) // MEGABYTE
     return f"a second copy needs {needed_mb} MB of memory, and would get {free_mb}" if free_mb < needed_mb else ""

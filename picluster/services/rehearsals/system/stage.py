@@ -25,7 +25,8 @@ LOCK = Path("/run/picluster-second-copy.lock")
 SCRATCH = Path("/run", NAME)
 PINS = Path("/run/picluster-mounts")
 RESERVE_BYTES = 100 * MEGABYTE
-"""Of memory, for the running services."""
+"""Of memory, for the running services. It does not hold for a rehearsal that the owner waits for, which a small Pi could
+then never make."""
 LOOK_S = 0.1
 SETTLING_S = 20.0
 """How long Podman and systemd are left to a takeover, before the killed copies are removed."""
@@ -33,7 +34,8 @@ _run = partial(run, most_s=120.0, kind=BackupError)
 
 
 class Stage:
-    def __init__(self) -> None:
+    def __init__(self, reserve_bytes: int) -> None:
+        self.reserve_bytes = reserve_bytes
         self._leased, self._ended = _leased(), threading.Event()
         self._error: BackupError | None = None
 
@@ -77,7 +79,7 @@ class Stage:
         while not self._ended.wait(LOOK_S) and not self._error:
             if new := _leased() - self._leased:
                 self.give_way(f"{min(new)} has come to this node")
-            elif free_memory() < RESERVE_BYTES:
+            elif free_memory() < self.reserve_bytes:
                 self.end(BackupError("the running services need the memory"))
 
 
@@ -94,8 +96,8 @@ def stage(*, is_awaited: bool = True) -> Iterator[Stage]:
                     raise BackupError("another rehearsal is under way") from error
                 with suppress(BackupError):  # this node has no such unit
                     _run("systemctl", "stop", UNIT)
-        with (found := Stage()).watched():
-            yield found
+        with (reserved := Stage(0 if is_awaited else RESERVE_BYTES)).watched():
+            yield reserved
 
 
 def free_memory() -> int:
