@@ -12,7 +12,15 @@ from collections.abc import Iterable, Sequence
 from ipaddress import ip_address
 from typing import Any
 
-from zeroconf import AddressResolver, DNSQuestionType, InterfaceChoice, ServiceInfo, ServiceStateChange
+from zeroconf import (
+    AddressResolver,
+    AddressResolverIPv4,
+    DNSQuestionType,
+    InterfaceChoice,
+    IPVersion,
+    ServiceInfo,
+    ServiceStateChange,
+)
 from zeroconf import Error as ZeroconfError
 
 # zeroconf exports this name, but does not declare it for type checkers.
@@ -73,6 +81,7 @@ async def _browse(kinds: list[str], seconds: float, names: Sequence[str]) -> lis
         await browser.async_cancel()
         found: list[ServiceInfo] = [AsyncServiceInfo(kind, name) for name, kind in instances.items()]
         await _resolve(network, found, seconds * (1 - LISTENING))
+        await _add_ipv4(network, [*found, *named], seconds * (1 - LISTENING))
         return [_service(info) for info in found if info.server] + [
             _named(info) for info in named if info.parsed_addresses()
         ]
@@ -87,6 +96,14 @@ async def _resolve(network: AsyncZeroconf, wanted: Iterable[ServiceInfo], second
     await asyncio.gather(
         *(info.async_request(network.zeroconf, left_ms, question_type=DNSQuestionType.QM) for info in asked)
     )
+
+
+async def _add_ipv4(network: AsyncZeroconf, infos: Sequence[ServiceInfo], seconds: float) -> None:
+    """Any address ends zeroconf's search, and a responder leaves out a record that it has just sent (RFC 6762 section 6)."""
+    lacking = [info for info in infos if info.parsed_addresses() and not info.parsed_addresses(IPVersion.V4Only)]
+    await _resolve(network, map(AddressResolverIPv4, {info.server for info in lacking if info.server}), seconds)
+    for info in lacking:
+        info.load_from_cache(network.zeroconf)
 
 
 def _service(found: ServiceInfo) -> Service:
