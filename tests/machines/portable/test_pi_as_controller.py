@@ -61,7 +61,7 @@ def test_a_node_sets_the_cluster_up_and_another_one_goes_on_when_it_dies(stage):
     install(stage, "pi1")
     said = picluster(stage, "pi1", f"new home --yes --address web={WEB}")
     inventory = stage.pi("pi1").inside(f"{HOME}/cluster/home.toml").read_text()
-    assert "10.77.0.11" in inventory, f"it has not found its own Pi:\n{said}\n{picluster(stage, 'pi1', 'discover')}"
+    assert "10.77.0.11" in inventory, f"it has not found its own Pi:\n{said}\n{inventory}"
     assert "web is held by" in picluster(stage, "pi1", "up --yes", [(YES, "all"), (PROMPT, PASSWORD)])
     assert stage.ssh("pi1", "true").returncode != 0, "the password opens nothing any more"
     assert stage.ssh("pi1", "-i", str(key), "hostname").stdout == "pi1\n"
