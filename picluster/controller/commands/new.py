@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import platform
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -44,7 +43,7 @@ from picluster.core.system.files import create_file
 from picluster.core.system.time_zones import time_zone, time_zones
 from picluster.discovery.scan.hosts import DEFAULT_NAMES, KINDS, Host, gathered
 from picluster.discovery.scan.mdns_diagnosis import BEHIND_WSL, is_hidden_by_wsl
-from picluster.discovery.system.local_network import occupied, own_entries, uplink
+from picluster.discovery.system.local_network import occupied, uplink
 from picluster.errors import InventoryError, KernelError, PiclusterError
 from picluster.failover.wire import Keyring
 from picluster.inventory import load
@@ -178,9 +177,7 @@ def look() -> Around:
     from picluster.discovery.system.browser import browse  # noqa: PLC0415  with --no-look nobody listens
 
     def listen() -> tuple[Host, ...]:
-        # If another new Pi has won the default name, nothing else shows this one.
-        own = own_entries() if platform.node() in DEFAULT_NAMES else []
-        return gathered(browse(KINDS, LISTEN_S, DEFAULT_NAMES), (*neighbours(), *own))
+        return gathered(browse(KINDS, LISTEN_S, DEFAULT_NAMES), neighbours())
 
     show_message("looking for Pis in this network …")
     try:

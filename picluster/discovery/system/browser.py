@@ -99,8 +99,13 @@ async def _resolve(network: AsyncZeroconf, wanted: Iterable[ServiceInfo], second
 
 
 async def _add_ipv4(network: AsyncZeroconf, infos: Sequence[ServiceInfo], seconds: float) -> None:
-    """Any address ends zeroconf's search, and a responder leaves out a record that it has just sent (RFC 6762 section 6)."""
-    lacking = [info for info in infos if info.parsed_addresses() and not info.parsed_addresses(IPVersion.V4Only)]
+    """Any address ends zeroconf's search. But this machine's own avahi also answers with 127.0.0.1, and a responder leaves
+    out a record that it has just sent (RFC 6762 section 6)."""
+    lacking = [
+        info
+        for info in infos
+        if info.parsed_addresses() and all(one.is_loopback for one in info.ip_addresses_by_version(IPVersion.V4Only))
+    ]
     await _resolve(network, map(AddressResolverIPv4, {info.server for info in lacking if info.server}), seconds)
     for info in lacking:
         info.load_from_cache(network.zeroconf)

@@ -14,11 +14,10 @@ import socket
 import time
 from collections.abc import Collection, Sequence
 from contextlib import closing, suppress
-from pathlib import Path
 
 import ifaddr
 
-from picluster.core.model.local_network import Neighbour, Uplink
+from picluster.core.model.local_network import Uplink
 from picluster.core.portable.host import LINUX
 from picluster.core.portable.network import default_routes, neighbours
 from picluster.errors import KernelError
@@ -41,18 +40,6 @@ def uplink() -> Uplink | None:
                     if route.gateway in address.network:
                         return Uplink(adapter.name, address, route.gateway)
     return None
-
-
-def own_entries() -> list[Neighbour]:
-    """This machine, as the neighbour table of another would have it. Only Linux says so."""
-    way, entries = uplink(), []
-    for adapter in ifaddr.get_adapters():
-        addresses = [ipaddress.IPv4Address(own.ip) for own in adapter.ips if isinstance(own.ip, str)]
-        if addresses and not addresses[0].is_loopback and (way is None or way.interface == adapter.name):
-            with suppress(OSError):
-                mac = Path("/sys/class/net", adapter.name, "address").read_text(encoding="ascii").strip()
-                entries.append(Neighbour(addresses[0], mac))
-    return entries[:1]
 
 
 def near() -> tuple[ipaddress.IPv4Address, ...]:
