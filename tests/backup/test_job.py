@@ -74,7 +74,7 @@ class Desk:
             self.restoring.exchange(self.service, plan)
         else:
             self.restoring.way_back(self.service, plan)
-            self.restoring.clear(self.service, plan)
+            self.restoring.clear(plan)
             self.restoring.refill(self.service, plan)
         return plan
 
