@@ -55,7 +55,7 @@ def _list_updates() -> int:
 
     work = step_context.Work(node.Node(), lambda _line: None, lambda _line: None, lambda: False)
     try:
-        with lock.alone(work.node, {"who": "system-update --dry-run"}):
+        with lock.alone(work.node, {"who": "system-update"}):
             print(json.dumps(updates.list_updates(work)))
     except (failure.Failure, failure.Busy, OSError):
         return NOT_ENOUGH
