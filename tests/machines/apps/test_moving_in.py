@@ -221,8 +221,8 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         lab.write("summer")
         time.sleep(10)
         stage.settled("gitea-server", "wordpress", nodes=PIS, most_s=240.0)
-        shown = owner.asks(lines["ps"], 0)
-        assert (str(address["gitea"]) in shown, "takes over: tried" in shown) == (True, True), shown
+        stage.until(lambda: stage.picluster("ps", code=None).text.count("takes over: tried") == 3, "all are tried", 180.0)
+        assert str(address["gitea"]) in owner.asks(lines["ps"], 0)
         stage.world.cut(dead := owner.holder("wordpress"))
         lab.reads(*written)
         assert dead in owner.asks(lines["events"])
