@@ -96,10 +96,13 @@ class AgentEnd:
 class ExecutorEnd:
     """The executor's side: receives requests and sends answers."""
 
-    def __init__(self, path: Path = EXECUTOR_SOCKET, may_send: Callable[[int, int], bool] | None = None) -> None:
-        """`may_send` judges the process and the user that have sent a request; it needs Linux. Raises OSError if it cannot
-        listen there."""
-        self._socket = _bound(path)
+    def __init__(
+        self, path: Path = EXECUTOR_SOCKET, may_send: Callable[[int, int], bool] | None = None, kept: int | None = None
+    ) -> None:
+        """`may_send` judges the process and the user that have sent a request; it needs Linux. `kept` is the socket of an
+        earlier run, with what was sent meanwhile. Raises OSError if it cannot listen there."""
+        self._socket = socket.socket(fileno=kept) if kept is not None and path.exists() else _bound(path)
+        self._socket.setblocking(False)
         self._agent = ""
         self._may_send = may_send
         self._accepted = b""

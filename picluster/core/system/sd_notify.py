@@ -11,12 +11,15 @@ from __future__ import annotations
 
 import os
 import socket
+import struct
 from collections.abc import Mapping
 from contextlib import suppress
 
 NEVER_NS = 1 << 63
 LONGEST_STATUS = 500
 """Characters; a datagram must fit into the receiver's buffer."""
+FIRST_PASSED = 3
+"""The number of the first descriptor that the service manager passes (man 3 sd_listen_fds)."""
 
 
 class Supervisor:
@@ -30,6 +33,9 @@ class Supervisor:
         self._socket.setblocking(False)
         self._period_ns = _period_ns(environment) if self._address else 0
         self._due_ns = 0 if self._period_ns else NEVER_NS
+        is_passed = (environment.get("LISTEN_PID"), environment.get("LISTEN_FDNAMES")) == (str(os.getpid()), "kept")
+        self.kept = FIRST_PASSED if is_passed else None
+        """The descriptor that an earlier run has given to `keep`."""
 
     def ready(self) -> None:
         """The agent has started."""
@@ -52,14 +58,20 @@ class Supervisor:
         """Send a watchdog message now, so that the whole timeout is left. False if it could not be sent."""
         return self._say("WATCHDOG=1")
 
+    def keep(self, descriptor: int) -> None:
+        """Have it kept open across restarts, in place of an earlier one. The unit needs `FileDescriptorStoreMax`."""
+        self._say("FDSTOREREMOVE=1\nFDNAME=kept")
+        self._say("FDSTORE=1\nFDNAME=kept", descriptor)
+
     def close(self) -> None:
         self._socket.close()
 
-    def _say(self, words: str) -> bool:
+    def _say(self, text: str, descriptor: int | None = None) -> bool:
         """Whether the message was sent."""
         if self._address:
+            rights = [] if descriptor is None else [(socket.SOL_SOCKET, socket.SCM_RIGHTS, struct.pack("i", descriptor))]
             with suppress(OSError):
-                self._socket.sendto(words.encode(), self._address)
+                self._socket.sendmsg([text.encode()], rights, 0, self._address)
                 return True
         return False
 

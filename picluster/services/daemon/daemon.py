@@ -142,6 +142,15 @@ class Executor:
         self._due_ns = 0
         self.pause_s = 0.0
 
+    def catch_up(self) -> None:
+        """Read what was sent while no executor ran. A renewal keeps a running service alive, but starts none: the request
+        that has ended it may have found the socket full."""
+        for request in self._world.agent.requests():
+            if isinstance(request, Hold):
+                self._lifecycle.prolong(request.until_ns, request.tasks)
+            else:
+                self._carry_out(self._hear(request))
+
     def turn(self) -> None:
         world = self._world
         changed, requests = world.systemd.read(), world.agent.requests()

@@ -37,10 +37,11 @@ LEAST_FREE_BYTES = 1_000_000
 def run_executor() -> None:
     """Run until a signal asks to stop. Raises OSError where the executor cannot start."""
     with ExitStack() as last:
-        agent = ExecutorEnd(EXECUTOR_SOCKET, is_agent)
-        last.callback(agent.close)
         systemd, daemon, clock = Systemd(), Daemon(), BootClock()
         last.callback(systemd.close)
+        agent = ExecutorEnd(EXECUTOR_SOCKET, is_agent, daemon.supervisor.kept)
+        last.callback(agent.close)
+        daemon.supervisor.keep(agent.fileno())
         for gap in become_urgent():
             log(gap)
         permits = Permits(Path(LEASES))
@@ -65,6 +66,7 @@ def run_executor() -> None:
             queue=partial(StartQueue, os.cpu_count() or 1, free_memory_mb),
         )
         executor = Executor(world)
+        executor.catch_up()
 
         def turn() -> float:
             executor.turn()

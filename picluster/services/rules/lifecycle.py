@@ -255,6 +255,12 @@ class Tenancies:
         renamed, self._renamed = self._renamed, []
         return [*allowed, *map(Stop, renamed)]
 
+    def prolong(self, until_ns: int, tasks: Iterable[Task]) -> None:
+        """Those of these services that an earlier executor has permitted may live on, by a lease until `until_ns`."""
+        for task in tasks:
+            if life_end_ns := self._life_ends_ns.get(task.name):
+                self._life_ends_ns[task.name] = max(life_end_ns, until_ns - self.kill_ns)
+
     def extend(self, address: str, until_ns: int) -> list[Effect]:
         """The address is held until `until_ns`, while its services stop."""
         held_address = self._addresses.get(address)

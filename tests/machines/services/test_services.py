@@ -50,12 +50,18 @@ def test_one_copy_when_the_holder_is_cut_off_or_its_agent_fails(stage):
 @services()
 def test_one_copy_when_the_executor_fails(stage):
     held, runs = stage.until_it_runs(), set(stage.copies.spans)
+    slow = f"/run/systemd/system/{EXECUTOR}.d"  # as on a Pi Zero, it misses every renewal until its last permit has ended
+    stage.pi(held).run("sh", "-c", f"mkdir {slow}; printf '[Service]\\nExecStartPre=sleep 2.6\\n' >{slow}/slow.conf")
+    stage.pi(held).run("systemctl", "daemon-reload")
     for number in (signal.SIGKILL, signal.SIGSTOP):
         signal_executor(stage, held, number)
-        stage.go_on(4.0)
+        stage.go_on(2.0)
+        stage.until(lambda: stage.shown_unit(held, EXECUTOR) == "active", "the executor runs again")
+        stage.go_on(2.0)
         assert set(stage.copies.listen().spans) == runs, (
             f"{number.name}: an executor that begins anew leaves alone what may run"
         )
+    stage.pi(held).run("sh", "-c", f"rm -r {slow}; systemctl daemon-reload")
     others = stage.others()
 
     def freeze_and_cut_off():

@@ -136,6 +136,33 @@ def test_a_new_executor_reports_nothing_until_it_knows_all_services(tmp_path):
     assert board.told().keys() == {"home", "names"}
 
 
+def restarted(board, *missed):
+    """Its last permit has ended before the next executor starts."""
+    board.now_ns += 8 * S
+    board.waiting += missed
+    board.executor = Executor(board.world)
+    board.executor.catch_up()
+
+
+def test_a_renewal_that_came_during_a_restart_keeps_the_service_alive_until_its_own_end(board):
+    board.holds(HOME, 1)
+    killed = []
+    board.world.processes.kill = killed.append
+    restarted(board, Hold("home", board.now_ns + 12 * S, (HOME,)))
+    assert (board.hears(), killed) == ([], [])
+    board.now_ns += 3 * S
+    board.hears()
+    assert set(killed) == {"home"}
+
+
+@pytest.mark.parametrize("has_run", [False, True])
+def test_a_renewal_that_came_during_a_restart_starts_nothing(board, has_run):
+    board.holds(HOME, int(has_run))
+    board.systemd.states.clear()
+    restarted(board, Hold("home", board.now_ns + 12 * S, (HOME,)))
+    assert board.hears(Guard((HOME,))) == []
+
+
 def test_a_service_that_runs_everywhere_is_left_to_systemd_until_somebody_stops_it(board):
     board.systemd.states[NAMES.unit] = "active"
     assert board.hears(Guard((NAMES,))) == []
