@@ -77,17 +77,23 @@ def shared_rows():
     return sorted(line for line, count in rows.items() if count >= SHARED_BY)
 
 
+def guides_of(verb):
+    return list(dict.fromkeys(re.findall(r"(?:docs/)?((?:[a-z]+/)?[a-z-]+\.md)", load(verb).__doc__)))
+
+
 def described(verb):
-    """Each option is explained where it first appears."""
+    """Each option is explained once: by a guide of its verb, or else where it first appears."""
     text, explained = f"\n### {verb}\n\n{VERBS[verb][0].upper()}{VERBS[verb][1:]}.\n", set(shared_rows())
+    pages = {page: "../../" if page == "hardware.md" else "../" for page in guides_of(verb)}
+    guides = " ".join((PAGE.parent / folder / page).read_text(encoding="utf-8") for page, folder in pages.items())
+    known = {*COMMON, *re.findall(r"--[a-z-]+", guides)}
     for line, summary, actions in commands(verb):
-        new = [action for action in actions if action.option_strings[-1] not in COMMON and row(action) not in explained]
+        new = [action for action in actions if action.option_strings[-1] not in known and row(action) not in explained]
         explained.update(map(row, new))
         usage = " ".join([*line.split(), *(f"[{action.option_strings[-1]}]" for action in actions if action not in new)])
-        text += f"\n`{usage}`{f': {summary}' if summary else ''}\n" + "".join(["\n" if new else "", *map(row, new)])
-    told = load(verb).__doc__
-    pages = dict.fromkeys(re.findall(r"(?:docs/)?((?:[a-z]+/)?[a-z-]+\.md)", told))
-    links = ", ".join(f"[{Path(page).stem}]({'../../' if page == 'hardware.md' else '../'}{page})" for page in pages)
+        if usage != verb or new:
+            text += f"\n`{usage}`{f': {summary}' if summary else ''}\n" + "".join(["\n" if new else "", *map(row, new)])
+    links = ", ".join(f"[{Path(page).stem}]({folder}{page})" for page, folder in pages.items())
     return f"{text}\nMore: {links}\n" if pages else text
 
 
