@@ -1,5 +1,6 @@
 """What picluster's daemons and their children ask of other programs, and write, while nothing happens. The cluster is the
-household's: DNS, five programs with copied volumes, a site, backups and notifications.
+household's: DNS, five programs with copied volumes, a site, backups and notifications; with the VPN, and a health check in a
+container.
 
     make bench-idle ARGS=600
 
@@ -29,7 +30,8 @@ from tests.machines.support.image_server import serving
 from tests.scenarios.stage import Setting
 
 SETTLING_S, WATCH_S = 90.0, 180.0
-UNIT = re.compile(r"/(picluster[\w-]*)\.service$", re.MULTILINE)
+UNIT = re.compile(r"/(picluster[\w-]*|wg-quick@picluster)\.service$", re.MULTILINE)
+VPN = "10.77.0.160"
 CALLS = {
     "starts": re.compile(r'execve\("(?:[^"]*/)?([^"/]+)", \["[^"]*"(?:, "([^"]*)")?.* = 0'),
     "connects to": re.compile(r'connect\(.*(?:sun_path=@?"([^"]*)"|htons\((\d+)\))'),
@@ -47,6 +49,8 @@ def daemons(stage: FreshStage) -> Iterator[tuple[str, str, int]]:
             with suppress(OSError):  # it has ended
                 if unit := UNIT.search(Path(f"/proc/{pid}/cgroup").read_text()):
                     yield name, unit[1], pid
+                elif b"its health check has not run yet" in Path(f"/proc/{pid}/cmdline").read_bytes():
+                    yield name, "a container's health check", pid
 
 
 def deeds(trace: str) -> Iterator[str]:
@@ -61,6 +65,10 @@ def measure(world: FreshWorld, registry: images.Registry, watch_s: float) -> int
         home = Home(stage := FreshStage(world), registry)
         home.describe(keep_s=10)
         home.add_news()
+        home.add("wireguard", address=VPN, endpoint="home.example.org")
+        home.edit("services.postgres", check=None)
+        with home.inventory.open("a") as file:
+            file.write(f'[services.postgres.check]\ninside = ["{news.TOOLS}/pg_isready", "--host=127.0.0.1"]\n')
         home.install()
         with subscribed(home):
             time.sleep(SETTLING_S)

@@ -105,6 +105,11 @@ def test_nodes_talk_more_often_while_something_is_missing(situation, times_s):
     assert Node(**situation).turns(0, 2, 3, 59, 60).times_s("call") == times_s
 
 
+def test_in_an_idle_hour_a_node_asks_each_peer_once_a_minute_and_stores_only_at_its_start():
+    node = Node(history=FRESH, peer=saying(FRESH)).turns(*range(HOUR_S))
+    assert (len(node.times_s("call")), node.times_s("keep"), node.times_s("request"), node.log) == (60, [0], [], [])
+
+
 @pytest.mark.parametrize(("authority", "outcome"), [(FRESH.issued, Outcome.ISSUED), (REFUSED, Outcome.FAILED)])
 def test_an_attempt_is_stored_and_passed_on_before_it_is_made_and_its_outcome_at_once(authority, outcome):
     done = Node(authority=authority).turns(0).done
