@@ -180,6 +180,7 @@ MOVED = {
     "controller.commands.follow_up": "controller.commands.up",
     "controller.commands.sudo_offer": "controller.commands.up",
     "controller.drill": "power.drill",
+    "controller.edits.keys": "inventory.keys",
     "controller.history": "monitoring.history",
     "controller.nodes": "provision.nodes",
     "controller.nodes.wait": "controller.plan.wait",

@@ -36,7 +36,7 @@ def read_system(section: Table) -> System:
     if wifi is not None and "wifi_country" not in section:
         example = 'wifi_country = "DE"'
         section.add("wifi", "Wi-Fi stays off on a Pi without a country", f"Add a line such as {example} to [system]")
-    return System(time_zone, locale, country, _read_packages(section), wifi)
+    return System(time_zone, locale, country, read_packages(section, '["htop", "tmux"]'), wifi)
 
 
 def _read(
@@ -69,8 +69,8 @@ def _country_meant(found: str) -> str:
     return found.upper()
 
 
-def _read_packages(section: Table) -> tuple[str, ...]:
-    named = section.names("packages", '["htop", "tmux"]') or ()
+def read_packages(section: Table, example: str) -> tuple[str, ...]:
+    named = section.names("packages", example) or ()
     for name in named:
         if not PACKAGE.fullmatch(name):
             rule = "lower-case letters, digits and + - ., as apt accepts it"

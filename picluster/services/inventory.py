@@ -16,7 +16,7 @@ from picluster.inventory.app_parts import apps_in
 from picluster.inventory.apps import part_name
 from picluster.inventory.failover import SHORTEST_LEASE_MS
 from picluster.inventory.section import Expansion, Section
-from picluster.inventory.system import PACKAGE
+from picluster.inventory.system import SECRET, read_packages
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.services.containers.inventory import (
     RESTART,
@@ -36,7 +36,6 @@ from picluster.volumes.inventory import read_volumes
 UNIT = re.compile(r"[A-Za-z0-9:_.\\-]+(?:@[A-Za-z0-9:_.\\-]*)?\.service")
 """Names of systemd's units (man 5 systemd.unit)."""
 OUR_UNITS = re.compile(r"picluster.*")
-SECRET = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 HOST = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_.-]{0,251}[A-Za-z0-9_.])?")
 ONCE_LEASE_MS = 4_000
 """Lease of an address with a `once` service, if the inventory sets none: the time after a power cut until another node may
@@ -197,7 +196,7 @@ def _read_service(
         unit or "",
         run,
         address,
-        packages=_read_packages(section),
+        packages=read_packages(section, '["dnsmasq"]'),
         files=(*paths[0], *_read_node_files(section, [*paths[0], *paths[1]])),
         secrets=paths[1],
         ports=ports,
@@ -275,15 +274,6 @@ def _checked_unit(section: Table, unit: str) -> str | None:
         section.add("unit", problem, 'Write its name as "systemctl list-unit-files" shows it, such as "dnsmasq.service"')
         return None
     return unit
-
-
-def _read_packages(section: Table) -> tuple[str, ...]:
-    named = section.names("packages", '["dnsmasq"]') or ()
-    for name in named:
-        if not PACKAGE.fullmatch(name):
-            rule = "lower-case letters, digits and + - ., as apt accepts it"
-            section.add("packages", f"{quoted(name)} is not a package name", f"Write it with {rule}, without a version")
-    return named
 
 
 def _read_node_files(section: Table, others: Sequence[tuple[str, str]]) -> tuple[tuple[str, str], ...]:
