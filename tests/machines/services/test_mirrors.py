@@ -92,7 +92,8 @@ class Client:
         return max(later - earlier for earlier, later in pairwise(times))
 
     def _times(self):
-        return [float(line.split()[1]) for line in self._file.read_text().splitlines()]
+        *whole, _unfinished = self._file.read_text().split("\n")
+        return [float(line.split()[1]) for line in whole]
 
 
 @contextmanager
