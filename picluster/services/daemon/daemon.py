@@ -147,9 +147,10 @@ class Executor:
         that has ended it may have found the socket full."""
         for request in self._world.agent.requests():
             if isinstance(request, Hold):
-                self._lifecycle.prolong(request.until_ns, request.tasks)
+                self._carry_out(self._lifecycle.prolong(self._world.now_ns(), request.until_ns, request.tasks))
             else:
                 self._carry_out(self._hear(request))
+        self._knows_all = False  # before systemd's first answer, a report would say that nothing runs
 
     def turn(self) -> None:
         world = self._world

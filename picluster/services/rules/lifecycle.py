@@ -255,11 +255,15 @@ class Tenancies:
         renamed, self._renamed = self._renamed, []
         return [*allowed, *map(Stop, renamed)]
 
-    def prolong(self, until_ns: int, tasks: Iterable[Task]) -> None:
-        """Those of these services that an earlier executor has permitted may live on, by a lease until `until_ns`."""
-        for task in tasks:
-            if life_end_ns := self._life_ends_ns.get(task.name):
-                self._life_ends_ns[task.name] = max(life_end_ns, until_ns - self.kill_ns)
+    def prolong(self, now_ns: int, until_ns: int, tasks: Iterable[Task]) -> list[Effect]:
+        """Those of these services that an earlier executor has permitted may live on, by a lease until `until_ns`. Not one
+        with volumes whose permit has ended: the replicator closes them then."""
+        ends_ns = ((task, self._life_ends_ns.get(task.name, 0)) for task in tasks)
+        return [
+            self._permit(task, 0, max(end_ns, until_ns - self.kill_ns))
+            for task, end_ns in ends_ns
+            if end_ns > (now_ns if task.volumes else 0)
+        ]
 
     def extend(self, address: str, until_ns: int) -> list[Effect]:
         """The address is held until `until_ns`, while its services stop."""

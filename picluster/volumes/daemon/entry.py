@@ -218,6 +218,7 @@ def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
         partial(check_place, PLACE),
         epoch=lambda: place.inventory.configuration.epoch,
         report_last_seconds=partial(reports.kept, reason=LAST_SECONDS),
+        kill=processes.kill,
     )
 
 

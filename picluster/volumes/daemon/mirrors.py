@@ -196,7 +196,8 @@ class Mirrors:
         """Keep the record while the volume is in use."""
         node, volume, refresh_ns = self._node, use.volume, 0
         while not use.over.wait(WATCH_S):
-            if node.lease_ns(volume.name) <= node.now_ns():
+            if node.now_ns() >= node.lease_ns(volume.name):  # the clock first: this thread may pause in between
+                node.kill_users(volume.name)
                 self.close(volume)
                 return
             if node.now_ns() >= refresh_ns:

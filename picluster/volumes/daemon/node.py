@@ -131,3 +131,12 @@ class LocalNode:
     """When the storage of a volume last worked, if it has failed (`picluster.volumes.daemon.stalls`)."""
     report_last_seconds: Callable[[str, str], None] = lambda _volume, _place: None
     """As `report_kept`, of the changes since the last copy."""
+    kill: Callable[[str], None] = lambda _service: None
+    """Kills all processes of a service."""
+
+    def kill_users(self, volume: str) -> None:
+        """Before a volume is closed for want of a lease. The executor kills them too, unless it was late and has got a
+        renewal meanwhile. Then they would write beside the volume."""
+        for service in self.users(volume):
+            self.log(f"kills {service}: the lease of its volume {volume} has ended")
+            self.kill(service)

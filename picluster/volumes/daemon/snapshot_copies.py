@@ -110,6 +110,7 @@ class SnapshotCopies:
             sender.end()
             try:
                 if was_open:
+                    self._node.kill_users(volume.name)
                     self._node.log(f"closed {volume.name}: its lease has ended")
                     self._node.files.close(volume)
             except VolumeError as error:

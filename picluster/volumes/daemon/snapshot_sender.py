@@ -191,7 +191,7 @@ class Sender:
     def _watch(self, on_lease_end: Callable[[], None]) -> None:
         node, refresh_ns = self._node, NEVER_NS
         while not self._ended:
-            if node.lease_ns(self._volume.name) <= node.now_ns():
+            if node.now_ns() >= node.lease_ns(self._volume.name):  # the clock first: this thread may pause in between
                 on_lease_end()
                 return
             if node.now_ns() >= refresh_ns:  # a voter may have missed the record, and the next opening may depend on it

@@ -14,7 +14,7 @@ from tests.support.real_time import promised
 KEEP_S, LEASE_S = 4, 4
 BUSY_S = 3
 """What this machine may add while it boots another Pi."""
-REPLICATOR = "picluster-volumes.service"
+REPLICATOR, EXECUTOR = "picluster-volumes.service", "picluster-executor.service"
 SERVICES = """
 [volumes.diary]
 nodes = ["pi1", "pi2"]
@@ -89,6 +89,22 @@ def replace_hung_replicator(stage):
     stage.settled("diary")
 
 
+def restart_executor_late(stage):
+    """The replicator closes a volume whose lease nobody has recorded. Its program must not write on beside it."""
+    pi, late = stage.pi("pi1"), f"/run/systemd/system/{EXECUTOR}.d"
+    waits = '[Service]\\nExecStartPre=sh -c "until test -e /run/go; do sleep 0.1; done"\\n'
+    pi.run("sh", "-c", f"mkdir {late}; printf '{waits}' >{late}/late.conf; systemctl daemon-reload")
+    pi.run("systemctl", "kill", "--signal=KILL", "--kill-whom=main", EXECUTOR)
+    stage.until(lambda: "closed diary: its lease has ended" in pi.run("journalctl", f"--unit={REPLICATOR}"), "it closes")
+    stage.until(lambda: pi.run("systemctl", "show", "--value", "-pMainPID", "diary").strip() == "0", "its program has ended")
+    pi.run("touch", "/run/go")
+    stage.until(lambda: writes(stage, "pi1") or writes(stage, "pi2"), "it writes again", 60.0)
+    stage.settled("diary")
+    if not writes(stage, "pi1"):
+        stage.picluster("move", "web", "--to", "pi1")
+        stage.until(lambda: writes(stage, "pi1"), "it is back on the first node", 40.0)
+
+
 def follow(stage, ssd):
     new(stage)
     put_cards_in(stage, *stage.names)
@@ -141,6 +157,7 @@ def follow(stage, ssd):
     assert longest_pause(now[len(kept) :]) < promised(BUSY_S)
 
     replace_hung_replicator(stage)
+    restart_executor_late(stage)
 
     # A reboot of all first stops the service, so that the other Pi has everything. It starts again by itself.
     before = lines(stage, "pi1")[-1]

@@ -136,9 +136,9 @@ def test_a_new_executor_reports_nothing_until_it_knows_all_services(tmp_path):
     assert board.told().keys() == {"home", "names"}
 
 
-def restarted(board, *missed):
-    """Its last permit has ended before the next executor starts."""
-    board.now_ns += 8 * S
+def restarted(board, *missed, away_s=8):
+    """After 8 s its last permit has ended."""
+    board.now_ns += away_s * S
     board.waiting += missed
     board.executor = Executor(board.world)
     board.executor.catch_up()
@@ -153,6 +153,23 @@ def test_a_renewal_that_came_during_a_restart_keeps_the_service_alive_until_its_
     board.now_ns += 3 * S
     board.hears()
     assert set(killed) == {"home"}
+
+
+@pytest.mark.parametrize(("away_s", "is_killed"), [(7, False), (8, True)])
+def test_a_service_with_a_volume_is_killed_if_its_permit_has_ended_during_the_restart(board, away_s, is_killed):
+    board.holds(WITH_DATA, 1)
+    killed = []
+    board.world.processes.kill = killed.append
+    restarted(board, Hold("home", board.now_ns + 12 * S, (WITH_DATA,)), away_s=away_s)
+    [(_, life_end_ns)] = board.world.permits.read()
+    board.hears()
+    assert (bool(killed), life_end_ns < board.now_ns + S) == (is_killed, is_killed)
+
+
+def test_what_came_during_a_restart_causes_no_report_before_systemd_has_answered(board):
+    restarted(board, Guard((HOME, NAMES)))
+    board.hears()
+    assert board.said == []
 
 
 @pytest.mark.parametrize("has_run", [False, True])

@@ -204,11 +204,12 @@ class House:
                 ),
                 lambda _volume: None,
                 pytest.fail,
-                lambda _volume: self.running,
+                lambda _volume: {*self.running},
                 lambda _volume, _place: self.kept.append(name),
                 self.warnings.append,
                 lambda volume, *use: self.uses.update({volume: use}),
                 report_last_seconds=lambda _volume, _place: self.last_seconds.append(name),
+                kill=lambda service: setattr(self, "running", self.running - {service}),
                 failed_since_ns=lambda _volume: self.failed_ns if name == "pi1" else None,
             )
         )

@@ -85,6 +85,14 @@ def test_the_last_of_several_services_closes_their_volume(house):
     until(lambda: ["a"] in list(house.disks["pi2"].copies.values()))
 
 
+def test_no_program_outlives_the_lease_of_its_volume(house):
+    house.running = {"importer", "viewer"}
+    house.start("pi1")
+    house.holder = ""
+    until(lambda: not house.disks["pi1"].mounted)
+    assert house.running == set()
+
+
 def test_after_a_service_that_was_killed_the_other_one_closes_the_volume(house):
     house.holder, house.running = "pi1", {"importer", "viewer"}
     pi1 = house.replicators["pi1"]

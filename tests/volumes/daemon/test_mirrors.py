@@ -141,6 +141,7 @@ class House:
         self.up, self.apart, self.holder, self.notes = set(VOTERS), set(), "", {}
         self.disks = {name: Disk(self, name) for name in ("pi1", "pi2")}
         self.records = {name: Records() for name in VOTERS}
+        self.running = set()
         self.replicators = {name: self.replicator(name) for name in VOTERS}
 
     def replicator(self, name):
@@ -159,6 +160,8 @@ class House:
                 lambda mark, text: self.notes.update({name: sentences(text)} if mark == "diary" else {}),
                 lambda _volume: None,
                 pytest.fail,
+                users=lambda _volume: {*self.running},
+                kill=self.running.discard,
             )
         )
 
@@ -270,6 +273,13 @@ def test_a_disk_is_released_though_its_last_writes_begin_to_wait(house):
     house.apart = {"pi1"}
     house.holder = ""
     until(lambda: not house.disks["pi1"].primary)
+
+
+def test_no_program_outlives_the_lease_of_its_disk(house):
+    house.running.add("diary")
+    house.holder = ""
+    until(lambda: not house.disks["pi1"].primary)
+    assert house.running == set()
 
 
 def test_a_disk_that_fails_leaves_the_data_to_the_other_node(house):
