@@ -23,6 +23,7 @@ from picluster.volumes.rules.folders import plain_volumes
 from picluster.volumes.system.btrfs import VolumeFiles
 from picluster.volumes.system.folder_gate import refusal
 from tests.data_safety.home import PLACE, parsed
+from tests.data_safety.oracle import app_of
 from tests.data_safety.verbs import Updates, Verbs
 
 
@@ -86,7 +87,8 @@ class TodaysVerbs(Verbs):
 
     def check_restore(self, pi, service, version):
         if untried := self._stamps(pi).check_restore(service, version, is_agreed=self.takes_any_version):
-            self.say(untried, pi.inventory)
+            self.say(untried)
+            self.home.oracle.tried[app_of(service.name)].add(pi.tags[service.name])  # its inventory may name another
 
     @contextmanager
     def restoring(self, pi, service, volume, content):
