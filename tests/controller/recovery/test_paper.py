@@ -49,7 +49,8 @@ def test_the_sheet_has_password_credentials_and_a_command_for_each_place(path):
 
 @pytest.mark.slow
 @pytest.mark.needs("restic")
-def test_the_newest_files_come_back_from_a_disk_and_a_wrong_word_is_named(path, tmp_path_factory):
+def test_the_newest_files_come_back_from_a_disk_and_a_wrong_word_is_named(path, tmp_path_factory, monkeypatch):
+    monkeypatch.setenv("RESTIC_PASSWORD_COMMAND", "echo of other backups")
     disk, desk = tmp_path_factory.mktemp("disk"), tmp_path_factory.mktemp("desk")
     first, word = material(path).cluster, line_of(path).split()[0]
     make_repository(disk / "picluster", word)

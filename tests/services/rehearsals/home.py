@@ -50,6 +50,8 @@ class Pi:
 
 
 class Home:
+    is_rehearsed, is_stopped = True, False
+
     def __init__(self, folder, nodes=NAMES[:2]):
         self.now_s, self.started_s, self.holder, self.version, self.copy_age_s = 1e6, 1e6, "pi1", "one", 3
         self.pis = {name: Pi(name, self, folder) for name in nodes}
@@ -67,7 +69,8 @@ class Home:
             app="wiki",
             nodes=tuple(ServiceNodeView(name, RUNNING if name == self.holder else STOPPED, for_s) for name in self.pis),
             data=DataView(copied=True, copy_age_s=self.copy_age_s),
-            is_rehearsed=True,
+            is_rehearsed=self.is_rehearsed,
+            stopped=self.is_stopped,
             rehearsals=tuple(
                 replace(one, node=name) for name in data for one in data[name].rehearsals if one.version == self.version
             ),

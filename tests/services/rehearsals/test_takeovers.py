@@ -74,6 +74,21 @@ def test_what_makes_it_rehearse_again(home, change, again):
     assert (home.run(600), home.counts) == ("tried", (0, 1 + again))
 
 
+def test_an_app_that_was_stopped_is_not_rehearsed(home):
+    home.is_stopped = True
+    for _ in range(100):
+        home.now_s += 5
+        for pi in home.pis.values():
+            pi.turn(home.now_s)
+    assert home.counts == (0, 0)
+
+
+@pytest.mark.parametrize(("is_rehearsed", "titles"), [(True, []), (False, ["The takeover of wiki is no longer rehearsed"])])
+def test_switching_rehearsals_off_ends_their_alert(home, is_rehearsed, titles):
+    home.is_rehearsed = is_rehearsed
+    assert [alert.title for alert in rehearsals(home.snapshot())] == titles
+
+
 def test_a_failure_is_tried_ever_more_rarely_and_ends_by_itself(home):
     home.pis["pi2"].results = [FAILS]
     home.run(120)
