@@ -70,6 +70,16 @@ def places(tmp_path):
     return tmp_path, node, Transfer(DockerHost("old", ()), node, Volume("v", str(tmp_path / "volume"), ()), pairs)
 
 
+def test_a_script_may_end_before_its_input_is_flushed(monkeypatch):
+    pipes = []
+    monkeypatch.setattr(
+        "picluster.services.moves.system.docker_host._write", lambda *to: pipes.append(to[0]) or to[0].write(b"x")
+    )
+    assert DockerHost("old", ()).output("sleep 0.1; echo done") == "done\n"
+    with pytest.raises(BrokenPipeError):
+        pipes[0].close()
+
+
 @pytest.mark.parametrize("seed", range(6))
 def test_the_last_pass_leaves_an_equal_copy_and_so_does_the_way_back(places, seed, monkeypatch):
     monkeypatch.setattr("picluster.services.moves.listings.CLOCK", "date +%s")  # `sync` would wait for other tests

@@ -50,6 +50,7 @@ class DockerHost:
             assert process.stdin is not None
             assert process.stdout is not None
             threading.Thread(target=_write, args=(process.stdin, self._password * (not as_login) + fed), daemon=True).start()
+            process.stdin = None  # only that thread closes it: a script may end without reading its input
             try:
                 while piece := process.stdout.read(PIECE_BYTES):
                     yield piece
