@@ -70,12 +70,16 @@ def places(tmp_path):
     return tmp_path, node, Transfer(DockerHost("old", ()), node, Volume("v", str(tmp_path / "volume"), ()), pairs)
 
 
-def test_a_script_may_end_before_its_input_is_flushed(monkeypatch):
-    pipes = []
-    monkeypatch.setattr(
-        "picluster.services.moves.system.docker_host._write", lambda *to: pipes.append(to[0]) or to[0].write(b"x")
-    )
-    assert DockerHost("old", ()).output("sleep 0.1; echo done") == "done\n"
+def test_a_script_may_end_before_its_input_is_flushed(monkeypatch, tmp_path):
+    pipes, written = [], tmp_path / "written"
+
+    def write_without_flushing(pipe, _data):
+        pipes.append(pipe)
+        pipe.write(b"x")
+        written.touch()
+
+    monkeypatch.setattr("picluster.services.moves.system.docker_host._write", write_without_flushing)
+    assert DockerHost("old", ()).output('until [ -e "$1" ]; do sleep 0.01; done; echo done', str(written)) == "done\n"
     with pytest.raises(BrokenPipeError):
         pipes[0].close()
 
