@@ -46,3 +46,30 @@ def test_options_may_stand_anywhere(line, tmp_path, capsys):
     with chdir(tmp_path):
         assert main(["services", *line.split()]) == 2
     assert "there is no service photos" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("verb", "name"), [pair for pair in PARTS if "--dry-run" not in parts_of(pair[0])[pair[1]].options])
+def test_a_part_without_a_dry_run_refuses_that_option_unless_it_only_reads(verb, name, tmp_path, capsys):
+    (tmp_path / "home.toml").write_text('[cluster]\nname = "home"\n[nodes.pi1]\n')
+    words = [name, "photos"] if verb == "services" and name else name.split()
+    with chdir(tmp_path):
+        assert main([verb, *words, "--inventory=home.toml", "--dry-run"]) == 2
+    only_reads = verb == "services" and name in ("", "ps", "logs")
+    assert ("--dry-run" in capsys.readouterr().err) is not only_reads
+
+
+@pytest.mark.parametrize(
+    ("line", "error"),
+    [
+        ("exec --dry-run photos rm /data/a", "has no --dry-run"),
+        ("exec photos --dry-run rm /data/a", "has no --dry-run"),
+        ("exec --dry photos -- rm /data/a", "has no --dry-run"),
+        ("services --dry-run exec photos rm /data/a", "has no --dry-run"),
+        ("exec photos rsync --dry-run /a /b", "there is no service photos"),
+    ],
+)
+def test_a_dry_run_after_the_command_of_exec_belongs_to_that_command(line, error, tmp_path, capsys):
+    (tmp_path / "home.toml").write_text('[cluster]\nname = "home"\n[nodes.pi1]\n')
+    with chdir(tmp_path):
+        assert main(line.split()) == 2
+    assert error in capsys.readouterr().err

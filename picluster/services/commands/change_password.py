@@ -25,8 +25,6 @@ from picluster.services.recipes.recipe import NAME, ServiceRecipe
 
 
 def change_password(arguments: argparse.Namespace) -> int:
-    if arguments.dry_run:
-        raise PiclusterError("services password has no --dry-run")
     if not (arguments.yes or has_keyboard()):
         raise PiclusterError("there is no terminal to type a password in. With --yes one is made up")
     path = find_inventory(arguments.inventory)

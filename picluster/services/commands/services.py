@@ -141,6 +141,8 @@ VERB_PARTS = {
     ),
 }
 """A new part is one entry here. Its options are declared in `add_arguments`."""
+READING_PARTS = ("", "ps", "logs")
+"""These parts change nothing, so `--dry-run` is harmless with them."""
 SIGNS = {Severity.INFO: "✓", Severity.WARNING: "!", Severity.BAD: "✗"}
 WATCH_S = 1.0
 FEW = 3
@@ -188,7 +190,10 @@ def respelled(words: Sequence[str]) -> Sequence[str]:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    part = VERB_PARTS[arguments.do or ""]
+    name = arguments.do or ""
+    part = VERB_PARTS[name]
+    if arguments.dry_run and "--dry-run" not in part.options.split() and name not in READING_PARTS:
+        raise PiclusterError(f"services {name} has no --dry-run, so nothing was done. To run it, leave that option out")
     if arguments.command and arguments.do not in ("exec", "start", "stop", "restart"):
         raise PiclusterError(f"one at a time: {arguments.service}, or {arguments.command[0]}?")
     if arguments.service is None and part.words.startswith(("NAME", "APP")):
