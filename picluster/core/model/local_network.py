@@ -4,8 +4,16 @@ from __future__ import annotations
 
 import enum
 import ipaddress
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
+
+CONTAINER_BRIDGE = re.compile(r"(?:cni-)?podman\d+|docker\d+|docker_gwbridge|br-[0-9a-f]{12}")
+
+
+def is_container_bridge(interface: str) -> bool:
+    """Whether Podman or Docker has made this interface. It leads to no other machine, and many have its address."""
+    return CONTAINER_BRIDGE.fullmatch(interface) is not None
 
 
 @dataclass(frozen=True, slots=True)

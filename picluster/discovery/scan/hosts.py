@@ -12,7 +12,8 @@ from __future__ import annotations
 import enum
 import ipaddress
 import re
-from collections.abc import Iterable, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from picluster.core.model.inventory import Role
@@ -92,7 +93,7 @@ def standing(host: Host, cluster: str) -> Affiliation:
 def gathered(services: Iterable[Service], neighbours: Sequence[Neighbour]) -> tuple[Host, ...]:
     """Every machine once, by name. A machine that only the neighbour table has is included if it is a Pi."""
     hosts: list[Host] = []
-    for host in filter(None, map(_heard, services)):
+    for host in _drop_shared_addresses(list(filter(None, map(_heard, services)))):
         merged = host
         for other in [known for known in hosts if _is_same(known, host)]:
             hosts.remove(other)
@@ -106,6 +107,24 @@ def gathered(services: Iterable[Service], neighbours: Sequence[Neighbour]) -> tu
     silent = (Host(addresses=(str(neighbour.address),), mac=neighbour.mac) for neighbour in unheard)
     hosts += [host for host in silent if is_pi(host)]
     return tuple(sorted(hosts, key=lambda host: (not host.name, host.name, host.addresses)))
+
+
+def _drop_shared_addresses(hosts: Sequence[Host]) -> Iterator[Host]:
+    """Take the addresses that several nodes announce from each agent that also has an IPv4 address of its own.
+
+    Agents up to 0.5.0 announce the bridge of their containers. Its address would join all Pis into one machine.
+    """
+    nodes_by_address: dict[str, set[tuple[str, str]]] = defaultdict(set)
+    for host in hosts:
+        if host.agent is not None:
+            for address in host.addresses:
+                nodes_by_address[address].add((host.agent.cluster, host.agent.node))
+    for host in hosts:
+        own_addresses = tuple(address for address in host.addresses if len(nodes_by_address[address]) <= 1)
+        if host.agent is not None and any("." in address for address in own_addresses):
+            yield replace(host, addresses=own_addresses)
+        else:
+            yield host
 
 
 def _heard(service: Service) -> Host | None:

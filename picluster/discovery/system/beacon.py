@@ -28,7 +28,7 @@ class ZeroconfBeacon:
     """A `picluster.core.ports.Beacon`. It raises no errors of the network: if mDNS does not work, it logs that once and
     keeps trying.
 
-    `interfaces` are names of interfaces, or own addresses, to use; empty: all except the loopback.
+    `interfaces` are names of interfaces, or own addresses, to use; empty: all that can lead to other machines.
     `leave_out` are addresses that are never announced: the floating ones, which do not belong to this machine.
     """
 

@@ -16,7 +16,7 @@ from typing import TypeVar
 from picluster.agent.install.agent import CONFIGURATION
 from picluster.core.model.backup import RECORDS
 from picluster.core.model.inventory import Inventory
-from picluster.core.model.local_network import Ear
+from picluster.core.model.local_network import Ear, is_container_bridge
 from picluster.core.model.serialization import Plain, rebuilt
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.model.status import read_status
@@ -159,10 +159,11 @@ class ExaminedNode:
 
     @property
     def addresses(self) -> Mapping[str, str]:
-        """Its own addresses, without prefix lengths, each with the MAC of the interface that has it."""
+        """The addresses at which other machines reach it, without prefix lengths, each with the MAC of its interface."""
         return {
             address.partition("/")[0]: interface.mac
             for interface in self.facts.interfaces
+            if not is_container_bridge(interface.name)
             for address in interface.addresses
         }
 
@@ -245,7 +246,9 @@ class Evidence:
     def questionings(self) -> Iterator[tuple[ExaminedNode, Questioning]]:
         """The nodes that asked by ARP, each with its answers."""
         for patient in self.patients:
-            yield from ((patient, probe) for probe in patient.signs.answers or ())
+            for probe in patient.signs.answers or ():
+                if not is_container_bridge(probe.interface):
+                    yield patient, probe
 
     # ── commands that fix ───────────────────────────────────────────────────────────────────────────────────────────────
 

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 import ifaddr
 
 from picluster.core.model.inventory import IPAddress
+from picluster.core.model.local_network import is_container_bridge
 from picluster.core.portable.host import LINUX, WINDOWS
 from picluster.core.system.network.netlink import NLM_F_DUMP, Message, Netlink, attributes
 
@@ -43,8 +44,10 @@ def own_interfaces(wanted: Collection[str], leave_out: Collection[IPAddress]) ->
     """The interfaces that have a carrier and an address, without the addresses in `leave_out`.
 
     `wanted` contains names of interfaces, or addresses (link-local ones with or without their zone), which select their
-    interface with only these addresses. Empty: every interface except the loopback, and except ports of bridges (each
-    container has one) that only have a link-local address. Raises OSError if the system's addresses cannot be read.
+    interface with only these addresses. Empty: every interface except the loopback, the bridges of containers, and ports
+    of bridges (each container has one) that only have a link-local address.
+
+    Raises OSError if the system's addresses cannot be read.
     """
     named = frozenset(wanted)
     down, ports = _down_and_ports()
@@ -59,7 +62,9 @@ def own_interfaces(wanted: Collection[str], leave_out: Collection[IPAddress]) ->
 
 
 def _is_wanted(name: str, address: IPAddress, wanted: frozenset[str]) -> bool:
-    return not wanted.isdisjoint((name, str(address), f"{address}%{name}")) if wanted else not address.is_loopback
+    if wanted:
+        return not wanted.isdisjoint((name, str(address), f"{address}%{name}"))
+    return not address.is_loopback and not is_container_bridge(name)
 
 
 def _usable(ip: ifaddr.IP) -> IPAddress | None:

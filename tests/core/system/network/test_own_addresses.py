@@ -46,3 +46,14 @@ def test_ipv4_addresses_are_found_where_ipv6_sockets_are_refused() -> None:
 
     with patch("socket.socket", only_others):
         assert own_interfaces(["lo"], []) == (OwnInterface("lo", (ipaddress.ip_address("127.0.0.1"),)),)
+
+
+@isolated
+def test_the_bridge_of_containers_counts_only_if_it_is_named() -> None:
+    with Links() as links:
+        links.add_veth("eth0", "podman0")
+        for name, address in (("eth0", "192.0.2.1/24"), ("podman0", "10.88.0.1/16")):
+            links.add_address(name, address)
+            links.up(name)
+    until(lambda: len(own_interfaces(["eth0", "podman0"], [])) == 2, "both interfaces run")
+    assert [interface.name for interface in own_interfaces([], [])] == ["eth0"]
