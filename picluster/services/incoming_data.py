@@ -31,5 +31,6 @@ def unpacking(path: str, number: int) -> str:
 
 
 def without_empty(path: str, aside: str) -> str:
-    """Removes that folder if it has no file."""
-    return in_volume(path, f'[ ! -d {aside} ] || [ -n "$(find {aside} ! -type d -print -quit)" ] || rm -r {aside}')
+    """Removes that folder if it has no file, and prints its name otherwise."""
+    remove = f'[ ! -d {aside} ] || [ -n "$(find {aside} ! -type d -print -quit)" ] || rm -r {aside}'
+    return in_volume(path, remove, f"[ ! -d {aside} ] || echo {aside}")

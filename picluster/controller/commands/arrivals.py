@@ -9,9 +9,11 @@ from dataclasses import replace
 from functools import partial
 
 from picluster.controller.edits.guard import ask_holdings
+from picluster.controller.edits.holdings import Situation
+from picluster.controller.edits.service_rules import judge_origins
 from picluster.controller.plan.report import Report
 from picluster.errors import PiclusterError
-from picluster.inventory.apps import AppSource, services_named
+from picluster.inventory.apps import AppSource
 from picluster.inventory.files import read_inventory
 from picluster.provision.commands.ssh_session import Session
 from picluster.services.moves.commands.hosts import host_and_rest, logged_in
@@ -33,15 +35,12 @@ class ArrivingApps:
     def prepare(self) -> None:
         """Raises PiclusterError if the inventory is older than a move."""
         there = self._there
-        seen = there.pool.each(there.inventory.nodes, lambda _, shell: ask_holdings(shell), ASK_S, "asking").values()
-        installed = [one.value.inventory for one in seen if one.value and one.value.inventory]
+        outcomes = there.pool.each(there.inventory.nodes, lambda _, shell: ask_holdings(shell), ASK_S, "asking")
+        holdings = {node: outcome.value for node, outcome in outcomes.items() if outcome.value}
         there.watcher.leave()
-        for app in arriving(there.inventory, ()):
-            if any(not part.is_held for inventory in installed for part in services_named(inventory, app.name)):
-                fix = (
-                    f"Remove the key from of [apps.{app.name}]. To take Docker's data again, remove the app and run up first"
-                )
-                raise PiclusterError(f"the Pis run {app.name} already, and its data there is newer. {fix}")
+        # The plan refuses this too, but by then the list of images would name Docker's old versions.
+        if refusal := next(judge_origins(Situation(there.inventory, holdings, frozenset())), None):
+            raise PiclusterError(f"{refusal.reason}. {refusal.way}")
         for app in () if self._arguments.dry_run else self._apps():
             try:
                 host, project = self._origin_of(app)

@@ -353,11 +353,12 @@ class UpRun:
         raise PiclusterError(f"{self._session.path} keeps changing; run this again when you have finished editing")
 
     def again(self, new: Collection[str]) -> Report:
-        """Applies an edit that this run has made itself. It waits for the first rehearsal of the `new` apps."""
+        """Applies an edit that this run has made itself, to move the `new` apps in or back. It waits for their first
+        rehearsal."""
         if self._names:
             self._options = replace(self._options, installed=self._installed_but_named())
         inventory, content = self._read()
-        up = self._up(inventory, content)
+        up = self._up(inventory, content, moving_apps=frozenset(new))
         is_awaited = not vars(self._arguments).get("no_rehearsal")
         report = up.apply(up.survey(inventory.nodes), new=new if is_awaited else ())
         self._session.watcher.leave()
@@ -427,14 +428,16 @@ class UpRun:
         entered = [advice] if names else []
         return [*entered, *(f"    {name}" for name in names), *hints(report, self._session.path, self._arguments.limit)]
 
-    def _up(self, inventory: Inventory, content: bytes) -> Up:
+    def _up(self, inventory: Inventory, content: bytes, moving_apps: frozenset[str] = frozenset()) -> Up:
         wants_services = not self._arguments.only or "services" in self._arguments.only
         images: Images = partial(self._images.for_nodes, inventory) if wants_services else lambda _facts: {}
         cookbook = NodePlanner(inventory, self._material(inventory, content), self._software, images)
         allowed = self._arguments.allow_downgrade
         updates = self._updates(inventory, content)
         pool, options = self._session.pool, self._options
-        edits = EditGuard(inventory, content.decode(), pool, who(), options.lost, self._expects_data)
+        edits = EditGuard(
+            inventory, content.decode(), pool, who(), options.lost, self._expects_data, moving_apps=moving_apps
+        )
         return Up(inventory, pool, cookbook, who(), reach, allow_downgrade=allowed, updates=updates, edits=edits)
 
     def _updates(self, inventory: Inventory, content: bytes) -> PlanUpdates | None:

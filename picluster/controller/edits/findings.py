@@ -25,6 +25,7 @@ class Code(enum.StrEnum):
     UNCLEAR_RENAME = "unclear-rename"
     FOLDER_CHANGED = "folder-changed"
     UNFINISHED = "unfinished"
+    MOVED_IN = "moved-in"
 
 
 @dataclass(frozen=True, slots=True)

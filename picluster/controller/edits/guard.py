@@ -54,6 +54,8 @@ class EditGuard:
     """Whether new cards are known to replace earlier ones."""
     pause: Callable[[float], None] = time.sleep
     cluster: Callable[[NodePool, Inventory, Callable[[float], None]], Agents] = Cluster
+    moving_apps: frozenset[str] = frozenset()
+    """The apps that this run is moving in from Docker."""
     verdict: Verdict = field(default_factory=Verdict)
     notes: NodeNotes | None = None
     """After a review that has judged the edit, and not refused it."""
@@ -76,7 +78,7 @@ class EditGuard:
             seen = self._look(seen, seen)[0]
         changeable = frozenset(node for node in planned if node in seen and {*(only or PARTS)} >= PARTS)
         unable = {(node.node, service): why for node in nodes for service, why in node.unable}
-        self._now = Situation(self.inventory, seen, changeable, unable, self.text, self.lost)
+        self._now = Situation(self.inventory, seen, changeable, unable, self.text, self.lost, self.moving_apps)
         self.verdict = judge(self._now)
         if not self.verdict.refusals:
             self.notes = NodeNotes(self._now, planned, self.expects_data, lambda names: self._look(names)[0], self._step)

@@ -171,6 +171,8 @@ class Situation:
     """Of the inventory that is asked for."""
     lost: frozenset[str] = frozenset()
     """The nodes that the owner has given up."""
+    moving_apps: frozenset[str] = frozenset()
+    """The apps that this run is moving in from Docker. If one does not answer, it goes back there."""
 
     def installed(self) -> Iterator[tuple[str, Inventory]]:
         return ((node, has.inventory) for node, has in self.seen.items() if has.inventory is not None)

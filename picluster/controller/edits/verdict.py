@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Removed, Stop, listed, stay_stopped
 from picluster.controller.edits.holdings import Carry, FirstStart, Holdings, Journal, Situation, kind_of, runners, volumes_of
 from picluster.controller.edits.renames import places_of, successors_of
-from picluster.controller.edits.service_rules import judge_backups, judge_services
+from picluster.controller.edits.service_rules import judge_backups, judge_origins, judge_services
 from picluster.controller.edits.volume_rules import judge_volumes
 from picluster.core.model.containers import LOCAL_DATA, Volume
 from picluster.core.model.inventory import Inventory
@@ -36,7 +36,7 @@ class Verdict:
 def judge(now: Situation) -> Verdict:
     journals = [has.journal for has in now.seen.values() if has.journal]
     half_done = next((journal for journal in journals if _is_half_switched(now, journal)), None)
-    found = list(_finish(now, half_done) if half_done else _rules(now))
+    found = [*judge_origins(now), *(_finish(now, half_done) if half_done else _rules(now))]
     for journal in journals:
         found += [
             Needs("", "finishing the interrupted edit", journal.nodes),
@@ -118,7 +118,7 @@ def needs_up(installed: Inventory, asked: Inventory) -> str:
         new = services.get(old.name)
         if new is None and old.volumes:
             return old.name
-        if new and (new.unit, new.run, new.address) != (old.unit, old.run, old.address):
+        if new and (new.unit, new.run, new.address, new.is_held) != (old.unit, old.run, old.address, old.is_held):
             return old.name
         for was in old.volumes:
             volume = volumes.get(was.name)

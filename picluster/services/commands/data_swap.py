@@ -14,7 +14,7 @@ from picluster.agent.clients.agents import holder_of
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import Move
 from picluster.core.conditions.reasons import Code
-from picluster.core.console.dialogue import show_lines
+from picluster.core.console.dialogue import show_lines, show_message
 from picluster.core.model.containers import VOLUME_CLIENT, Volume
 from picluster.core.model.inventory import Node
 from picluster.errors import PiclusterError, ProvisionError
@@ -38,8 +38,8 @@ def swap_data(
     is_first: bool = False,
 ) -> int:
     """`stage` puts the data for each folder into `picluster.services.incoming_data.INCOMING`, on that node or else on the
-    holder of the address. `writer` is the mark that the data gets. If it `is_first`, nothing is printed, and what
-    was staged stays after a failure. Returns the exit code. Raises PiclusterError."""
+    holder of the address. `writer` is the mark that the data gets. If it `is_first`, success is not printed, and
+    what was staged stays after a failure. Returns the exit code. Raises PiclusterError."""
     inventory, cluster = session.inventory, Cluster(session.pool, session.inventory)
     user = next(service for service in inventory.services if volume in service.volumes)
     name, words = user.app or user.name, shlex.join([volume.name, user.name])
@@ -51,8 +51,8 @@ def swap_data(
         try:
             stage(shell)
             ask(shell, {**place, "step": "swap", "folders": list(folders), "aside": aside, "writer": writer})
-            if is_first:
-                must(shell, incoming_data.without_empty(volume.path, aside))
+            if is_first and aside in must(shell, incoming_data.without_empty(volume.path, aside)):
+                show_message(f"! {name} had data on the Pis already, which is set aside: picluster services kept {name}")
         except PiclusterError as error:
             if not is_first:
                 shell.run(incoming_data.discarding(volume.path, is_copied=volume.is_copied), lambda _line: None, root=True)

@@ -52,6 +52,7 @@ class App:
     is_removed: bool = False
     more: str = ""
     was: str | None = None
+    held: bool = False
 
     @property
     def text(self):
@@ -62,6 +63,7 @@ class App:
             mount = self.volume if self.unit else f"{self.volume}{self.folder}:/data"
             lines += [f"[services.{self.service}]", f'unit = "{self.unit}"' if self.unit else 'image = "example/app:1"']
             lines += [f'run = "{self.run}"\naddress = "{self.address}"\nvolumes = ["{mount}"]\nmemory_mb = {self.memory_mb}']
+            lines += ["held = true"] * self.held
             lines += [f"ports = {json.dumps(self.ports)}"] * bool(self.ports)
             lines += [f"[volumes.{self.volume}]\nnodes = {json.dumps(self.nodes)}"]
             lines += [f'was = "{self.was}"'] * (self.was is not None)

@@ -6,7 +6,7 @@ SECTIONS = ("addresses", "services", "volumes", "backup")
 
 JUDGED = {
     "addresses.*": ("candidates",),
-    "services.*": ("unit", "image", "run", "address", "volumes", "devices", "memory_mb", "ports", "ports_at"),
+    "services.*": ("unit", "image", "run", "address", "volumes", "devices", "memory_mb", "ports", "ports_at", "held"),
     "volumes.*": ("nodes", "path", "keep", "size", "size_mb", "disks", "was"),
     "backup": ("to", "also", "without", "days", "weeks", "months"),
 }
@@ -21,7 +21,7 @@ HARMLESS = {
         *("ready", "oneshot", "local_domain", "dhcp_range", "shares", "app", "seeds"),
         # How it is started, watched and backed up.
         *("after", "check", "start_s", "stop_s", "watch_s", "dump", "restart", "essential"),
-        *("rehearse", "priority", "held", "door_ports"),
+        *("rehearse", "priority", "door_ports"),
     ),
     "services.*.check": ("tcp", "http", "dns", "command", "inside", "every_s", "timeout_s", "failures"),
     "backup": ("at",),

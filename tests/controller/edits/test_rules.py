@@ -130,6 +130,12 @@ REFUSED = {
         "a directory and snapshots": (Edit(PLAIN).given(pi1={"files": {"data.btrfs": 300}}), 'keep = "10 s" again'),
         "a directory and a mirror": (Edit(PLAIN).given(pi1={"files": {"data.drbd": 300}}), 'keep = "every write" again'),
     },
+    Code.MOVED_IN: {
+        "an inventory from before the move": (Edit(COPIED, held=True), "Remove the key from of [apps.app]"),
+        "the Pis with its data are off": (Edit(COPIED, held=True).given(off=PAIR), "the Pis run app already"),
+        "another name for the app": (Edit(COPIED, held=True, service="new"), "the Pis run new already"),
+        "and for its volume": (Edit(COPIED, held=True, service="new", volume="new", was="data"), "the Pis run new already"),
+    },
     Code.UNFINISHED: {
         "cut off on a node": (interrupted("switching", "held", "held"), "Write [volumes.data] as it was"),
         "cut off between two nodes": (interrupted("switched", "held", "held"), "Write [volumes.data] as it was"),
