@@ -14,8 +14,10 @@ from picluster.agent.observation.snapshot_builder import link_of
 from picluster.backup.system.node_files import Records
 from picluster.backup.versions import Record
 from picluster.backup.worker import report_backups
-from picluster.core.model.messages import DataReport, DataReports
+from picluster.core.model.messages import DataReport, DataReports, Services
+from picluster.core.model.services import Outcome, Rehearsal, ServiceReport, ServiceState
 from picluster.core.model.snapshot import BackupState
+from picluster.failover.wire.fragments import fragments_of
 from tests.agent.hosting.test_data_handovers import COPIED
 from tests.agent.support.workbench import SECOND, Bench, inventory
 
@@ -67,6 +69,18 @@ def test_the_companion_reports_backups_unless_they_are_dated_in_the_future(tmp_p
     watch.rest = lambda _s: setattr(watch, "ended", True)
     report_backups(["home"], watch, tmp_path / "backups.json")
     assert [report.backup_age_s // 3_600 for report in data.reports(0, [HOME]).reports] == expected
+
+
+def test_the_lines_that_an_older_node_sends_of_a_rehearsal_reach_no_snapshot():
+    bench = Bench(more=COPIED.replace("[services.home]\n", "[services.home]\nrehearse = true\n")).holding()
+    peer = bench.puppets["pi2"]
+    peer.say(Services((ServiceReport("home", ServiceState.STOPPED),), ()))
+    failure = Rehearsal("home", Outcome.FAILED, cause="it ended", lines=("/hooks/sesame",))
+    for fragment in fragments_of(DataReports(rehearsals=(failure,))):
+        peer.say(fragment)
+    bench.run(100)
+    [rehearsal] = bench.agent.snapshot("").services[0].rehearsals
+    assert (rehearsal.cause, rehearsal.lines) == ("it ended", ())
 
 
 def test_reports_go_only_to_agents_that_can_read_them_and_outlast_their_sender():

@@ -289,8 +289,9 @@ class _Looker:
         return self._with_rehearsals(view, service, said) if service.is_rehearsed or service.app else view
 
     def _with_rehearsals(self, view: ServiceView, service: Service, said: Mapping[str, ServiceReport]) -> ServiceView:
+        # Nodes with 0.5.0 send the app's lines, which may have secrets.
         rehearsals = tuple(
-            replace(last.later(self.testimonies[node].data_age_ns // NS_PER_S), node=node)
+            replace(last.later(self.testimonies[node].data_age_ns // NS_PER_S), node=node, lines=())
             for node, report in said.items()
             for last in self.testimonies[node].data.rehearsals
             if (last.subject, last.version) == (service.title, report.digest)

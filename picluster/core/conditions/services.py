@@ -182,7 +182,7 @@ def _of_warnings(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Co
 def cure_of_failure(service: ServiceView, failed: Rehearsal) -> tuple[str, str]:
     """Advice and command."""
     return (
-        f"{failed.cure or f'Mend that on {failed.node}'}. Then",
+        f"{failed.cure}. Then" if failed.cure else f"Mend that on {failed.node}. To try again and see the app's last lines",
         f"picluster services rehearse {service.app or service.name}",
     )
 
@@ -191,8 +191,8 @@ def _of_rehearsals(service: ServiceView) -> Iterator[Condition]:
     subject, able = service.app or service.name, {one.node for one in service.nodes if one.node not in service.active_on}
     for failed in () if service.stopped else service.rehearsals:
         if failed.node in able and (verdict := verdict_on(service, failed.node)) and verdict.proof is Proof.FAILED:
-            last = "".join(f', after the line "{line}"' for line in failed.lines[-1:] if line not in failed.cause)
-            text, cure = f"{subject}: {verdict.text}{last}", cure_of_failure(service, failed)
+            text = f"{subject}: {verdict.text}"
+            cure = cure_of_failure(service, failed)
             yield Condition(Kind.REHEARSAL_FAILED, WARNING, subject, text, *cure, failed.since_s, nodes=(failed.node,))
 
 

@@ -254,7 +254,7 @@ class Rehearsal:
     part: str = ""
     """The service that has failed."""
     lines: tuple[str, ...] = ()
-    """The last ones of that service, without secrets."""
+    """The last lines of that service. They may have secrets, so only the record on its node has them."""
     cure: str = ""
     blames_processor: bool = False
     blames_room: bool = False

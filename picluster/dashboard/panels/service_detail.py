@@ -42,7 +42,6 @@ def _facts(workload: Workload, parts: Sequence[ServiceView]) -> Iterator[tuple[s
         yield "successor", workload.successor or f"none: {workload.hindrance}", GOOD if workload.successor else WARNING
     if verdict := workload.succession.verdict:
         yield from [("rehearsal", verdict.text, PLAIN)] if workload.successor else ()
-        yield from (("", f"| {line}", PLAIN) for line in (verdict.rehearsal.lines if verdict.rehearsal else ()))
     for column in COLUMNS:
         text, style = column.cell(workload)
         if text and column.title in TERMS:

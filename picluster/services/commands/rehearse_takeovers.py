@@ -4,21 +4,29 @@ from __future__ import annotations
 
 import argparse
 import json
+from collections.abc import Callable, Sequence
+from functools import partial
 
 from picluster.agent.clients.agents import Agents
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import Rehearse
 from picluster.core.conditions.rehearsals import Proof
 from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.model.inventory import Node
+from picluster.core.model.services import Outcome, Rehearsal
 from picluster.core.texts.services import takeover_json
 from picluster.errors import PiclusterError
 from picluster.provision.commands.chosen_nodes import opened
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import open_session
+from picluster.provision.commands.ssh_session import Session, open_session
+from picluster.provision.nodes.calls import Call, call
+from picluster.provision.nodes.shell import Shell
 from picluster.services.commands.start_stop import known
+from picluster.services.rehearsals.records import RECORDS, Records
 from picluster.services.rehearsals.schedule import could_take_over, rehearsed
 from picluster.services.rehearsals.waiting import takeover_lines, takeovers, until_rehearsed
 
+READ_S = 30.0
 SPREAD_S = 1.0
 """Until all agents have heard of a request."""
 
@@ -31,10 +39,26 @@ def rehearse_takeovers(arguments: argparse.Namespace) -> int:
         section = f"[{'apps' if services[0].app else 'services'}.{services[0].title}]" if services else "its section"
         raise PiclusterError(f"nothing is set to be rehearsed. Write rehearse = true in {section}, and run picluster up")
     with open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
-        return rehearse_on(Cluster(session.pool, inventory), names, as_json=arguments.json)
+        return rehearse_on(Cluster(session.pool, inventory), names, partial(fetch_lines, session), as_json=arguments.json)
 
 
-def rehearse_on(agents: Agents, names: list[str], *, as_json: bool) -> int:
+def fetch_lines(session: Session, failure: Rehearsal) -> Sequence[str]:
+    """Read the app's last lines over SSH, from the record of the node on which its rehearsal has failed."""
+
+    def read_lines(_node: Node, shell: Shell) -> Sequence[str]:
+        record = call(shell, Call((RECORDS,), program=("cat",))).read(Records).of(failure.subject)
+        return record.rehearsal.lines if record else ()
+
+    nodes = [node for node in session.inventory.nodes if node.name == failure.node]
+    outcome = session.pool.each(nodes, read_lines, READ_S, quietly=True).get(failure.node)
+    if outcome is None or outcome.value is None:
+        cause = outcome.failure if outcome else "the inventory has no such node"
+        show_message(f"! the last lines of {failure.subject} cannot be read on {failure.node}: {cause}")
+        return ()
+    return outcome.value
+
+
+def rehearse_on(agents: Agents, names: list[str], read_lines: Callable[[Rehearsal], Sequence[str]], *, as_json: bool) -> int:
     """The exit code is 0 only if all have passed."""
     shown = [""]
 
@@ -51,12 +75,23 @@ def rehearse_on(agents: Agents, names: list[str], *, as_json: bool) -> int:
     results = {name: (view, found) for name, view, found in takeovers(until_rehearsed(agents, names, report))}
     verdicts = {name: results[name][1].verdict if name in results else None for name in names}
     late = [name for name, verdict in verdicts.items() if verdict and verdict.rehearsal and verdict.rehearsal.is_asked]
+    app_lines = {
+        name: list(read_lines(verdict.rehearsal))
+        for name, verdict in verdicts.items()
+        if name not in late and verdict and verdict.rehearsal and verdict.rehearsal.outcome is Outcome.FAILED
+    }
     if as_json:
-        told = {name: takeover_json(found) for name, (_, found) in results.items() if name not in late}
+        told = {
+            name: {**takeover_json(found), "lines": app_lines.get(name, [])}
+            for name, (_, found) in results.items()
+            if name not in late
+        }
         print(json.dumps({name: told.get(name) for name in names}, indent=2))
     for name in () if as_json else names:
         if name in late:
             show_lines(f"! {name}: its rehearsal has not begun, and follows when its successor is idle")
+        elif name in results:
+            show_lines(*takeover_lines(name, *results[name], app_lines.get(name, ())))
         else:
-            show_lines(*(takeover_lines(name, *results[name]) if name in results else [f"! {name} does not run"]))
+            show_lines(f"! {name} does not run")
     return int(bool(late) or not all(verdict and verdict.proof is Proof.TRIED for verdict in verdicts.values()))

@@ -316,7 +316,6 @@ def _cures_of_failover(snapshot: ClusterSnapshot, service: ServiceView) -> Itera
             failed = rehearsal_on(service, found.nodes[0]) if found.nodes else None
             if failed and succession(snapshot, service).successor:
                 yield f"{failed.node} could not start it in a rehearsal: {failed.cause}"
-            yield from (f"| {line}" for line in (failed.lines if failed else ()))
             yield f"{found.cure[0].lower()}{found.cure[1:]}"
 
 

@@ -35,6 +35,7 @@ RELEASE_LINE = "# The digest of its tag was "
 """Ends the unit of an app's container, which every user of a node may read."""
 OLD_BOARDS = re.compile(r"Raspberry Pi (Zero(?! 2)|Model|Compute Module Rev)")
 """Pis with an ARMv6 processor, whose distribution is called armhf as well."""
+PAGE_SIZE_CURE = "On each Pi 5, add kernel=kernel8.img to /boot/firmware/config.txt, and reboot it"
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,5 +172,4 @@ def page_size_advice(lines: Sequence[str]) -> list[str]:
     has 16 KiB (fluent/fluent-bit issue 9730)."""
     if not any("unsupported system page size" in line.lower() for line in lines):
         return []
-    fix = "On each Pi 5, add kernel=kernel8.img to /boot/firmware/config.txt, and reboot it"
-    return [f"picluster: this program needs memory pages of 4 KiB. {fix}"]
+    return [f"picluster: this program needs memory pages of 4 KiB. {PAGE_SIZE_CURE}"]

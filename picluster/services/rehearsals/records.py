@@ -18,7 +18,7 @@ PAUSE_S = 600
 """After a rehearsal that has not ended: it may have been too much for the power supply."""
 AMPLE_MB = 8_000
 SHOWN_LINES, LINE_BYTES = 3, 300
-"""A request to the agent has to hold them."""
+"""A request to the agent has to hold a cause of this length."""
 PRIVATE = re.compile(r"(?<=://)[^/\s]+(?=@)|(?<=\w\?)\S+=\S*|(?<![\w/.-])(?=[\w-]*\d)(?=[\w-]*[^\W\d])[\w+=-]{24,}")
 """A login in a URL, its query, and what looks like a token."""
 
@@ -45,10 +45,13 @@ class Record:
     """Of a later one that has not ended."""
 
     def at(self, now_s: float, machine: Machine) -> Rehearsal:
-        """A clock that was set back makes it outdated."""
+        """Return what the cluster may know of the rehearsal now. A clock that was set back makes it outdated.
+
+        The app's lines stay here: no filter finds every secret in them, and anybody can read the status page.
+        """
         age_s, since_s = (max(0, round(now_s - time_s)) for time_s in (self.ended_s, self.first_s))
         is_outdated = self._has_changed(machine) or now_s < self.ended_s - PAUSE_S
-        return replace(self.rehearsal, age_s=age_s, since_s=since_s, is_outdated=is_outdated)
+        return replace(self.rehearsal, age_s=age_s, since_s=since_s, is_outdated=is_outdated, lines=())
 
     def is_paused(self, now_s: float) -> bool:
         return abs(now_s - self.begun_s) < PAUSE_S
@@ -84,7 +87,8 @@ def after(last: Record | None, rehearsal: Rehearsal, machine: Machine, now_s: fl
 
 
 def screened(line: str, secrets: Iterable[str]) -> str:
-    """For other nodes, the status page and the owner's phone. `secrets` are the texts of the app's secret files."""
+    """Shorten a line for the record, and hide the secrets that can be recognised. `secrets` are the texts of the app's
+    secret files."""
     for secret in sorted(set(_values(secrets)), key=len, reverse=True):
         line = line.replace(secret, "…")
     line = "".join(filter(str.isprintable, PRIVATE.sub("…", line)))[:LINE_BYTES]

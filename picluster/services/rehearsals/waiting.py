@@ -43,13 +43,13 @@ def takeovers(snapshot: ClusterSnapshot) -> Iterator[tuple[str, ServiceView, Suc
     return ((name, view, succession(snapshot, view)) for name, view in mains.items() if view.is_rehearsed is not None)
 
 
-def takeover_lines(name: str, view: ServiceView, found: Succession) -> Iterator[str]:
+def takeover_lines(name: str, view: ServiceView, found: Succession, app_lines: Sequence[str] = ()) -> Iterator[str]:
     """A ✓ only for one that was tried."""
     verdict = found.verdict
     sign = {Proof.TRIED: "✓", Proof.FAILED: "✗"}.get(verdict.proof, "!") if verdict else "!"
     yield f"{sign} {name}: {describe_takeover(found)}"
+    yield from (f"    | {line}" for line in app_lines)
     if verdict and verdict.proof is Proof.FAILED and verdict.rehearsal:
-        yield from (f"    | {line}" for line in verdict.rehearsal.lines)
         yield f"    {': '.join(cure_of_failure(view, verdict.rehearsal))}"
 
 

@@ -7,8 +7,9 @@ import re
 import socket
 import string
 import struct
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 from urllib.parse import quote, urlsplit
 
@@ -26,11 +27,20 @@ SEPARATORS = re.compile(r"""[\s=:@/?&;,'"]+""")
 SHORTEST_SECRET = 4
 
 
-def problem_of(check: Check) -> str:
-    """What is wrong, as a short sentence; empty if the service answers correctly. Everybody on the network can read it."""
-    ask = {CheckKind.TCP: _tcp, CheckKind.HTTP: _http, CheckKind.DNS: _dns, CheckKind.COMMAND: _command}[check.kind]
+def problem_of(check: Check, *, quotes_output: bool = True) -> str:
+    """What is wrong, as a short sentence; empty if the service answers correctly. Everybody on the network can read it.
+
+    With `quotes_output`, the sentence ends with the last line that the command of the check has printed.
+    """
+    command = partial(_command, quotes_output=quotes_output)
+    ask: dict[CheckKind, Callable[[Check], str]] = {
+        CheckKind.TCP: _tcp,
+        CheckKind.HTTP: _http,
+        CheckKind.DNS: _dns,
+        CheckKind.COMMAND: command,
+    }
     try:
-        return ask(check)[:LONGEST_NOTE]
+        return ask[check.kind](check)[:LONGEST_NOTE]
     except TimeoutError:
         return f"no answer within {check.timeout_s} s: {_subject(check)}"[:LONGEST_NOTE]
     except (OSError, UnicodeError) as error:
@@ -103,7 +113,7 @@ def _dns(check: Check) -> str:
     return "" if answers else f"the name server has no address for {name}"
 
 
-def _command(check: Check) -> str:
+def _command(check: Check, *, quotes_output: bool) -> str:
     if check.target[-1].startswith(health_file("")):  # the command would only read what the container's unit has noted
         try:
             return Path(check.target[-1]).read_text(encoding="utf-8", errors="replace").strip()
@@ -116,7 +126,7 @@ def _command(check: Check) -> str:
     if done.code == 0:
         return ""
     said = _without_arguments(done.errors or done.output, check.target[1:]).strip().splitlines()
-    return f"{check.target[0]} exits with {done.code}{f': {said[-1]}' if said else ''}"
+    return f"{check.target[0]} exits with {done.code}{f': {said[-1]}' if said and quotes_output else ''}"
 
 
 def _has_health_loop(unit: str) -> bool:

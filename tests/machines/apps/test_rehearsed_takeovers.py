@@ -60,6 +60,12 @@ def starts(stage, number):
     return 0
 
 
+def status_page(stage):
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with stage.world.controller.entered(), opener.open("http://10.77.0.13:7654/status.json", timeout=30) as answer:
+        return answer.read().decode()
+
+
 def traces(pi):
     places = "/run/systemd/system/*rehearsal* /run/picluster-rehearsal* /var/lib/picluster-volumes/*/kept/*"
     return pi.run(
@@ -74,7 +80,7 @@ def test_a_successor_that_could_not_start_an_app_is_named_until_it_is_mended(sta
         photos=SERVER.format(mounts=', "/mnt/nas/photos:/library"', first="echo >>/library/starts"),
         unifi=SERVER.format(mounts="", first="wget -q -O /dev/null db:5432/say") + DATABASE,
         cinema=SERVER.format(mounts="", first=HAS_ROOM),
-        tunnel=SERVER.format(mounts="", first="ip route | grep default"),
+        tunnel=SERVER.format(mounts="", first="ip route | grep default || ! echo cannot reach /hooks/t0ken"),
     )
     first, second = stage.pi("pi1"), stage.pi("pi2")
     for name in ("pi1", "pi2"):
@@ -91,6 +97,10 @@ def test_a_successor_that_could_not_start_an_app_is_named_until_it_is_mended(sta
         assert "The processor of pi2 cannot run that image" in said
         assert "! tunnel: pi2 takes over: not tried, since a copy without network also fails on pi1" in said
         assert "AT RISK" in owner.asks("status")
+        assert "| cannot reach /hooks/t0ken" in owner.asks("services rehearse tunnel", 1)
+        page = status_page(stage)
+        assert "tunnel-server exited with code 1" in page
+        assert "t0ken" not in page + owner.asks("services --json")
 
         second.run("sh", "-c", "fallocate -l $(($(df --output=avail -B1 / | tail -n 1) - 300000000)) /var/log/old")
         said = owner.asks("services rehearse cinema", 1)

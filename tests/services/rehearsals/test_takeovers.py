@@ -143,7 +143,7 @@ def test_a_pi_that_has_failed_stands_back_only_for_a_better_one(tmp_path, third,
         "failed": (
             FAILS,
             "AT RISK",
-            "| no\nmend that on pi2. Then: picluster services rehearse wiki",
+            "mend that on pi2. To try again and see the app's last lines: picluster services rehearse wiki",
             "failed",
             Severity.WARNING,
         ),
@@ -169,8 +169,13 @@ def test_the_verb_waits_for_a_new_result(home, capsys, result, code, proof):
     home.pis["pi2"].results = [FAILS, FAILS, PASSES] if result is PASSES else [PASSES, FAILS]
     home.run(120)
     agents = Asked(lambda node, said: home.pis[node].agent.receive(home.now_ns, said), home.run, lambda: home.now_s)
-    assert rehearse_on(agents, ["wiki"], as_json=True) == code
-    assert json.loads(capsys.readouterr().out)["wiki"]["proof"] == proof
+
+    def read_lines(failure):
+        return home.pis[failure.node].records.of(failure.subject).rehearsal.lines
+
+    assert rehearse_on(agents, ["wiki"], read_lines, as_json=True) == code
+    takeover = json.loads(capsys.readouterr().out)["wiki"]
+    assert (takeover["proof"], takeover["lines"]) == (proof, list(result.lines))
 
 
 @cases(
@@ -186,6 +191,16 @@ def test_the_verb_waits_for_a_new_result(home, capsys, result, code, proof):
 )
 def test_secrets_are_taken_out_of_lines(line, shown):
     assert screened(line, ['PASSWORD=hunter2\nURL="postgres://app:s3cret@db/app"\nON=1\n']) == shown
+
+
+@pytest.mark.parametrize("on_holder", [PASSES, FAILS], ids=["failed", "not tried"])
+def test_the_lines_of_an_app_stay_on_their_node(home, on_holder):
+    home.pis["pi1"].results = [on_holder]
+    home.pis["pi2"].results = [replace(FAILS, lines=("cannot connect to /hooks/sesame",))]
+    home.run(300)
+    assert "sesame" in repr(home.pis["pi2"].records)
+    assert FAILS.cause in repr(home.snapshot())
+    assert "sesame" not in repr(home.snapshot())
 
 
 def test_the_longest_report_fits_into_a_request():

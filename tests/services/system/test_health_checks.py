@@ -86,6 +86,11 @@ def test_a_name_server_is_asked_for_a_name():
         server.terminate()
 
 
+def test_the_output_of_a_command_can_be_left_out():
+    failing = Check(CheckKind.COMMAND, (sys.executable, "-c", "import sys; sys.exit('nekot'[::-1])"), timeout_s=60)
+    assert problem_of(failing, quotes_output=False).endswith("exits with 1")
+
+
 def test_a_command_is_well_when_it_ends_with_0():
     assert check(CheckKind.COMMAND, sys.executable, "-c", "") == ""
     said = check(CheckKind.COMMAND, sys.executable, "-c", "import sys; sys.exit('elbat hcus on'[::-1])")

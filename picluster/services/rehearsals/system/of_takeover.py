@@ -26,6 +26,7 @@ from picluster.core.model.status import read_status
 from picluster.core.system.programs import space_of
 from picluster.errors import BackupError, ControlError, GaveWayError, PiclusterError
 from picluster.inventory.groups import Group, group_of
+from picluster.services.containers.image import PAGE_SIZE_CURE, page_size_advice
 from picluster.services.rehearsals.records import REQUEST, SHOWN_LINES, Record, after, screened
 from picluster.services.rehearsals.schedule import holder_of, rehearsed
 from picluster.services.rehearsals.system.record_file import read_records, this_machine, write_records
@@ -95,13 +96,14 @@ def _rehearse(reserved: Stage, inventory: Inventory, node: str, group: Group, sk
     blames_room = any(map(NO_ROOM.search, ending.lines)) and not copy.has_covered_shares  # their covers are small
     telling = [line for line in ending.lines if OTHER_PROCESSOR.search(line) or NO_ROOM.search(line)]
     other_processor = f"The processor of {node} cannot run that image. Choose another tag, or other nodes for it"
+    other_pages = PAGE_SIZE_CURE if page_size_advice(ending.lines) else ""
     return replace(
         skipped,
         outcome=Outcome.FAILED,
         part=ending.part,
         cause=screened(ending.reason, secrets),
         lines=tuple(screened(line, secrets) for line in (telling or ending.lines)[-SHOWN_LINES:]),
-        cure=other_processor if blames_processor else _cure_of_room(node, group) if blames_room else "",
+        cure=other_processor if blames_processor else _cure_of_room(node, group) if blames_room else other_pages,
         blames_processor=blames_processor,
         blames_room=blames_room,
         answered=ending.answered[:MOST_PARTS],

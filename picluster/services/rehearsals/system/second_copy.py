@@ -93,7 +93,7 @@ class SecondCopy:
 
     def start_once(self, watch_s: float, say: Callable[[str], None]) -> Ending:
         """For data and versions that are in doubt: a second start may skip the migration that has failed."""
-        with self._installed() as ask:
+        with self._installed(quotes_checks=True) as ask:
             progress = StartProgress(say, self._paths())
             trials = trials_of(self._copies(), progress, watch_s, restarts=False, ask=ask)
             return self._follow(trials, trials, progress, lambda: None)
@@ -106,7 +106,8 @@ class SecondCopy:
         for service in self._services:
             if lacking := next((share for share in _shares(service) if not _answers(share)), ""):
                 return Ending(f"{lacking} is missing there, or its server does not answer", service.name)
-        with self._installed() as ask:
+        # The reason of a failure is published, and without a network a check may print what it otherwise never does.
+        with self._installed(quotes_checks=False) as ask:
             progress = StartProgress(lambda _text: None, self._paths())
             copies = self._copies()
             trials = trials_of(
@@ -172,13 +173,14 @@ class SecondCopy:
         return ""
 
     @contextmanager
-    def _installed(self) -> Iterator[Callable[[Service, Check], str]]:
+    def _installed(self, *, quotes_checks: bool) -> Iterator[Callable[[Service, Check], str]]:
         """Gives the function that checks a copy."""
         with networks(self._services, self._addresses) as spaces, self._stage.cleared():
 
             def ask(service: Service, check: Check) -> str:
                 with spaces[service.name].entered():
-                    return problem_of(inner_check(check, service.ports, self._names[service.name]))
+                    inner = inner_check(check, service.ports, self._names[service.name])
+                    return problem_of(inner, quotes_output=quotes_checks)
 
             self._install(spaces)
             yield ask
