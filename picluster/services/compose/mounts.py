@@ -140,6 +140,8 @@ def _mount(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, tuple
             keys.packages.append(helper)
         _share(keys, posixpath.normpath(f"{stack.declared[source].path}/{subpath}"), f"{target}{read_only}")
     else:
+        if source in stack.declared and SYSTEM.fullmatch(stack.declared[source].path):
+            _warn_of_node_folder(stack, path, stack.declared[source].path, read_only=bool(read_only))
         keys.volumes.append(f"{posixpath.normpath(f'{_named(stack, source, target, path)}/{subpath}')}:{target}{read_only}")
 
 
@@ -239,10 +241,7 @@ def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, st
     elif spread := [word for word in how if word in PROPAGATION]:
         keys.options.append(f"--volume={source}:{target}:{'ro,' if read_only else ''}{','.join(spread)}")
     elif SYSTEM.fullmatch(source) and not (stack.target.is_app and not read_only and DATA_IN_SYSTEM.fullmatch(source)):
-        if re.fullmatch(r"/(?:home|root|opt|srv)(?:/.*)?", source) or (MAY_HAVE_DATA.match(source) and not read_only):
-            problem = f"{source} is the folder of whichever node runs the service, and is not copied or backed up"
-            weight = Weight.DOUBTFUL if read_only or MAY_HAVE_DATA.match(source) else Weight.LOSES_DATA
-            notes.change(path, problem, "If it has data, mount the folder with the data instead", weight)
+        _warn_of_node_folder(stack, path, source, read_only=bool(read_only))
         keys.volumes.append(f"{source}:{target}{read_only}")
     elif stack.target.is_app and stack.files.text(source) is not None:
         _relative(keys, stack, path, (source, target, bool(read_only)))
@@ -259,3 +258,11 @@ def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, st
             fix = f'If it is a share that all Pis mount, write this path in its volumes, and shares = ["{source}"]'
             notes.change(path, f"{source} becomes a volume of one node", fix)
         keys.volumes.append(f"{stack.volume(source, posixpath.basename(source), source)}:{target}{read_only}")
+
+
+def _warn_of_node_folder(stack: Stack, path: KeyPath, source: str, *, read_only: bool) -> None:
+    """Warn if a folder of the node's own system may have the service's data."""
+    if re.fullmatch(r"/(?:home|root|opt|srv)(?:/.*)?", source) or (MAY_HAVE_DATA.match(source) and not read_only):
+        problem = f"{source} is the folder of whichever node runs the service, and is not copied or backed up"
+        weight = Weight.DOUBTFUL if read_only or MAY_HAVE_DATA.match(source) else Weight.LOSES_DATA
+        stack.notes.change(path, problem, "If it has data, mount the folder with the data instead", weight)

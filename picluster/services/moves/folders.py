@@ -60,6 +60,10 @@ def _pairs(service: Service, container: OldContainer) -> Iterator[FolderPair]:
         around = [one for one in mounts if one.target == old.target or (old.is_volume and is_within(old.target, one.target))]
         mount = max(around, key=lambda one: len(one.target), default=None)
         if mount and is_within(mount.source, volume.path):
+            if old.mounted_from:
+                problem = f"Docker mounts {old.target} of {container.name} from {old.mounted_from}, and only while that runs"
+                fix = "Mount it on that machine, name the folder in both Compose files, and run docker compose up -d there"
+                raise PiclusterError(f"{problem}, so its data cannot be copied. {fix}")
             place = mount.source + old.target.removeprefix(mount.target)
             yield FolderPair(place.removeprefix(volume.path).strip("/"), posixpath.normpath(old.source))
 

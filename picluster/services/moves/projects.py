@@ -10,6 +10,8 @@ from typing import Any
 from picluster.services.containers.image import exposed_in
 
 LABEL = "com.docker.compose."
+Volumes = Mapping[str, Mapping[str, Any]]
+"""The answers of `docker volume inspect`, by the names of the volumes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +21,8 @@ class OldMount:
     is_volume: bool
     """Whether Docker has chosen its place."""
     is_written: bool
+    mounted_from: str = ""
+    """The disk, share or driver that Docker mounts at `source`, and only while a container runs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +41,9 @@ class OldContainer:
     mounts: tuple[OldMount, ...]
     exposed: tuple[int, ...]
     settings: str = field(repr=False)
-    """Its arguments and variables."""
+    """Its arguments and variables, one on each line."""
+    labels: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+    working_folder: str = "/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,27 +59,34 @@ class OldProject:
         return next((container for container in self.containers if container.part == part), None)
 
 
-def projects_in(containers: Iterable[Mapping[str, Any]]) -> list[OldProject]:
+def local_volume_names(containers: Iterable[Mapping[str, Any]]) -> list[str]:
+    """Name the volumes that `projects_in` needs. Docker cannot describe those of a plugin that is switched off."""
+    mounts = (mount for container in containers for mount in container["Mounts"])
+    return sorted({mount["Name"] for mount in mounts if mount["Type"] == "volume" and mount["Driver"] == "local"})
+
+
+def projects_in(containers: Iterable[Mapping[str, Any]], volumes: Volumes) -> list[OldProject]:
     """By name. Containers of `docker compose run` are left out."""
     groups: dict[str, list[Mapping[str, Any]]] = {}
     for container in containers:
         if _label(container, "oneoff") != "True":
             groups.setdefault(_label(container, "project"), []).append(container)
-    return [_project(name, groups[name]) for name in sorted(groups)]
+    return [_project(name, groups[name], volumes) for name in sorted(groups)]
 
 
 def _label(container: Mapping[str, Any], name: str) -> str:
     return str((container["Config"].get("Labels") or {}).get(LABEL + name, ""))
 
 
-def _project(name: str, containers: Sequence[Mapping[str, Any]]) -> OldProject:
+def _project(name: str, containers: Sequence[Mapping[str, Any]], volumes: Volumes) -> OldProject:
     newest = max(containers, key=lambda container: container["Created"])
     folder, files = _label(newest, "project.working_dir"), _label(newest, "project.config_files").split(",")
     relative = (posixpath.relpath(posixpath.join(folder, file), folder) for file in files if file and folder)
-    return OldProject(name, folder, tuple(relative), tuple(sorted(map(_container, containers), key=lambda one: one.name)))
+    members = sorted((_container(container, volumes) for container in containers), key=lambda member: member.name)
+    return OldProject(name, folder, tuple(relative), tuple(members))
 
 
-def _container(container: Mapping[str, Any]) -> OldContainer:
+def _container(container: Mapping[str, Any], volumes: Volumes) -> OldContainer:
     state, settings, policy = container["State"], container["Config"], container["HostConfig"]["RestartPolicy"]
     tries = f":{policy['MaximumRetryCount']}" if policy.get("MaximumRetryCount") else ""
     mounts = (mount for mount in container["Mounts"] if mount["Type"] in ("bind", "volume"))
@@ -86,10 +99,31 @@ def _container(container: Mapping[str, Any]) -> OldContainer:
         bool(state["Running"]),
         bool(state["Restarting"] or (state["ExitCode"] and not state["Running"])),
         (policy["Name"] or "no") + tries,
-        tuple(
-            OldMount(mount["Source"], posixpath.normpath(mount["Destination"]), mount["Type"] == "volume", mount["RW"])
-            for mount in mounts
-        ),
+        tuple(_read_mount(mount, container, volumes) for mount in mounts),
         tuple(exposed_in(settings)),
         "\n".join([*(container.get("Args") or ()), *(settings.get("Env") or ())]),
+        settings.get("Labels") or {},
+        settings.get("WorkingDir") or "/",
     )
+
+
+def _read_mount(mount: Mapping[str, Any], container: Mapping[str, Any], volumes: Volumes) -> OldMount:
+    """Find the folder that the container sees. The `Source` of a volume tells neither its options nor its subpath."""
+    source = mount["Source"]
+    target = posixpath.normpath(mount["Destination"])
+    if mount["Type"] != "volume":
+        return OldMount(source, target, False, mount["RW"])
+    if mount["Driver"] != "local":
+        return OldMount(source, target, True, mount["RW"], f"the driver {mount['Driver']}")
+    options = volumes[mount["Name"]].get("Options") or {}
+    device = options.get("device", "")
+    mounted_from = ""
+    if {"bind", "rbind"} & set(options.get("o", "").split(",")) and device.startswith("/"):
+        source = device
+    elif options.get("type") != "tmpfs":  # Docker forgets that one at each stop too
+        mounted_from = device
+    for request in container["HostConfig"].get("Mounts") or ():
+        subpath = (request.get("VolumeOptions") or {}).get("Subpath")
+        if subpath and posixpath.normpath(request["Target"]) == target:
+            source = posixpath.join(source, subpath)
+    return OldMount(source, target, True, mount["RW"], mounted_from)

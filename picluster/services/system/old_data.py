@@ -27,7 +27,10 @@ FIND = f"""
 cd "$1" || exit 1
 shift
 for path; do
-    if [ -d "$path" ] || [ -f "$path" ]; then
+    options=${{path%/_data}}/opts.json
+    if grep -qs '"MountDevice":"[^"]' "$options" && ! grep -q '"MountType":"tmpfs"' "$options"; then
+        echo mounted
+    elif [ -d "$path" ] || [ -f "$path" ]; then
         size=$(du -skH "$path" 2>/dev/null) || exit {NOT_ALLOWED}
         [ -z "$(find -H "$path" -type f ! -readable 2>/dev/null)" ] || exit {NOT_ALLOWED}
         echo "${{size%%[!0-9]*}}"
@@ -38,7 +41,7 @@ for path; do
     fi
 done
 """
-"""Prints a line for each path: its size in KiB, or `none`."""
+"""Prints a line for each path: its size in KiB, `none`, or `mounted` for a volume that Docker mounts from elsewhere."""
 PACK = """cd "$1" || exit
 [ ! -f "$2" ] || { cd "$(dirname "$2")" && exec tar -c -h --numeric-owner -f - -- "$(basename "$2")"; exit; }
 cd "$2" && exec tar -c --numeric-owner -f - ."""
@@ -76,6 +79,10 @@ class OldMachine:
         if done.code or len(lines) != len(paths):
             fix = "Log in as root, or allow sudo without a password" if self._sudo else "Check the machine and the folder"
             raise PiclusterError(f"the data on {self._name} cannot be read ({done.reason}). {fix}")
+        if "mounted" in lines:
+            problem = f"{whole[lines.index('mounted')]} on {self._name} has its data only while a container runs"
+            fix = "Name the folder with the data in the Compose file; docker volume inspect shows it as the device"
+            raise PiclusterError(f"{problem}. {fix}")
         return [
             Found(path, int(line) * 1_024) if line.isdecimal() else None for path, line in zip(whole, lines, strict=True)
         ]

@@ -1,16 +1,13 @@
 """What a move decides before it touches anything."""
 
-from dataclasses import replace
-
 import pytest
 
 from picluster.errors import PiclusterError
-from picluster.inventory.apps import apps_of
+from picluster.inventory.apps import Weight, apps_of
 from picluster.inventory.files import read_inventory
-from picluster.services.compose.proxy_labels import HIDDEN_LOGINS, Route
-from picluster.services.moves.estimates import spread, with_guards
+from picluster.services.moves.estimates import spread
 from picluster.services.moves.folders import paired_folders, unfit_data
-from picluster.services.moves.projects import OldContainer, OldMount, OldProject
+from picluster.services.moves.projects import OldContainer, OldMount, OldProject, projects_in
 from tests.services.compose.test_apps import Desk
 
 
@@ -55,19 +52,33 @@ def test_data_of_another_processor(image, old, new, is_unfit):
     assert unfit_data(image, old, new) is is_unfit
 
 
-@pytest.mark.parametrize(
-    ("proxy", "files", "is_open"),
-    [
-        (container("p", image="traefik:3"), "", [True, False]),
-        (container("p", image="traefik", settings="--entryPoints.web.http.middlewares=a@file"), "", [False, False]),
-        (container("p", image="traefik"), "entryPoints: {web: {http: {middlewares: [a]}}}", [False, False]),
-        (container("p", image="nginxproxy/nginx-proxy"), "", [True, True]),
-        (container("p", ("/h", "/etc/nginx/htpasswd"), image="nginxproxy/nginx-proxy"), "", [True, False]),
-    ],
-)
-def test_a_login_in_the_settings_of_the_proxy_counts(proxy, files, is_open):
-    routes = [route := Route("a.home", "web"), replace(route, guard=HIDDEN_LOGINS, proxy="nginx-proxy")]
-    assert [not one.guard for one in with_guards(routes, [OldProject("p", "", (), (proxy,))], files)] == is_open
+def test_a_volume_of_another_driver_is_refused(tmp_path):
+    mount = {
+        "Type": "volume",
+        "Name": "db",
+        "Driver": "rclone",
+        "Source": "",
+        "Destination": DB.mounts[0].target,
+        "RW": True,
+    }
+    answer = {
+        **dict.fromkeys(("Id", "Name", "Image", "Created"), "db"),
+        "Config": {"Image": "a", "Labels": {"com.docker.compose.service": "db"}},
+        "State": {"Running": True, "Restarting": False, "ExitCode": 0},
+        "HostConfig": {"RestartPolicy": {"Name": "no"}},
+        "Mounts": [mount],
+    }
+    [project] = projects_in([answer], {})
+    with pytest.raises(PiclusterError, match="from the driver rclone, and only while that runs"):
+        pairs(tmp_path, WEB, *project.containers)
+
+
+def test_a_volume_that_is_bound_to_a_folder_of_the_system_gets_a_warning(tmp_path):
+    volumes = "volumes: {data: {driver_opts: {type: none, o: bind, device: /srv}}}"
+    desk = Desk(tmp_path).write({"news/compose.yml": f"services: {{web: {{image: a, volumes: ['data:/d']}}}}\n{volumes}"})
+    weight, note = apps_of(read_inventory(desk.path))["news"].heaviest
+    assert weight is Weight.LOSES_DATA
+    assert "/srv is the folder of whichever node runs the service" in note
 
 
 def test_the_next_app_gets_the_pi_with_the_most_memory_and_room_left(tmp_path):

@@ -25,6 +25,7 @@ BEGIN = f"""[ "$(cat {INCOMING}/sources 2>/dev/null)" = "$1" ] && [ -s {INCOMING
     rm -rf {INCOMING}; mkdir -m 700 {INCOMING}; printf %s "$1" >{INCOMING}/sources; echo "$2" >{INCOMING}/since; }}
 cat {INCOMING}/since; df --output=avail --block-size=1 . | tail -n 1"""
 """Prints when the first pass for these sources began, by their clock; and the free bytes."""
+MOUNT_POINT = '[ ! -e "$1" ] || findmnt --noheadings --output=TARGET --target "$1"'
 EXCHANGE = '[ ! -e "$1" ] || mv -T "$1" "$1.$3" || exit; mv -T "$2" "$1" && sync'
 
 
@@ -34,9 +35,12 @@ class Transfer:
     def __init__(self, host: DockerHost, shell: Shell, volume: Volume, pairs: Sequence[FolderPair]) -> None:
         self._host, self._shell, self._volume, self._pairs = host, shell, volume, pairs
         self._sent, self._total, self._told_s = 0, 0, time.monotonic()
+        self._mount_points: dict[str, str] = {}
+        """By source, the mount point on which the first pass has found it."""
 
     def stage(self, *, is_last: bool) -> None:
         """One pass into `INCOMING`. In the last one nothing may change, and the result is compared with its source."""
+        self._check_mount_points()
         sources = "\n".join([self._host.name, *(f"{pair.source} {pair.folder}" for pair in self._pairs)])
         since_s, free = map(int, self._on_node(BEGIN, sources, self._host.output(listings.CLOCK).strip())[-2:])
         both = [
@@ -80,6 +84,14 @@ class Transfer:
                 self._shell.run(self._line(script, pair.folder or ".", ""), take, root=True)
             _compare(pair.source, listing, self._old(staged))
             self._host.output(EXCHANGE, pair.source, staged, suffix)
+
+    def _check_mount_points(self) -> None:
+        """Refuse a folder that was unmounted when the app stopped. It would look as if its files had been deleted."""
+        for pair in self._pairs:
+            mount_point = self._host.output(MOUNT_POINT, pair.source)
+            if self._mount_points.setdefault(pair.source, mount_point) != mount_point:
+                problem = f"{pair.source} was mounted or unmounted on {self._host.name} during the copy"
+                raise PiclusterError(f"{problem}. Mount it so that it stays while the app is stopped")
 
     def _old(self, path: str, *, is_strict: bool = True) -> Listing:
         return read_listing(self._host.output(listings.LIST, path).split(), path, is_strict=is_strict)

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import io
 import json
+import re
 import shlex
 import shutil
 import sys
+import tarfile
 import tempfile
 import threading
 from collections.abc import Callable, Generator, Iterator, Sequence
@@ -14,10 +17,11 @@ from typing import IO, Any
 
 from picluster.core.portable.processes import Done, capture, start
 from picluster.errors import PiclusterError
-from picluster.services.moves.projects import OldProject, projects_in
+from picluster.services.moves.projects import OldProject, local_volume_names, projects_in
 
 THIS_MACHINE = "localhost"
 PIECE_BYTES = 1 << 18
+NO_SUCH_FILE = re.compile(r"could not find the file|no such container:path|no (?:such )?file", re.IGNORECASE)
 CONTAINERS = 'ids=$(docker ps --all --quiet) || exit; [ -n "$ids" ] && docker container inspect $ids || [ -z "$ids" ]'
 
 
@@ -71,7 +75,10 @@ class DockerHost:
 
     def projects(self) -> list[OldProject]:
         try:
-            return projects_in(json.loads(self.output(CONTAINERS) or "[]"))
+            containers = json.loads(self.output(CONTAINERS) or "[]")
+            names = local_volume_names(containers)
+            volumes = json.loads(self.output('docker volume inspect "$@"', *names)) if names else []
+            return projects_in(containers, {volume["Name"]: volume for volume in volumes})
         except (ValueError, LookupError, TypeError) as error:
             raise PiclusterError(f"Docker's answer on {self.name} is not understood: {error!r}") from None
 
@@ -81,6 +88,20 @@ class DockerHost:
     def image(self, image: str) -> dict[str, Any]:
         """As `docker image inspect` describes it."""
         return dict(json.loads(self.output('docker image inspect "$1"', image))[0])
+
+    def read_files(self, container: str, path: str) -> dict[str, bytes]:
+        """Read a file of a container, or all files in a folder of it, by name. There are none if the path is missing."""
+        try:
+            archive = b"".join(self.stream('docker cp -L "$1:$2" -', container, path))
+        except PiclusterError as error:
+            if NO_SUCH_FILE.search(str(error)):
+                return {}
+            raise
+        try:
+            with tarfile.open(fileobj=io.BytesIO(archive)) as members:
+                return {member.name: file.read() for member in members.getmembers() if (file := members.extractfile(member))}
+        except (tarfile.TarError, KeyError) as error:  # KeyError: a link leads out of the folder
+            raise PiclusterError(f"{path} of a container on {self.name} cannot be read: {error}") from error
 
     def _check(self, code: int, errors: IO[bytes]) -> None:
         errors.seek(0)
