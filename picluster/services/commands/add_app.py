@@ -158,10 +158,22 @@ def added_app(
     whole, more_sections = sites.added_to(whole, str(path), is_reached=is_reached(plain, services_named(plain, name)))
     notes = [*sites.notes, *_share_lines(shares, () if known.origin else _maybe_shared(imported))]
     notes += _describe_replaced(replaced) if replaced else () if known.origin else _describe_twin(inventory, imported)
+    if more_sections and not known.origin and "site" not in given:
+        notes += _describe_unseen_proxies(imported.routes)
     after = load(whole, str(path))
     copied = _seed_notes(services_named(after, name), path, str(keys["compose"]))
     imported = replace(imported, changed=(*imported.changed, *copied))
     return Added(name, whole, after, sections + more_sections, keys, imported, data_bytes, notes)
+
+
+def _describe_unseen_proxies(routes: Sequence[Route]) -> list[str]:
+    """A folder has only the app's labels. The proxy may have put a login before all of its routes."""
+    return [
+        f"! {route.name} will be open to everybody at home, and {route.proxy}'s own settings were not read. "
+        f'If they have a login for it, delete [sites."{route.name}"] before picluster up'
+        for route in routes
+        if not route.guard
+    ]
 
 
 def _seed_notes(services: Sequence[Service], inventory: Path, compose: str) -> list[Mistake]:

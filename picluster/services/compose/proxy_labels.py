@@ -8,7 +8,7 @@ be harmless counts as a login.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from picluster.inventory.value_reader import DOMAIN
@@ -39,11 +39,7 @@ class Route:
 
 def routes_of(labels: Mapping[str, Labels], variables: Mapping[str, Labels]) -> list[Route]:
     """Both are by service. A name has one route, which is guarded if any of its ways is."""
-    defined: dict[str, dict[str, str]] = {}
-    for key, value in (pair for some in labels.values() for pair in some.items()):
-        if match := re.fullmatch(r"traefik\.http\.middlewares\.([^.]+)\.([^.]+).*", key.lower()):
-            kinds = defined.setdefault(match[1], {})
-            kinds[match[2]] = value
+    defined = read_middlewares(labels.values())
     routes: dict[str, Route] = {}
     for part, own in labels.items():
         lower = {key.lower(): value for key, value in own.items()}
@@ -53,6 +49,16 @@ def routes_of(labels: Mapping[str, Labels], variables: Mapping[str, Labels]) -> 
             guard = first.guard or route.guard or "it leads to several places" * is_split
             routes[route.name] = replace(first, guard=guard)
     return [route for route in routes.values() if DOMAIN.fullmatch(route.name)]
+
+
+def read_middlewares(sources: Iterable[Labels]) -> dict[str, dict[str, str]]:
+    """Return the kinds of each middleware of Traefik that these labels define, by its name."""
+    defined: dict[str, dict[str, str]] = {}
+    for key, value in (pair for labels in sources for pair in labels.items()):
+        if match := re.fullmatch(r"traefik\.http\.middlewares\.([^.]+)\.([^.]+).*", key.lower()):
+            kinds = defined.setdefault(match[1], {})
+            kinds[match[2]] = value
+    return defined
 
 
 def _port(text: str) -> int:
@@ -72,7 +78,8 @@ def _of_traefik(part: str, labels: Labels, defined: Mapping[str, Labels]) -> Ite
         named = named.lower().removesuffix("@docker")
         service = named or (min(services) if len(services) == 1 else "")
         server = f"traefik.http.services.{service}.loadbalancer.server"
-        unknown = [name for name in re.findall(r"[^,\s]+", middlewares) if not _is_harmless(name, defined)]
+        middlewares += "," + labels.get(f"traefik.http.services.{service}.middlewares", "")
+        unknown = [name for name in re.findall(r"[^,\s]+", middlewares) if not is_harmless(name, defined)]
         guards = (
             f"the middleware {unknown[0]} may be a login or a list of allowed addresses" if unknown else "",
             f"the TLS options {tls} may ask for a certificate" if re.search("mtls|client|auth", tls, re.IGNORECASE) else "",
@@ -86,13 +93,13 @@ def _of_traefik(part: str, labels: Labels, defined: Mapping[str, Labels]) -> Ite
     yield from (replace(route, guard=route.guard or general) for route in routes)
 
 
-def _is_harmless(middleware: str, defined: Mapping[str, Labels], depth: int = 0) -> bool:
+def is_harmless(middleware: str, defined: Mapping[str, Labels], depth: int = 0) -> bool:
     name = middleware.lower().removesuffix("@docker")
     if (kinds := defined.get(name)) is None:
         return bool(REDIRECTS.fullmatch(name.partition("@")[0]))
     chained = re.findall(r"[^,\s]+", kinds.get("chain", ""))
     is_plain = all(kind in (*HARMLESS_KINDS, "chain") for kind in kinds)
-    return is_plain and depth < 9 and all(_is_harmless(inner, defined, depth + 1) for inner in chained[:9])
+    return is_plain and depth < 9 and all(is_harmless(inner, defined, depth + 1) for inner in chained[:9])
 
 
 def _of_caddy(part: str, labels: Labels) -> Iterator[Route]:

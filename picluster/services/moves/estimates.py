@@ -8,13 +8,17 @@ from dataclasses import replace
 
 from picluster.core.model.inventory import Inventory
 from picluster.inventory.survival import program_of
-from picluster.services.compose.proxy_labels import HIDDEN_LOGINS, Route
-from picluster.services.moves.projects import OldProject
+from picluster.services.compose.proxy_labels import HIDDEN_LOGINS, Route, routes_of
+from picluster.services.moves.projects import OldContainer, OldProject
+from picluster.services.moves.traefik import TraefikSettings, find_traefik_guard
 from picluster.services.recipes.question import members
 
 USUAL_MB = 200
 """For an app whose memory is unknown, as on a Pi whose kernel does not count it."""
-ON_ALL_ROUTES = re.compile(r"entrypoints[._]\w+[._]http[._]middlewares", re.IGNORECASE)
+HARMLESS_FOR_NGINX = re.compile(
+    r".*/docker\.sock|/etc/(?:nginx/(?:certs|dhparam)|localtime|timezone)|/usr/share/nginx/html|/var/log/nginx"
+)
+"""The mounts of nginx-proxy that have neither settings nor passwords."""
 
 
 def spread(inventory: Inventory, memory_mb: Mapping[str, int]) -> list[str]:
@@ -32,17 +36,39 @@ def spread(inventory: Inventory, memory_mb: Mapping[str, int]) -> list[str]:
     return [first, *sorted({*members(inventory)} - {first}, key=lambda node: (reserved_mb(node), node))[:1]]
 
 
-def with_guards(routes: Iterable[Route], projects: Sequence[OldProject], traefik_files: str) -> tuple[Route, ...]:
-    """The routes, by what their proxies have besides labels."""
+def with_guards(
+    routes: Iterable[Route], projects: Sequence[OldProject], traefiks: Sequence[TraefikSettings]
+) -> tuple[Route, ...]:
+    """Add to each route what its proxy may guard it with, besides the labels in its Compose file.
+
+    A route stays open only if its proxy was found, and the settings of that proxy were read.
+    """
     containers = [container for project in projects for container in project.containers]
-    settings = "\n".join(one.settings for one in containers if program_of(one.image) == "traefik")
-    nginx = [one for one in containers if program_of(one.image) == "nginx-proxy"]
-    has_logins = not nginx or any(re.search(r"htpasswd|vhost\.d|/nginx$", at.target) for one in nginx for at in one.mounts)
 
-    def guard(route: Route) -> str:
-        if route.guard == HIDDEN_LOGINS and not has_logins:
-            return ""
-        is_general = route.proxy == "Traefik" and (ON_ALL_ROUTES.search(settings) or "middlewares" in traefik_files)
-        return route.guard or "Traefik has middlewares on an entry point, which may be a login" * bool(is_general)
+    def find_guard(route: Route) -> str:
+        if route.guard not in ("", HIDDEN_LOGINS):
+            return route.guard
+        if route.proxy == "Traefik":
+            return find_traefik_guard(route.name, traefiks, containers)
+        if route.proxy == "Caddy":
+            return _find_caddy_guard(route.name, containers)
+        return _find_nginx_guard(containers)
 
-    return tuple(replace(route, guard=guard(route)) for route in routes)
+    return tuple(replace(route, guard=find_guard(route)) for route in routes)
+
+
+def _find_caddy_guard(name: str, containers: Sequence[OldContainer]) -> str:
+    """caddy-docker-proxy joins the labels of all containers with its own Caddyfile."""
+    proxies = [container for container in containers if "docker-proxy" in container.settings.splitlines()]
+    if not proxies:
+        return "Docker has no container of caddy-docker-proxy, whose settings may have a login"
+    if any(re.search("caddyfile[-_]path", proxy.settings, re.IGNORECASE) for proxy in proxies):
+        return "Caddy may have a login for it in its Caddyfile"
+    routes = (route for container in containers for route in routes_of({"": container.labels}, {"": {}}))
+    return next((route.guard for route in routes if route.name == name and route.guard), "")
+
+
+def _find_nginx_guard(containers: Sequence[OldContainer]) -> str:
+    proxies = [container for container in containers if program_of(container.image) == "nginx-proxy"]
+    is_plain = all(HARMLESS_FOR_NGINX.fullmatch(mount.target) for proxy in proxies for mount in proxy.mounts)
+    return "" if proxies and is_plain else HIDDEN_LOGINS

@@ -51,6 +51,7 @@ services:
 """
 OTHERS = {
     "proxy/compose.yml": "services: {traefik: {image: traefik, volumes: ['/var/run/docker.sock:/var/run/docker.sock'], "
+    "environment: [TRAEFIK_PROVIDERS_DOCKER=true], "
     "command: [sleep, '9999'], stop_signal: SIGKILL}}",
     "notes/compose.yml": """
 services:
@@ -206,7 +207,15 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         notes, gitea = stage.desk / "notes/compose.yml", stage.desk / "gitea/compose.yml"
         notes.write_text(notes.read_text().replace("test -e /programs/dockerd || exit; ", ""))
         gitea.write_text(gitea.read_text().replace("USER_GID=1000", "USER_GID=1000\n      - TZ=UTC"))
-        assert "✓ notes moved in" in owner.asks("up notes --yes", 0)
+        before_the_move = path.read_text()
+        said = owner.asks("up notes --yes", 0)
+        assert "✓ notes moved in" in said
+        assert "notes had data on the Pis already" in said
+        after_the_move = path.read_text()
+        path.write_text(before_the_move)
+        for line in ("up --yes", "up --yes --wait 1m", "upgrade --yes"):
+            assert "the Pis run notes already" in owner.asks(line, 2)
+        path.write_text(after_the_move)
         assert "TZ" not in owner.asks("exec gitea/server env", 0)
         assert "6000000 /note.db" in owner.asks(
             "exec -it -u 7 -w /pages -e A=b notes sh -c 'id -u; echo $PWD$A; wc -c /note.db'"
@@ -223,6 +232,8 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         stage.settled("gitea-server", "wordpress", nodes=PIS, most_s=240.0)
         stage.until(lambda: stage.picluster("ps", code=None).text.count("takes over: tried") == 3, "all are tried", 180.0)
         assert str(address["gitea"]) in owner.asks(lines["ps"], 0)
+        diagnosis = owner.asks("doctor")
+        assert [words for words in ("10.88.0.1", "podman0", "but no mDNS") if words in diagnosis] == []
         stage.world.cut(dead := owner.holder("wordpress"))
         lab.reads(*written)
         assert dead in owner.asks(lines["events"])

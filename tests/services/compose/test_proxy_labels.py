@@ -46,6 +46,7 @@ def outcome(labels, variables=None):
         ),
         "a chain to itself": (RULE | {f"{A}.middlewares": "x", f"{M}.x.chain.middlewares": "x"}, GUARDED),
         "allowed addresses": (RULE | {f"{A}.middlewares": "x", f"{M}.x.ipallowlist.sourcerange": "10.0.0.1"}, GUARDED),
+        "a middleware of its service": (RULE | {"traefik.http.services.s.middlewares": "login"}, GUARDED),
         "an unknown middleware": (RULE | {f"{A}.middlewares": "to-https, secured@file"}, GUARDED),
         "a login for one path": (RULE | {f"{B}.rule": "Host(`a.home`) && Path(`/admin`)", f"{B}.middlewares": "x"}, GUARDED),
         "a login for a path of all names": (RULE | {f"{B}.rule": "PathPrefix(`/admin`)", f"{B}.middlewares": "x"}, GUARDED),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import re
 import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
@@ -35,6 +34,7 @@ from picluster.services.moves.estimates import spread, with_guards
 from picluster.services.moves.projects import OldProject
 from picluster.services.moves.system.docker_host import THIS_MACHINE, DockerHost
 from picluster.services.moves.system.fetched_folder import FetchedFolder
+from picluster.services.moves.traefik import TraefikSettings, read_traefik
 
 MEASURE = r"""for path; do
     case $(findmnt --noheadings --output=FSTYPE --target "$path" | tail -n 1) in
@@ -43,8 +43,6 @@ MEASURE = r"""for path; do
     esac
 done"""
 MEMORY = "docker stats --no-stream --format '{{.Name}} {{.MemUsage}}'"
-TRAEFIK = 'for name in traefik.yml traefik.yaml traefik.toml; do for folder in /etc/traefik ""; do'
-TRAEFIK += ' docker cp -L "$1:$folder/$name" - 2>/dev/null | tar -xO 2>/dev/null; done; done; :'
 
 
 @dataclass
@@ -63,6 +61,7 @@ class _Survey:
     arguments: argparse.Namespace
     host: DockerHost | None = None
     projects: Sequence[OldProject] = ()
+    traefiks: Sequence[TraefikSettings] = ()
     memory_mb: dict[str, int] = field(default_factory=dict)
     fetched: dict[str, Path] = field(default_factory=dict)
     _read: dict[str, tuple[ComposeProject, Known]] = field(default_factory=dict)
@@ -99,16 +98,13 @@ class _Survey:
         )
         sources = [path for path in sources if not any(is_within(path, outer) for outer in sources if outer != path)]
         found = dict(zip(sources, self.host.output(MEASURE, *sources).split(), strict=True))
-        traefik = (one.id for other in self.projects for one in other.containers if program_of(one.image) == "traefik")
-        settings = re.sub(r"#.*", "", "".join(self.host.output(TRAEFIK, number) for number in traefik))
-        entry_points = "".join(re.findall(r"(?msi)^(?:entryPoints:.*?(?=^\S|\Z)|\s*\[entryPoints.*)", settings))
         return project, Known(
             f"{self.host.name}:{old.name}",
             [path for path, answer in found.items() if answer == "share" and not is_within(path, "/var/lib/docker")],
             sum(int(answer) for answer in found.values() if answer != "share"),
             {part: f"{BUILT}{joined(name, part)}:built" for part in built if old.container(part)},
             {one.part: one.exposed for one in old.containers},
-            partial(with_guards, projects=self.projects, traefik_files=entry_points),
+            partial(with_guards, projects=self.projects, traefiks=self.traefiks),
         )
 
     def _files_of(self, old: OldProject, name: str, host: DockerHost) -> ComposeProject:
@@ -167,6 +163,12 @@ def _sources(survey: _Survey, stack: ExitStack) -> Sequence[OldProject | Path]:
     if not projects:
         names = ", ".join(project.name for project in survey.projects if project.name) or "none"
         raise PiclusterError(f"Docker on {name} has no Compose project{f' {only}' * bool(only)}. It has: {names}")
+    survey.traefiks = [
+        read_traefik(container, partial(host.read_files, container.id))
+        for project in survey.projects
+        for container in project.containers
+        if program_of(container.image) == "traefik"
+    ]
     with suppress(PiclusterError):  # a kernel may count none
         used = {
             words[0]: megabytes(words[1].replace("iB", "")) for words in map(str.split, host.output(MEMORY).splitlines())
