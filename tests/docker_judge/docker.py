@@ -43,6 +43,11 @@ class DockerMachine:
         assert answer == f"{END} 0\n", f"{line}:\n{''.join(lines)}"
         return "".join(lines).strip()
 
+    def login(self):
+        """Returns the words that run a shell line there, as those of ssh would."""
+        [shell] = subprocess.check_output(["pgrep", "--parent", str(self._shell.pid)], text=True).split()
+        return ["nsenter", f"--target={shell}", "--mount", "--pid", "--net", "--root", "--wd", "sh", "-c"]
+
     def load(self, name, settings, layer):
         (self.home / "layer.tar").write_bytes(layer)
         digest = self.run("sha256sum /home/layer.tar").split()[0]
