@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from importlib.machinery import ModuleSpec
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 
 
 class _OldNames:
