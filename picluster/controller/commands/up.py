@@ -220,7 +220,9 @@ def run_as_they_come(work: UpRun, opened: Session, awaited: dict[str, str], most
     plans += [absent_plan(name, why, most_s) for name, why in awaited.items()]
     reports = [result.report or declined(result.plan) for result in done]
     reports.append(Report(tuple(absent_report(name, why, most_s) for name, why in awaited.items()), 0.0))
-    return work.conclude(*together(order, plans, reports, time.monotonic() - began_s))
+    plan, report = together(order, plans, reports, time.monotonic() - began_s)
+    refusals = dict.fromkeys(refusal for result in done for refusal in result.plan.refusals)
+    return work.conclude(replace(plan, refusals=tuple(refusals)), report)
 
 
 @contextmanager
@@ -408,7 +410,7 @@ class UpRun:
         self._session.watcher.leave()
         if self._arguments.json:
             print(json.dumps({"plan": plan.as_json(), "report": report.as_json()}, indent=2))
-        elif not plan.refusals:
+        elif not plan.refusals or vars(self._arguments).get("wait"):  # other nodes may have been set up, or be missing
             show_lines(*report_text.lines(replace(report, nodes=tuple(map(self._once, report.nodes)))), *self._hints(report))
         return report.exit_code
 
