@@ -81,7 +81,7 @@ def test_from_where_the_data_of_a_named_volume_is_brought(declared, origin, note
         "NFS": ("type: nfs, o: 'rw,addr=nas', device: ':/films'", "/mnt/data", "Mount nas:/films at /mnt/data"),
         "CIFS": ("type: cifs, o: addr=nas, device: //nas/films", "/mnt/data", "Mount //nas/films at /mnt/data"),
         "within a share": ("device: /mnt/nas/a", "/mnt/nas/a", ""),
-        "a folder of the system": ("device: /var/log", "/var/log", ""),
+        "a folder of the system": ("device: /var/log", "/var/log", "is not copied or backed up"),
     },
 )
 def test_a_named_volume_that_is_never_copied(options, path, note):
