@@ -33,6 +33,9 @@ SLOW_STOP_S = 5
 CHANGING = (ServiceState.STOPPED, ServiceState.STARTING, ServiceState.STOPPING)
 ABSENT_NS = 6_000_000_000
 """An executor that has sent nothing for so long counts as gone."""
+RESTARTING_NS = 15_000_000_000
+"""The same time for a service whose processes still run. A restart of the executor is silent for its watchdog's second, the
+start of Python, and up to two intervals of reports."""
 
 
 class LocalServices:
@@ -486,6 +489,11 @@ class LocalServices:
     def _absent(self, now_ns: int) -> bool:
         return now_ns >= self._heard_ns + ABSENT_NS
 
+    def _awaits_executor(self, now_ns: int, last_report: ServiceReport) -> bool:
+        """Whether the service runs on while its executor may be restarting. A move would then only interrupt it."""
+        is_recent = now_ns < self._heard_ns + RESTARTING_NS
+        return is_recent and last_report.state is ServiceState.RUNNING and self._executor.runs(last_report.service)
+
     def _take_reports(self, now_ns: int, reports: tuple[ServiceReport, ...]) -> None:
         def facts(these: tuple[ServiceReport, ...]) -> list[tuple[str, ServiceState, str]]:
             return [(report.service, report.state, report.note) for report in these]
@@ -505,7 +513,7 @@ class LocalServices:
     def _judged(self, now_ns: int, service: Service, said: ServiceReport | None, *, absent: bool) -> ServiceReport:
         if away := service.data_only_on(self._node):
             return ServiceReport(service.name, ServiceState.MISSING, reasons=(away,))
-        if said is None or absent:
+        if said is None or (absent and not self._awaits_executor(now_ns, said)):
             return ServiceReport(service.name, ServiceState.MISSING, reasons=(Reason(Code.NO_EXECUTOR),))
         if said.state is ServiceState.STOPPED and self.maintained and service.address in self._holding:
             return said.having(said.state, Reason(Code.MAINTAINED))

@@ -410,3 +410,15 @@ def test_a_service_that_leaves_the_inventory_is_told_to_have_ended():
     bench.agent.reconfigure(bench.settings_with(inventory()))
     bench.run(2_000)
     assert [(one.service, one.severity) for one in bench.told(EventKind.SERVICE_DOWN)] == [("home", Severity.INFO)]
+
+
+@pytest.mark.parametrize(
+    ("running", "silence_ms", "stays"), [({"home"}, 12_000, True), ({"home"}, 16_000, False), (set(), 7_000, False)]
+)
+def test_a_service_that_still_runs_waits_for_an_executor_that_restarts_slowly(running, silence_ms, stays):
+    bench = holding()
+    bench.executor.running = running
+    bench.executor.present = False
+    bench.run(silence_ms)
+    assert ("web" not in bench.agent.services.unable(bench.clock.ns)) is stays
+    assert (not bench.told(EventKind.SERVICE_DOWN)) is stays
