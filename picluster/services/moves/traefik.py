@@ -114,10 +114,13 @@ def _read_start_settings(container: OldContainer, read_files: ReadFiles) -> Labe
             variables[key] = value
     if "traefik.c" in arguments:
         raise PiclusterError("a shell starts it")
+    if path := arguments.get("traefik.configfile"):
+        files = _read_named_files(path, container.working_folder, read_files)
+        return _parse_file(path, next(iter(files.values())))
     home = variables.get("HOME", "/root")
     folders = ("/etc/traefik", variables.get("XDG_CONFIG_HOME", ""), f"{home}/.config", ".")
     paths = [f"{folder}/traefik{extension}" for folder in folders for extension in EXTENSIONS]
-    for path in filter(None, (arguments.get("traefik.configfile"), *paths)):
+    for path in paths:
         for content in read_files(posixpath.normpath(posixpath.join(container.working_folder, path))).values():
             return _parse_file(path, content)
     return arguments or {key.lower().replace("_", "."): value for key, value in variables.items()}
@@ -125,11 +128,19 @@ def _read_start_settings(container: OldContainer, read_files: ReadFiles) -> Labe
 
 def _read_route_files(settings: Labels, working_folder: str, read_files: ReadFiles) -> Iterator[Labels]:
     if folder := settings.get("traefik.providers.file.directory"):
-        files = read_files(posixpath.join(working_folder, folder))
+        files = _read_named_files(folder, working_folder, read_files)
         yield from (_parse_file(name, content) for name, content in files.items() if name.lower().endswith(EXTENSIONS))
     elif path := settings.get("traefik.providers.file.filename"):
-        files = read_files(posixpath.join(working_folder, path))
+        files = _read_named_files(path, working_folder, read_files)
         yield from (_parse_file(path, content) for content in files.values())
+
+
+def _read_named_files(path: str, working_folder: str, read_files: ReadFiles) -> Mapping[str, bytes]:
+    """Read a path that the settings name. If it shows no file, Traefik may still have read one there."""
+    files = read_files(posixpath.normpath(posixpath.join(working_folder, path)))
+    if not files:
+        raise PiclusterError(f"Docker shows no file at {path}")
+    return files
 
 
 def _parse_file(name: str, content: bytes) -> Labels:

@@ -45,7 +45,9 @@ def test_a_route_with_a_login_stays_closed(name):
     "setup, reason",
     {
         "no settings": (Setup(), "were not found"),
-        "a missing file": (Setup(("--configFile=/config/own.yml",)), "were not found"),
+        "a missing file": (Setup((*DOCKER, "--configFile=/config/own.yml")), "no file at /config/own.yml"),
+        "a missing file of routes": (Setup((*DOCKER, "--providers.file.filename=/b.yml")), "no file at /b.yml"),
+        "a folder of routes without files": (Setup(FOLDER), "no file at /routes"),
         "a shell": (Setup(("-c", "traefik $MORE", *DOCKER)), "a shell starts it"),
         "a broken file": (Setup(DOCKER, {"/traefik.yml": "password: [sesame"}), "not plain YAML"),
         "another provider": (Setup((*DOCKER, "--providers.redis.endpoints=redis")), "provider redis"),
