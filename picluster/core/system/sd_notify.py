@@ -49,8 +49,8 @@ class Supervisor:
         self._say("STATUS=" + " ".join(text.split())[:LONGEST_STATUS])
 
     def alive(self, now_ns: int) -> None:
-        """Send a watchdog message, twice per timeout. Only the agent's loop must call this, in every turn; usually it just
-        compares two numbers."""
+        """Send a watchdog message, at most ten times per timeout: what has passed since the last one is lost for a pause.
+        Only the daemon's loop must call this, in every turn."""
         if now_ns >= self._due_ns and self.reset_watchdog():
             self._due_ns = now_ns + self._period_ns
 
@@ -80,4 +80,4 @@ def _period_ns(environment: Mapping[str, str]) -> int:
     """The interval for watchdog messages of this process; 0: none are expected."""
     microseconds = environment.get("WATCHDOG_USEC", "")
     meant = environment.get("WATCHDOG_PID", str(os.getpid()))
-    return int(microseconds) * 1_000 // 2 if microseconds.isdecimal() and meant == str(os.getpid()) else 0
+    return int(microseconds) * 1_000 // 10 if microseconds.isdecimal() and meant == str(os.getpid()) else 0

@@ -50,10 +50,10 @@ def test_it_hears_of_each_step(address: str) -> None:
         assert heard(own) == ["READY=1", "STATUS=web taken from pi1", "STOPPING=1"]
 
 
-def test_a_sign_of_life_twice_in_the_watchdogs_time_and_no_more_often(address: str) -> None:
+def test_a_sign_of_life_ten_times_in_the_watchdogs_time_and_no_more_often(address: str) -> None:
     meant = environment(address, WATCHDOG_USEC="5000000", WATCHDOG_PID=str(os.getpid()))
     with manager(address) as own, closing(Supervisor(meant)) as supervisor:
-        for now_s in (10.0, 10.1, 12.4, 12.5, 12.6, 15.1):
+        for now_s in (10.0, 10.1, 10.4, 10.5, 10.6, 11.1):
             supervisor.alive(int(now_s * 1e9))
         assert heard(own) == ["WATCHDOG=1"] * 3
 
