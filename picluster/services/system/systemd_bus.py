@@ -5,7 +5,7 @@ it works while the bus daemon is down, and takes microseconds, while a program m
 Only the parts for four calls are implemented.
 
 systemd can be busy for seconds, for example while it reloads its units. So calls are sent without waiting, and answers are
-read later.
+read later. That includes its greeting, until which calls are kept here.
 """
 
 from __future__ import annotations
@@ -33,8 +33,7 @@ PATH, INTERFACE, MEMBER, REPLY_SERIAL, SIGNATURE = 1, 2, 3, 5, 8
 FIXED = struct.Struct("<4BIII")
 """Byte order, type, flags, version; length of the body, serial, length of the array of fields."""
 LARGEST_MESSAGE = 1 << 20
-PATIENCE_S = 1.0
-"""Timeout of the greeting, which systemd answers at once."""
+MOST_UNSENT_BYTES = 1 << 18
 POLLED, TRUSTED_S = (STATE, "NRestarts"), {"active": 2.0, "activating": 0.5}
 """systemd signals each change of a unit. So in these states, it is asked only after a signal, or after so long."""
 
@@ -46,6 +45,8 @@ class Systemd:
         self._path = path
         self._socket: socket.socket | None = None
         self._heard = b""
+        self._unsent = b""
+        self._is_greeted = False
         self._serial = 0
         self._asked: dict[int, tuple[str, str]] = {}
         """By serial number, the unit and the property."""
@@ -94,6 +95,7 @@ class Systemd:
         """Read the answers; returns whether any unit's state has changed."""
         before = dict(self._known)
         self._receive()
+        self._send()
         return self._known != before
 
     def _ask(self, unit: str, interface: str, name: str) -> None:
@@ -121,13 +123,20 @@ class Systemd:
         except OSError:
             self.close()
             return
-        while message := self._next_message():
+        if not self._is_greeted and b"\r\n" in self._heard:
+            greeting, _, self._heard = self._heard.partition(b"\r\n")
+            self._is_greeted = greeting.startswith(b"OK ")
+            if not self._is_greeted:
+                self.close()
+        while self._is_greeted and (message := self._next_message()):
             self._take(*message)
 
     def close(self) -> None:
         if self._socket is not None:
             self._socket.close()
         self._socket, self._heard = None, b""
+        self._unsent = b""
+        self._is_greeted = False
         self._asked.clear()
         self._trusted.clear()
 
@@ -135,33 +144,35 @@ class Systemd:
         """Returns the serial number; 0 if the call could not be sent."""
         if self._socket is None and not self._connect():
             return 0
-        assert self._socket is not None
         self._serial += 1
-        message = method_call(self._serial, path, interface, member, words, answer=answer)
+        self._unsent += method_call(self._serial, path, interface, member, words, answer=answer)
+        self._send()
+        if len(self._unsent) > MOST_UNSENT_BYTES:
+            self.close()
+        return 0 if self._socket is None else self._serial
+
+    def _send(self) -> None:
+        """Not before the greeting: systemd does not process data that arrives with BEGIN until more arrives."""
+        if self._socket is None or not (self._is_greeted and self._unsent):
+            return
         try:
-            sent = self._socket.send(message)
+            self._unsent = self._unsent[self._socket.send(self._unsent) :]
+        except BlockingIOError:
+            pass  # the next `read` sends it
         except OSError:
-            sent = 0
-        if sent != len(message):
-            self.close()  # the connection is unusable after half a message
-            return 0
-        return self._serial
+            self.close()
 
     def _connect(self) -> bool:
+        """A Unix socket connects at once or not at all (man 2 connect, EAGAIN)."""
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC)
-        connection.settimeout(PATIENCE_S)
+        connection.setblocking(False)
         try:
             connection.connect(str(self._path))
             user = str(os.geteuid()).encode().hex()
-            # The greeting is sent at once: systemd does not process data that arrives with BEGIN until more arrives.
             connection.sendall(f"\0AUTH EXTERNAL {user}\r\nBEGIN\r\n".encode())
-            known = connection.recv(4_096).startswith(b"OK ")
         except OSError:
-            known = False
-        if not known:
             connection.close()
             return False
-        connection.setblocking(False)
         self._socket = connection
         return True
 

@@ -1,6 +1,7 @@
 """What is said to systemd, and how late, partial and missing answers are taken. tests/machines has a real one."""
 
 import os
+import select
 import socket
 import struct
 import threading
@@ -8,7 +9,7 @@ import threading
 import pytest
 
 from picluster.services.system.systemd_bus import Systemd, method_call, unit_path
-from tests.patience import until
+from tests.patience import PATIENCE_S, until
 
 
 @pytest.mark.parametrize(
@@ -80,6 +81,8 @@ def test_states_are_asked_for_and_taken_in_when_they_come(tmp_path, slow):
 def test_an_answer_that_is_under_way_is_forgotten_too(tmp_path):
     manager, systemd = Manager(tmp_path / "private", ["failed", "activating"]), Systemd(tmp_path / "private")
     systemd.look(["a.service"])
+    select.select([systemd], [], [], PATIENCE_S)
+    systemd.read()  # the greeting
     until(lambda: manager.heard, "the question")
     systemd.forget("a.service")
     systemd.look(["a.service"])
@@ -94,11 +97,27 @@ def test_a_start_forgets_earlier_failures_first(tmp_path, what):
     manager, systemd = Manager(tmp_path / "private", []), Systemd(tmp_path / "private")
     getattr(systemd, what)("a.service")
     call = b"%sUnit" % what.capitalize().encode()
-    until(lambda: call in b"".join(manager.heard), "the call")
+    until(lambda: call in b"".join(manager.heard), "the call", meanwhile=systemd.read)
     said = b"".join(manager.heard)
     assert said.index(b"ResetFailedUnit") < said.index(call)
     systemd.close()
     manager.close()
+
+
+def test_calls_outlast_a_systemd_that_is_too_busy_to_greet(tmp_path):
+    systemd = Systemd(tmp_path / "private")
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(str(tmp_path / "private"))
+        listener.listen()
+        systemd.stop("a.service")
+        with listener.accept()[0] as connection:
+            connection.settimeout(PATIENCE_S)
+            assert connection.recv(4_096).endswith(b"BEGIN\r\n")
+            for piece in (b"OK 0123456789abcdef", b"0123456789abcdef\r\n"):
+                connection.sendall(piece)
+                systemd.read()
+            assert b"StopUnit" in connection.recv(4_096)
+    systemd.close()
 
 
 def test_without_systemd_nothing_is_known_and_nothing_breaks(tmp_path):
