@@ -10,6 +10,7 @@ from __future__ import annotations
 import ctypes
 import os
 from collections.abc import Iterator
+from pathlib import Path
 
 PRIORITY = 10
 """For SCHED_RR (man 7 sched): above all normal processes, and below the kernel's interrupt threads, which have 50."""
@@ -22,14 +23,28 @@ def become_urgent() -> Iterator[str]:
 
     The priority applies to this thread and those that it starts later. All of them need it, since they share Python's global
     lock: one that has the lock while it waits for a processor blocks the others. Memory is locked page by page when it is
-    used (man 2 mlockall, MCL_ONFAULT), so no unused page is loaded.
+    used (man 2 mlockall, MCL_ONFAULT), so unused stacks and heaps cost nothing. Code is loaded at once.
     """
     if refused := take_priority():
         yield f"renewals may be late on a busy machine, since real-time priority is refused ({refused})"
     libc = ctypes.CDLL(None, use_errno=True)
-    if libc.mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT) != 0:
+    if libc.mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT) != 0 or not _load_code(libc):
         reason = os.strerror(ctypes.get_errno())
         yield f"renewals may be late when memory is short, since locking memory is refused ({reason})"
+
+
+def _load_code(libc: ctypes.CDLL) -> bool:
+    """Lock all of Python and its libraries. Code that first runs at a takeover would otherwise be read from the card then.
+    All daemons share these pages."""
+    lines = (line.split(maxsplit=5) for line in Path("/proc/self/maps").read_bytes().splitlines())
+    mappings = [(words[0], words[1], words[-1]) for words in lines if words[-1].startswith(b"/")]
+    programs = {file for _, rights, file in mappings if b"x" in rights}
+    for span, rights, file in mappings:
+        if file in programs and b"r" in rights:
+            start, end = (int(address, 16) for address in span.split(b"-"))
+            if libc.mlock(ctypes.c_void_p(start), ctypes.c_size_t(end - start)) != 0:
+                return False
+    return True
 
 
 def take_priority() -> str:

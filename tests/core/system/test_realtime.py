@@ -4,10 +4,26 @@
 from __future__ import annotations
 
 import os
+import re
 import resource
+import subprocess
+import sys
+
+import pytest
 
 from picluster.core.system.realtime import become_urgent
 from tests.support.isolation import isolated
+
+
+@pytest.mark.needs("root")
+def test_no_code_is_left_on_the_card() -> None:
+    program = "from picluster.core.system.realtime import *; print(*become_urgent(), open('/proc/self/smaps').read())"
+    said = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
+    if "locking memory is refused (Operation not permitted)" in said:
+        pytest.skip("this machine locks no memory")
+    code = re.findall(r" r-xp [^/\n]*(/[^\n]*)\nSize: +(\d+).*?Rss: +(\d+).*?VmFlags:([^\n]*)", said, re.DOTALL)
+    assert code
+    assert [file for file, size, loaded, flags in code if size != loaded or "lo" not in flags.split()] == []
 
 
 @isolated
