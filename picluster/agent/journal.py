@@ -9,29 +9,21 @@ error can block, because of a terminal or a full disk, and the agent must never 
 from __future__ import annotations
 
 import os
-import queue
-import threading
 import time
-from contextlib import suppress
 from typing import TextIO
 
 from picluster.core.model.events import Event, Logged, Severity
+from picluster.core.portable.line_writer import LineWriter
 
 _PRIORITIES = {Severity.INFO: 6, Severity.WARNING: 4, Severity.BAD: 3}
-MOST_WAITING = 10_000
-CLOSING_S = 1.0
 
 
 class Journal:
     """Writes events in the order in which they happened, some microseconds later."""
 
     def __init__(self, stream: TextIO | None = None, under_systemd: bool | None = None) -> None:
-        # Not sys.stderr itself: Python flushes that at its end, and would wait for the lock that a blocked write holds.
-        self._stream = stream or os.fdopen(2, "w", encoding="utf-8", errors="backslashreplace", closefd=False)
         self._under_systemd = "JOURNAL_STREAM" in os.environ if under_systemd is None else under_systemd
-        self._lines: queue.Queue[str | None] = queue.Queue(MOST_WAITING)
-        self._thread = threading.Thread(target=self._write, name="journal", daemon=True)
-        self._thread.start()
+        self._lines = LineWriter(stream)
 
     def log(self, event: Event) -> Logged:
         now = time.time()
@@ -40,25 +32,11 @@ class Journal:
         prefix = (
             f"<{_PRIORITIES[event.severity]}>" if self._under_systemd else f"{time.strftime('%Y-%m-%d', local)} {clock} "
         )
-        # If 10,000 lines are waiting, this one is dropped; the dashboard still shows the event.
-        with suppress(queue.Full):
-            self._lines.put_nowait(prefix + line_of(event))
+        self._lines.write(prefix + line_of(event))
         return Logged(clock, event, round(time.monotonic() * 1e6))
 
     def close(self) -> None:
-        """Returns when all is written, or after a second: a blocked reader must not keep the agent from ending."""
-        with suppress(queue.Full):
-            self._lines.put(None, timeout=CLOSING_S)
-            self._thread.join(CLOSING_S)
-
-    def _write(self) -> None:
-        while (line := self._lines.get()) is not None:
-            try:
-                print(line, file=self._stream, flush=True)
-            except (BrokenPipeError, ValueError):
-                return  # the reader has closed the stream
-            except OSError:
-                continue  # such as a full disk, which may have room for the next line
+        self._lines.close()
 
 
 def line_of(event: Event) -> str:

@@ -11,8 +11,9 @@ import sys
 
 import pytest
 
-from picluster.agent.journal import MOST_WAITING, Journal, line_of
+from picluster.agent.journal import Journal, line_of
 from picluster.core.model.events import Event, EventKind, Severity
+from picluster.core.portable.line_writer import MOST_WAITING
 
 TOOK = Event(EventKind.TOOK, Severity.INFO, "web taken", "web", "pi1", "no majority", 148.24)
 PLAIN = Event(EventKind.STARTED, Severity.BAD, "started")
