@@ -53,6 +53,7 @@ FOR_TEST = {
     "smbd": "samba samba-vfs-modules",
     "ssh": "openssh-client",
     "sshd": "openssh-server",
+    "strace": "strace",
     "sudo": "sudo",
     "systemd-analyze": "systemd",
     "unshare": "util-linux",

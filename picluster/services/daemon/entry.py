@@ -12,10 +12,11 @@ from picluster.agent.system.executor_socket import EXECUTOR_SOCKET, ExecutorEnd,
 from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.core.model.service_notes import NOTE_BYTES, note_path
 from picluster.core.model.services import LEASES
+from picluster.core.portable.line_writer import LineWriter
 from picluster.core.signal_orders import Order
 from picluster.core.system import board_reset
 from picluster.core.system.clock import BootClock
-from picluster.core.system.daemon import Daemon, log
+from picluster.core.system.daemon import Daemon
 from picluster.core.system.realtime import become_urgent
 from picluster.core.system.small_files import read_small
 from picluster.core.units import MEGABYTE
@@ -23,6 +24,7 @@ from picluster.services.daemon.allowed_requests import AllowedRequests
 from picluster.services.daemon.daemon import Executor, World
 from picluster.services.daemon.start_permits import Permits
 from picluster.services.rules.start_queue import StartQueue
+from picluster.services.system.card_reader import CardReader
 from picluster.services.system.reported_version import reported_version
 from picluster.services.system.shares import Shares
 from picluster.services.system.systemd_bus import Systemd
@@ -32,6 +34,9 @@ from picluster.volumes.system.replicator_socket import read_note
 CONFIGURATION = Path("/etc/picluster/agent.toml")
 """That of the agent's unit."""
 LEAST_FREE_BYTES = 1_000_000
+LONGEST_PAUSE_S = 0.25
+"""Each pause uses up a part of the watchdog's second."""
+LAST_WORDS_S = 0.02
 
 
 def run_executor() -> None:
@@ -42,7 +47,13 @@ def run_executor() -> None:
         agent = ExecutorEnd(EXECUTOR_SOCKET, is_agent, daemon.supervisor.kept)
         last.callback(agent.close)
         daemon.supervisor.keep(agent.fileno())
-        for gap in become_urgent():
+        gaps = list(become_urgent())  # before the threads, which inherit the priority
+        journal = LineWriter()
+        last.callback(journal.close)
+        card = CardReader()
+        last.callback(card.close)
+        log = journal.write
+        for gap in gaps:
             log(gap)
         permits = Permits(Path(LEASES))
         running = [(task.name, task.unit) for task, _ in permits.read()]
@@ -52,26 +63,27 @@ def run_executor() -> None:
             systemd=systemd,
             processes=ServiceProcesses(),
             permits=permits,
-            exists=os.path.exists,
+            exists=partial(exists, card),
             memory_mb=os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") >> 20,
-            reset=reset,
+            reset=partial(reset, journal),
             emit=log,
             volume_note=read_note,
             own_note=own_note,
             detail=systemd.detail,
             end_wait=partial(end_wait, log=log),
-            is_card_full=is_card_full,
-            version=reported_version,
-            file_system=Shares().file_system,
+            is_card_full=partial(card.ask, is_card_full, unknown=False),
+            version=partial(card.ask, reported_version, unknown=(0, "")),
+            file_system=partial(card.ask, Shares().file_system, unknown="unknown"),
             queue=partial(StartQueue, os.cpu_count() or 1, free_memory_mb),
         )
         executor = Executor(world)
         executor.catch_up()
 
         def turn() -> float:
+            card.begin_turn()
             executor.turn()
             daemon.supervisor.alive(clock.now_ns())
-            return executor.pause_s
+            return min(executor.pause_s, LONGEST_PAUSE_S)
 
         while True:
             daemon.watch(agent)
@@ -90,6 +102,12 @@ def inventory_units() -> list[tuple[str, str]]:
     return [(one.name, word) for one in services for word in (one.unit, *(one.container.shares if one.container else ()))]
 
 
+def exists(card: CardReader, path: str) -> bool:
+    """A file is not missing until the card has said so. Devices are listed in memory."""
+    look = os.path.exists
+    return look(path) if path.startswith("/dev/") else card.ask(look, path, unknown=True)
+
+
 def own_note(service: str) -> str:
     try:
         with Path(note_path(service)).open("rb") as file:
@@ -103,13 +121,13 @@ def free_memory_mb() -> int:
 
 
 def is_card_full() -> bool:
-    """The kernel answers from memory."""
     space = os.statvfs("/var/lib")
     return space.f_bavail * space.f_frsize < LEAST_FREE_BYTES or (space.f_files > 0 and space.f_ffree == 0)
 
 
-def reset(_reason: str) -> None:
+def reset(journal: LineWriter, _reason: str) -> None:
+    journal.flush(LAST_WORDS_S)
     try:
         board_reset.reset()
     except OSError as error:
-        log(f"this board cannot be reset: {error}")
+        journal.write(f"this board cannot be reset: {error}")
