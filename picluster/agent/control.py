@@ -120,6 +120,8 @@ def _as_event(request: Request) -> Event:
             return Event(EventKind.UPDATED, Severity.INFO, request.text, service=request.service)
         case requests.LowSpace(text):
             return Event(EventKind.LOW_SPACE, Severity.WARNING, text)
+        case requests.OutOfMemory(text, service, reason):
+            return Event(EventKind.OUT_OF_MEMORY, Severity.WARNING, text, reason=reason, service=service)
         case requests.DataDamaged(text) | requests.StorageFailed(text):
             return Event(EventKind(request.do), Severity.BAD, text)
     raise ValueError(f"cannot do {request.do!r}")

@@ -166,6 +166,12 @@ class LowSpace(Request, do="low-space"):
     text: str
 
 
+class OutOfMemory(Request, do="out-of-memory"):
+    text: str
+    service: str = ""
+    reason: str = ""
+
+
 class DataDamaged(Request, do="data-damaged"):
     text: str
 

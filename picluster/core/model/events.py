@@ -46,6 +46,8 @@ class EventKind(enum.Enum):
     """This node had data of a volume that the others lack, and has set it aside."""
     LOW_SPACE = "low-space"
     """A volume that is in use here is nearly full, or full."""
+    OUT_OF_MEMORY = "out-of-memory"
+    """The kernel has killed a process here for lack of memory."""
     DATA_DAMAGED = "data-damaged"
     """A check has found damage in this node's copy of a volume."""
     STORAGE_FAILED = "storage-failed"

@@ -25,6 +25,7 @@ class Topic(enum.Enum):
     DAMAGE = "damage"
     STORAGE = "storage"
     DATA = "data"
+    MEMORY = "memory"
     CARD = "card"
     FILE_SYSTEM = "file-system"
     VOLTAGE = "voltage"

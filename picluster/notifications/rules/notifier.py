@@ -33,6 +33,8 @@ from picluster.sites.acme.settings import SERVICE as RENEWING_SERVICE
 STEADY_S = 20.0
 SAME_INCIDENT_S = 600.0
 """A service that runs on all nodes fails its update on each of them, and a card fails for all of its volumes."""
+SAME_LEAK_S = 86_400.0
+"""A program that leaks memory is killed again and again."""
 INCIDENTS = {
     # by the event: topic, title, severity, advice
     EventKind.UPDATE_UNDONE: (
@@ -40,6 +42,12 @@ INCIDENTS = {
         "The update of {} was undone",
         Severity.WARNING,
         "See its log: picluster services logs {}",
+    ),
+    EventKind.OUT_OF_MEMORY: (
+        Topic.MEMORY,
+        "{} ran out of memory",
+        Severity.WARNING,
+        "If it happens again, check the app's mem_limit, or spread the apps: picluster move",
     ),
     EventKind.DATA_KEPT: (Topic.DATA, "Data was set aside on {}", Severity.INFO, "See all: picluster events"),
     EventKind.DATA_DAMAGED: (Topic.DAMAGE, "Damaged data on {}", Severity.BAD, ""),
@@ -194,7 +202,7 @@ class Notifier:
         (topic, title, severity, advice), subject = INCIDENTS[kind], app or service or self._start.node
         key = topic.key(subject)
         entry = self.ledger.entry(key)
-        if 0 <= wall_s - entry.since_s < SAME_INCIDENT_S:
+        if 0 <= wall_s - entry.since_s < (SAME_LEAK_S if topic is Topic.MEMORY else SAME_INCIDENT_S):
             return
         text = one_line(sentences(f"On {self._start.node}, {text}" if advice else text, advice.format(service)), TEXT_BYTES)
         message = Message(f"{key}#{entry.version + 1}", title.format(subject), text, severity, wall_s, (key,))

@@ -16,7 +16,7 @@ from picluster.core.portable.line_writer import LineWriter
 from picluster.core.signal_orders import Order
 from picluster.core.system import board_reset
 from picluster.core.system.clock import BootClock
-from picluster.core.system.daemon import Daemon
+from picluster.core.system.daemon import Daemon, Job
 from picluster.core.system.realtime import become_urgent
 from picluster.core.system.small_files import read_small
 from picluster.core.units import MEGABYTE
@@ -25,6 +25,7 @@ from picluster.services.daemon.daemon import Executor, World
 from picluster.services.daemon.start_permits import Permits
 from picluster.services.rules.start_queue import StartQueue
 from picluster.services.system.card_reader import CardReader
+from picluster.services.system.memory_watch import watch_memory
 from picluster.services.system.reported_version import reported_version
 from picluster.services.system.shares import Shares
 from picluster.services.system.systemd_bus import Systemd
@@ -33,6 +34,7 @@ from picluster.volumes.system.replicator_socket import read_note
 
 CONFIGURATION = Path("/etc/picluster/agent.toml")
 """That of the agent's unit."""
+UNITS = EXECUTOR_SOCKET.with_name("units")
 LEAST_FREE_BYTES = 1_000_000
 LONGEST_PAUSE_S = 0.25
 """Each pause uses up a part of the watchdog's second."""
@@ -59,7 +61,7 @@ def run_executor() -> None:
         running = [(task.name, task.unit) for task, _ in permits.read()]
         world = World(
             now_ns=clock.now_ns,
-            agent=AllowedRequests(agent, EXECUTOR_SOCKET.with_name("units"), inventory_units, clock.now_ns, log, running),
+            agent=AllowedRequests(agent, UNITS, inventory_units, clock.now_ns, log, running),
             systemd=systemd,
             processes=ServiceProcesses(),
             permits=permits,
@@ -78,6 +80,7 @@ def run_executor() -> None:
         )
         executor = Executor(world)
         executor.catch_up()
+        Job(partial(watch_memory, UNITS, log))()
 
         def turn() -> float:
             card.begin_turn()

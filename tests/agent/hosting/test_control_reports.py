@@ -51,6 +51,7 @@ def test_volume_memory_and_backup_reach_the_status(hosting):
         ({"do": "update-ended", "service": "home"}, EventKind.UPDATED, Severity.INFO),
         ({"do": "update-ended", "service": "home", "undone": True}, EventKind.UPDATE_UNDONE, Severity.WARNING),
         ({"do": "low-space"}, EventKind.LOW_SPACE, Severity.WARNING),
+        ({"do": "out-of-memory", "service": ""}, EventKind.OUT_OF_MEMORY, Severity.WARNING),
         ({"do": "data-damaged"}, EventKind.DATA_DAMAGED, Severity.BAD),
         ({"do": "storage-failed"}, EventKind.STORAGE_FAILED, Severity.BAD),
     ],

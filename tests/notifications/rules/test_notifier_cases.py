@@ -92,6 +92,13 @@ def test_an_incident_is_told_at_once_and_once_in_ten_minutes(kind, service, key)
     assert told == [(f"{key}#1", 0), (f"{key}#2", 600), (f"{key}#3", -1)]
 
 
+def test_an_app_that_leaks_is_named_once_a_day():
+    one = notifier()
+    for hour in range(25):
+        one.incident(EventKind.OUT_OF_MEMORY, "wiki", "it was killed", WALL_S + 3_600 * hour)
+    assert [message.title for message in one.ledger.messages] == ["notes ran out of memory"] * 2
+
+
 @pytest.mark.parametrize(
     ("crashed", "others", "expected"),
     [
