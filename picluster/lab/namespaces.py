@@ -42,6 +42,8 @@ class NamespaceWorld(World):
         self._machines: dict[str, NetworkNamespace] = {}
         self._cables: dict[str, subprocess.Popen[bytes]] = {}
         """The programs that replace faulty cables (`picluster.lab.link_faults`), by machine."""
+        self.dark_ports: set[str] = set()
+        """The ports of the switch that are off, also for a Pi that boots."""
         self._switch = Switch()
         refused = self._switch.refuses_filters()
         self.cannot = {Fault.PARTITION: refused, Fault.LOSS: refused} if refused else {}
@@ -85,6 +87,19 @@ class NamespaceWorld(World):
             self._switch.up(name)
         else:
             self._switch.down(name)
+
+    def switch_off(self, *pis: str) -> None:
+        """The ports of these Pis lose their carrier. Without any, all ports do, as when the switch reboots."""
+        self.dark_ports.update(pis or (*self.stack.names, *self._machines))
+        for port in self.dark_ports.intersection(self._machines):
+            self._switch.down(port)
+
+    def switch_on(self, *pis: str) -> None:
+        """The ports of these Pis return, or all. Those of clients and guests return with the first."""
+        staying = self.dark_ports.intersection(self.stack.names).difference(pis or self.stack.names)
+        for port in (self.dark_ports - staying).intersection(self._machines):
+            self._switch.up(port)
+        self.dark_ports = staying
 
     def spoil(self, name: str, flaws: Flaws) -> None:
         """Replace the machine's cable by a faulty one, in both directions."""
@@ -138,6 +153,8 @@ class NamespaceWorld(World):
             # second. Some containers forbid this, which only delays them.
             Path("/proc/sys/net/ipv6/conf/default/accept_dad").write_text("0", encoding="ascii")
         self._switch.plug(port, machine, mac, addresses)
+        if port in self.dark_ports:
+            self._switch.down(port)
         return machine
 
     def _cut(self, name: str, programs: list[subprocess.Popen[bytes]]) -> None:

@@ -33,6 +33,7 @@ COVERED = {
     "cluster/test_planned_work": "services/install agent/hosting power",
     "cluster/test_real_ntfy": "notifications/system",
     "cluster/test_service": "agent",
+    "cluster/test_small_pis": "lab/booted",
     "cluster/test_standing": "lab/booted lab/commands",
     "cluster/test_worst_days": "controller/recovery backup volumes",
     "portable/test_first_evening": "core/portable provision/ssh",

@@ -15,8 +15,8 @@ from picluster.errors import LabError
 
 CARD_BYTES = 32 << 30
 BLOCK_BYTES = 4096
-FORMAT = ("mkfs.ext4", "-q", "-F", "-m", "0", "-O", "^has_journal,^resize_inode,sparse_super2", "-E", "nodiscard")
-"""No journal and few tables, since the file system never outlives the kernel that mounted it."""
+FORMAT = ("mkfs.ext4", "-q", "-F", "-m", "0", "-O", "^resize_inode,sparse_super2", "-E", "nodiscard,lazy_journal_init")
+"""Few tables, since the file system never outlives the kernel that mounted it."""
 OPTIONS = "loop,noatime,nobarrier,noinit_itable"
 """With `nobarrier` an fsync on the Pi waits for the card, but not for this machine's disk."""
 
@@ -24,8 +24,9 @@ OPTIONS = "loop,noatime,nobarrier,noinit_itable"
 class CardStorage:
     """An empty file system at `home`. To be created in a mount namespace of the lab's own."""
 
-    def __init__(self, home: Path, directory: Path) -> None:
-        """The file takes its space from the file system of `directory`. Raises LabError."""
+    def __init__(self, home: Path, directory: Path, *, journal: bool = False) -> None:
+        """The file takes its space from the file system of `directory`. With a `journal`, one program's sync makes others
+        wait, as on a real card. Raises LabError."""
         self.home = home
         self._filler = home / "filler"
         home.mkdir()
@@ -33,7 +34,7 @@ class CardStorage:
             file.truncate(CARD_BYTES)
             source = f"/proc/self/fd/{file.fileno()}"
             for command in (
-                [*FORMAT, source],
+                [*FORMAT, "-O", "has_journal" if journal else "^has_journal", source],
                 ["mount", "--no-canonicalize", "-t", "ext4", "-o", OPTIONS, source, str(home)],
             ):
                 done = subprocess.run(command, pass_fds=[file.fileno()], capture_output=True, text=True, check=False)

@@ -2,7 +2,8 @@
 (man 7 cgroups; Documentation/admin-guide/cgroup-v2.rst).
 
 A group is created below the group of this process, in the hierarchy of version 2. Where a machine has version 1 as well, it
-is also created in three hierarchies of that: `name=systemd`, which a systemd inside needs, and those for memory and disks.
+is also created in four hierarchies of that: `name=systemd`, which a systemd inside needs, and those for memory, disks and
+the processor.
 
 Several labs may run at the same time. Each locks its groups (man 2 flock), and the kernel releases the lock when a lab ends
 for any reason: so other labs know which groups are abandoned. An empty group need not be abandoned, since systemd creates
@@ -16,6 +17,7 @@ import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
@@ -31,10 +33,32 @@ MOUNTS, OWN = Path("/proc/self/mountinfo"), Path("/proc/self/cgroup")
 PREFIX = "picluster-lab-"
 NO_MEMORY_CONTROLLER = "this system does not delegate the memory controller of control groups"
 NO_DISK_CONTROLLER = "this system does not delegate the controller for disks (io) of control groups"
+NO_PROCESSOR_CONTROLLER = "this system does not delegate the controller for the processor (cpu) of control groups"
+QUOTA = "cpu.cfs_quota_us"
+"""Of version 1 (Documentation/scheduler/sched-bwc.rst)."""
 DISK_LIMITS = ("blkio.throttle.read_bps_device", "blkio.throttle.write_bps_device")
 """Of version 1 (Documentation/admin-guide/cgroup-v1/blkio-controller.rst); a limit of 0 is none."""
 ENDING_S = 5.0
+UNMOUNTING_S = 60.0
+"""A Pi with much unwritten data is dead at once, but its last process ends only when the kernel has written that."""
 STEP_S = 0.005
+
+
+@dataclass(frozen=True, slots=True)
+class DiskSpeed:
+    """What a disk does in a second; 0 is no limit."""
+
+    read_bytes: int = 0
+    written_bytes: int = 0
+    reads: int = 0
+    writes: int = 0
+
+    def describe_for_io_max(self) -> str:
+        limits = {"rbps": self.read_bytes, "wbps": self.written_bytes, "riops": self.reads, "wiops": self.writes}
+        return " ".join(f"{name}={limit or 'max'}" for name, limit in limits.items())
+
+
+UNLIMITED = DiskSpeed()
 
 
 def processes(group: Path) -> Iterator[int]:
@@ -63,10 +87,15 @@ class ControlGroup:
         """Its directory in the hierarchy of version 2."""
         return self._unified
 
-    def command(self, program: str, *arguments: str) -> list[str]:
+    def place_with(self, file: str) -> Path | None:
+        """Its directory in the hierarchy that has this file of a controller."""
+        return next((place for place in self._all if (place / file).exists()), None)
+
+    def command(self, program: str, *arguments: str, counts_operations: bool = False) -> list[str]:
         """The command that runs the program within the group: a process joins a group by writing its PID into the group's
-        `cgroup.procs`."""
-        entrances = (str(place / "cgroup.procs") for place in self._all if not (place / DISK_LIMITS[0]).exists())
+        `cgroup.procs`. With version 1, the limits for a disk's operations apply only with `counts_operations`."""
+        left_out = (self.place_with(QUOTA), None if counts_operations else self.place_with(DISK_LIMITS[0]))
+        entrances = (str(place / "cgroup.procs") for place in self._all if place not in left_out)
         return ["sh", "-c", JOIN, program, *entrances, "--", *arguments]
 
     def freeze(self) -> None:
@@ -89,7 +118,7 @@ class ControlGroup:
         killed."""
         for place in filter(Path.exists, self._all):
             for group in filter(Path.is_dir, list(place.iterdir())):
-                _until(partial(_removed, group))
+                _until(partial(_removed, group), UNMOUNTING_S)
 
     @property
     def memory_limit(self) -> Path | None:
@@ -102,25 +131,29 @@ class ControlGroup:
         if self.memory_limit is None:
             raise LabError(f"memory cannot be limited: {NO_MEMORY_CONTROLLER}")
         self.memory_limit.write_text(str(size_bytes), encoding="ascii")
+        for name in ("memory.swap.max", "memory.swappiness"):  # this machine's swap would add to it
+            if place := self.place_with(name):
+                (place / name).write_text("0", encoding="ascii")
 
     @property
     def can_limit_disks(self) -> bool:
         return any((place / name).exists() for place in self._all for name in ("io.max", DISK_LIMITS[0]))
 
-    def limit_disk(self, device: str, bytes_per_s: int | None) -> None:
-        """Limit reading and writing on a block device (`major:minor`) that only this group uses; None ends the limit. Raises
-        LabError where that is not possible.
+    def limit_disk(self, device: str, speed: DiskSpeed) -> None:
+        """Limit reading and writing on a block device (`major:minor`) that only this group uses. Raises LabError where that
+        is not possible.
 
-        Version 1 counts the kernel's write-back for the topmost group. So there the limit is set in all groups above, and
-        this one has no processes: it records the limit for whoever removes it.
+        Version 1 counts the kernel's write-back for the topmost group. So there the limit of bytes is set in all groups
+        above, and this one records it for whoever removes it.
         """
         if not self.can_limit_disks:
             raise LabError(f"a card cannot be slowed down: {NO_DISK_CONTROLLER}")
-        for place in self._all:
-            if (place / "io.max").exists():
-                limit = bytes_per_s or "max"
-                (place / "io.max").write_text(f"{device} rbps={limit} wbps={limit}", encoding="ascii")
-            _limit_upwards(place, device, bytes_per_s or 0)
+        if place := self.place_with("io.max"):
+            (place / "io.max").write_text(f"{device} {speed.describe_for_io_max()}", encoding="ascii")
+        if place := self.place_with(DISK_LIMITS[0]):
+            _limit_upwards(place, device, speed)
+            for name, limit in (("read", speed.reads), ("write", speed.writes)):
+                (place / f"blkio.throttle.{name}_iops_device").write_text(f"{device} {limit}", encoding="ascii")
 
     def remove(self) -> None:
         """Wait until no process runs in the group, and remove it."""
@@ -129,15 +162,18 @@ class ControlGroup:
         os.close(self._lock)
 
 
-def why_not(*, memory: bool = False, disks: bool = False) -> str:
-    """Why this machine cannot create groups, or limit their `memory` or `disks`, as the end of a sentence; empty where it
-    can."""
+def why_not(*, memory: bool = False, disks: bool = False, processor: bool = False) -> str:
+    """Why this machine cannot create groups, or limit their `memory`, `disks` or `processor`, as the end of a sentence;
+    empty where it can."""
     try:
         group = ControlGroup(f"trial-{os.getpid()}")
         limits_memory, limits_disks = group.memory_limit is not None, group.can_limit_disks
+        limits_processor = group.place_with(QUOTA) or group.place_with("cpu.max")
         group.remove()
     except OSError as error:
         return f"this system refuses control groups ({error})"
+    if processor and not limits_processor:
+        return NO_PROCESSOR_CONTROLLER
     if disks and not limits_disks:
         return NO_DISK_CONTROLLER
     return NO_MEMORY_CONTROLLER if memory and not limits_memory else ""
@@ -178,7 +214,7 @@ def _places() -> list[Path]:
         fields, _, rest = line.partition(" - ")
         kind, _, options = rest.split(" ", 2)
         kinds = {"cgroup2": [""], "cgroup": options.split(",")}.get(kind, [])
-        for name in {"", "name=systemd", "memory", "blkio"}.intersection(kinds):
+        for name in {"", "name=systemd", "memory", "blkio", "cpu"}.intersection(kinds):
             if name in own:
                 found.setdefault(name, Path(fields.split(" ")[4]) / own[name])
     if "" not in found:
@@ -195,12 +231,13 @@ def _own_groups() -> list[tuple[str, str]]:
     return groups
 
 
-def _limit_upwards(group: Path, device: str, bytes_per_s: int) -> None:
+def _limit_upwards(group: Path, device: str, speed: DiskSpeed) -> None:
     """Set a limit of version 1 in the group and all above it. The group gets it first and loses it last."""
     places = [place for place in (group, *group.parents) if (place / DISK_LIMITS[0]).exists()]
-    for place in places if bytes_per_s else reversed(places):
-        for name in DISK_LIMITS if bytes_per_s else reversed(DISK_LIMITS):
-            (place / name).write_text(f"{device} {bytes_per_s}", encoding="ascii")
+    rates = dict(zip(DISK_LIMITS, (speed.read_bytes, speed.written_bytes), strict=True))
+    files = [place / name for place in places for name in DISK_LIMITS]
+    for file in files if speed.read_bytes else reversed(files):
+        file.write_text(f"{device} {rates[file.name]}", encoding="ascii")
 
 
 def _removed(group: Path) -> bool:
@@ -208,7 +245,7 @@ def _removed(group: Path) -> bool:
     try:
         if (group / DISK_LIMITS[0]).exists():
             for line in (group / DISK_LIMITS[0]).read_text(encoding="ascii").splitlines():
-                _limit_upwards(group, line.split()[0], 0)
+                _limit_upwards(group, line.split()[0], UNLIMITED)
         for directory, _, _ in os.walk(group, topdown=False):
             Path(directory).rmdir()
     except OSError:
@@ -216,9 +253,9 @@ def _removed(group: Path) -> bool:
     return True
 
 
-def _until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + ENDING_S
+def _until(condition: Callable[[], bool], most_s: float = ENDING_S) -> None:
+    deadline = time.monotonic() + most_s
     while not condition():
         if time.monotonic() > deadline:
-            raise LabError(f"a control group did not change within {ENDING_S:g} s: a process hangs in the kernel; see ps")
+            raise LabError(f"a control group did not change within {most_s:g} s: a process hangs in the kernel; see ps")
         time.sleep(STEP_S)

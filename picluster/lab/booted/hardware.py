@@ -1,4 +1,4 @@
-"""What the booted Pis of a lab are made of: their release of Debian, and the speed of their cards and links."""
+"""What the booted Pis of a lab are made of: their release of Debian, their speed and their memory."""
 
 from __future__ import annotations
 
@@ -7,10 +7,28 @@ from dataclasses import dataclass, field
 
 from picluster.errors import LabError
 from picluster.lab.booted import software
+from picluster.lab.booted.control_groups import DiskSpeed
 from picluster.lab.booted.root_system import DEBIAN, System, lab_system, root_system
 
 SLOW_BYTES_PER_S = 10_000_000
 """What an SD card of class 10 has to write, and about what the 100 Mbit/s of a Pi 3 carry."""
+SLOW_CARD = DiskSpeed(SLOW_BYTES_PER_S, SLOW_BYTES_PER_S)
+A1_CARD = DiskSpeed(read_bytes=22_000_000, written_bytes=SLOW_BYTES_PER_S, reads=1_500, writes=500)
+"""The least that a card of class A1 does, in the slot of a Pi 3."""
+
+
+@dataclass(frozen=True, slots=True)
+class Profile:
+    """A real board."""
+
+    core: float
+    """One of its cores, as a part of one of a Xeon with 2 GHz, by the benchmark of 7-Zip."""
+    memory_mb: int
+    """What firmware and kernel leave."""
+    has_slow_link: bool
+
+
+PROFILES = {"pi3": Profile(0.4, 900, has_slow_link=True), "pi4": Profile(0.8, 1_800, has_slow_link=False)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,6 +38,22 @@ class Hardware:
     """The Pis that boot another release than `debian`, by name."""
     slow: bool = False
     """Whether cards and links are limited to `SLOW_BYTES_PER_S` from the start."""
+    like: str = ""
+    """One of `PROFILES`. Without one, the Pis have this machine's processor and memory."""
+
+    @property
+    def profile(self) -> Profile | None:
+        return PROFILES[self.like] if self.like else None
+
+    @property
+    def card_speed(self) -> DiskSpeed:
+        """While the lab is slowed down."""
+        return A1_CARD if self.like else SLOW_CARD
+
+    @property
+    def has_slow_links(self) -> bool:
+        """While the lab is slowed down."""
+        return self.slow or self.profile is None or self.profile.has_slow_link
 
     def system(self, name: str) -> System:
         """The root system of this Pi."""

@@ -10,6 +10,8 @@ control socket:
     {"do": "plug" | "freeze" | "thaw" | "reboot", "pi": "pi1"}     the same; freeze may have "agent": "yes"
     {"do": "cut-all" | "plug-all"}              the same
     {"do": "flash", "pi": "pi1"}                the same, in a lab of fresh cards; it may have "secrets": a directory
+    {"do": "stall", "pi": "pi1", "seconds": "5"}                   → {"ok": true, "pi": "pi1", "stall_s": 5.0}, at once
+    {"do": "switch-off" | "switch-on"}          → {"ok": true, "without_link": ["pi1", …]}; with "pi", only its port
     {"do": "where", "pi": "pi1"}                → {"ok": true, "group": "/sys/fs/cgroup/…"}; also for "controller"
     {"do": "wheels"}                            → {"ok": true, "directories": […]}: the libraries for the Pis' Python
     {"do": "down"}                              → {"ok": true}, and the lab ends
@@ -118,10 +120,9 @@ class LabDaemon:
             case "plug":
                 self._expect(name, powered=False)
                 return self._watched(partial(world.plug, name), revives=True)
-            case "cut-all":
-                return self._watched(world.cut_all)
-            case "plug-all":
-                return self._watched(world.plug_all, revives=True)
+            case "cut-all" | "plug-all" as operation:
+                revives = operation == "plug-all"
+                return self._watched(world.plug_all if revives else world.cut_all, revives=revives)
             case "cut" | "freeze" | "thaw" | "reboot" as operation:
                 self._expect(name, powered=True)
                 freeze = partial(world.freeze, whole=request.get("agent") != "yes")
@@ -135,6 +136,13 @@ class LabDaemon:
             case "flash":
                 self._expect(name)
                 return self._watched(partial(self._flash, name, request.get("secrets", "")))
+            case "stall":
+                self._expect(name, powered=True)
+                seconds = float(request.get("seconds", "0"))
+                world.stall(name, seconds)
+                return {"pi": name, "stall_s": seconds}
+            case "switch-off" | "switch-on" as operation:
+                return self._switch(world.switch_on if operation == "switch-on" else world.switch_off, name)
             case "wheels":
                 return {"directories": list(map(str, wheel_directories(world.hardware.systems)))}
             case "where" if name == CONTROLLER:
@@ -144,6 +152,17 @@ class LabDaemon:
                 return {"group": str(world.pi(name).group)}
             case unknown:
                 raise LabError(f"cannot do {unknown!r} to a lab")
+
+    def _switch(self, turn: Callable[..., None], name: str) -> dict[str, Plain]:
+        if name:
+            self._expect(name)
+            turn(name)
+        else:
+            turn()
+        return {"without_link": self._without_link()}
+
+    def _without_link(self) -> list[Plain]:
+        return [name for name in self._world.stack.names if name in self._world.dark_ports]
 
     def _flash(self, name: str, secrets_of: str) -> None:
         if not isinstance(self._world, FreshWorld):
@@ -185,6 +204,7 @@ class LabDaemon:
             "pis": [self._status_of(name) for name in self._world.stack.names],
             "addresses": dict(self._world.stack.floating),
             "answering": self._holder(),
+            "without_link": self._without_link(),
             "double_ms": self._world.client.ledger.double_ms,
         }
 

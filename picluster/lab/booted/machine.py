@@ -10,13 +10,16 @@ from __future__ import annotations
 
 import os
 import subprocess
+import threading
 import time
 from collections.abc import Sequence
 from pathlib import Path
 
 from picluster.core.system.network.namespaces import NetworkNamespace, mount_overlay
 from picluster.errors import LabError
-from picluster.lab.booted.control_groups import ControlGroup
+from picluster.lab.booted.control_groups import UNLIMITED, ControlGroup, DiskSpeed
+from picluster.lab.booted.hardware import Profile
+from picluster.lab.booted.small_board import MEMINFO, SmallBoard
 from picluster.lab.processes import start
 
 REBOOTS = 133
@@ -28,6 +31,8 @@ OWN_SETTINGS = ("SYSTEMD_NSPAWN_API_VFS_WRITABLE=network", "SYSTEMD_NSPAWN_UNIFI
 version 2 alone, as Raspberry Pi OS does, whatever this machine has."""
 CONTAINERS = "var/lib/containers"
 """Podman's storage. It is mounted from the card directly, since an overlay cannot write to another overlay."""
+STALLED = DiskSpeed(read_bytes=2, written_bytes=2)
+"""The lowest limit that the kernel takes."""
 BOOTING_S = 20.0
 ANSWER_S = 30.0
 STEP_S = 0.01
@@ -43,6 +48,9 @@ class Machine:
         self.root = home / "root"
         self._group = group
         self._process: subprocess.Popen[bytes] | None = None
+        self._board: SmallBoard | None = None
+        self._disk_speed = UNLIMITED
+        self._stall: threading.Timer | None = None
         parts = [self.root, home / "disk", home / "scratch"]
         for part in parts:
             part.mkdir(mode=0o755, exist_ok=True)
@@ -51,10 +59,16 @@ class Machine:
             part.mkdir(mode=0o755, exist_ok=True)
         subprocess.run(["mount", "--bind", home / "containers", self.root / CONTAINERS], check=True)
 
+    def make_like(self, profile: Profile, meminfo: Path) -> None:
+        """Before the first boot. `meminfo` is a free path that is on no card."""
+        self._board = SmallBoard(profile, self._group, self.root, meminfo)
+
     def boot(self, network: NetworkNamespace, log: Path, words: Sequence[str] = ()) -> subprocess.Popen[bytes]:
         """Start to boot; the output of the console goes into the log. `words` are the kernel's command line: in a container,
         systemd and cloud-init read it from the arguments of process 1."""
-        command = self._group.command("systemd-nspawn", *self._options(network), *words)
+        binds = [f"--bind-ro={self._board.meminfo}:{MEMINFO}"] if self._board else []
+        options = (*binds, *self._options(network), *words)
+        command = self._group.command("systemd-nspawn", *options, counts_operations=self._board is not None)
         self._process = start(["env", *OWN_SETTINGS, *command], log)
         return self._process
 
@@ -107,8 +121,27 @@ class Machine:
     def limit_memory(self, size_bytes: int) -> None:
         self._group.limit_memory(size_bytes)
 
-    def limit_disk(self, device: str, bytes_per_s: int | None) -> None:
-        self._group.limit_disk(device, bytes_per_s)
+    def limit_disk(self, device: str, speed: DiskSpeed) -> None:
+        """It also ends a stall."""
+        if self._cancel_stall() or speed != self._disk_speed:
+            self._group.limit_disk(device, speed)
+        self._disk_speed = speed
+
+    def stall_disk(self, device: str, seconds: float) -> None:
+        """Returns at once. A thread ends the stall, since the caller itself may come to wait for the disk."""
+        self._cancel_stall()
+        self._group.limit_disk(device, STALLED)
+        self._stall = threading.Timer(seconds, self._group.limit_disk, (device, self._disk_speed))
+        self._stall.start()
+
+    def _cancel_stall(self) -> bool:
+        """Stop its timer; returns whether there was one."""
+        if self._stall is None:
+            return False
+        self._stall.cancel()
+        self._stall.join()
+        self._stall = None
+        return True
 
     def kill(self, *, wait: bool = True) -> None:
         """Kill all its processes, and wait for their end."""
@@ -122,6 +155,8 @@ class Machine:
 
     def close(self) -> None:
         """Remove its control group. All its processes have to have ended."""
+        if self._board:
+            self._board.close()
         self._group.remove()
 
     def _options(self, network: NetworkNamespace) -> list[str]:

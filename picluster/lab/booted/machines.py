@@ -27,7 +27,7 @@ from picluster.errors import ControlError, LabError
 from picluster.lab.backend import memory_place
 from picluster.lab.booted import control_groups, disk, root_system
 from picluster.lab.booted.card_storage import CardStorage
-from picluster.lab.booted.control_groups import ControlGroup
+from picluster.lab.booted.control_groups import UNLIMITED, ControlGroup
 from picluster.lab.booted.hardware import SLOW_BYTES_PER_S, USUAL, Hardware
 from picluster.lab.booted.machine import REBOOTS, Machine
 from picluster.lab.cluster_files import SERVICE_PORT, Stack
@@ -51,6 +51,8 @@ UNIT = disk.UNIT
 SLOW_LINK = ("tbf", "rate", f"{SLOW_BYTES_PER_S}bps", "burst", "64kb", "latency", "20ms")
 """A queue as short as that of a switch (man 8 tc-tbf); tc's `bps` are bytes."""
 REBOOTING_S = 30.0
+LONGEST_STALL_S = 120.0
+"""A `sync` on this machine waits for a stalled card too."""
 FIRMWARE_S = 2.0
 """A Pi that reboots is dark for so long. Without that it could be back within its lease, which no real board is."""
 STEP_S = 0.01
@@ -65,7 +67,7 @@ class MachineWorld(NamespaceWorld):
         self._token = secrets.token_hex(4)
         self.hardware = hardware
         self.is_counting = True
-        self._slow = hardware.slow
+        self._slow = hardware.slow or bool(hardware.like)
         self._storage: dict[str, CardStorage] = {}
         """Of each Pi's present card."""
         self._network_manager = network_manager
@@ -106,13 +108,19 @@ class MachineWorld(NamespaceWorld):
                 self.plug(name)
 
     def slow_down(self) -> None:
-        """Limit each card, and each direction of each Pi's link, to `SLOW_BYTES_PER_S`, also after later boots. Raises
+        """Limit each card, and each direction of each Pi's link, as `Hardware` says, also after later boots. Raises
         LabError where this machine cannot."""
         self._set_speed(slow=True)
 
     def speed_up(self) -> None:
         """Undo `slow_down`."""
         self._set_speed(slow=False)
+
+    def stall(self, name: str, seconds: float) -> None:
+        """From now on, and for so long, the Pi's card reads and writes nothing. Raises LabError."""
+        if not 0 < seconds <= LONGEST_STALL_S:
+            raise LabError(f"a card cannot pause for {seconds:g} s. Choose more than 0, and at most {LONGEST_STALL_S:g}")
+        self._pis[name].stall_disk(self._storage[name].device, seconds)
 
     def replug(self, name: str) -> None:
         super().replug(name)
@@ -213,6 +221,8 @@ class MachineWorld(NamespaceWorld):
                 board.down("eth0")
         if name not in self._pis:
             self._pis[name] = self._installed(name)
+            if self.hardware.profile:
+                self._pis[name].make_like(self.hardware.profile, self.directory / f"{name}.meminfo")
         if self._slow:
             self._limit(name, slow=True)
         return [self._pis[name].boot(self._machines[name], self.log(name), self._kernel_words(name))]
@@ -224,7 +234,9 @@ class MachineWorld(NamespaceWorld):
             self._slow = slow
 
     def _limit(self, name: str, *, slow: bool) -> None:
-        self._pis[name].limit_disk(self._storage[name].device, SLOW_BYTES_PER_S if slow else None)
+        self._pis[name].limit_disk(self._storage[name].device, self.hardware.card_speed if slow else UNLIMITED)
+        if not self.hardware.has_slow_links:
+            return
         _limit_link(name, slow=slow)
         with self._machines[name].entered():
             _limit_link("eth0", slow=slow)
@@ -259,7 +271,8 @@ class MachineWorld(NamespaceWorld):
     def _new_card(self, name: str) -> Path:
         """The directory of an empty card for this Pi. That of an old card stays, since the kernel may still use it."""
         number = sum(1 for _ in self.directory.glob(f"{name}-card-*"))
-        self._storage[name] = CardStorage(self.directory / f"{name}-card-{number}", root_system.place().parent)
+        home = self.directory / f"{name}-card-{number}"
+        self._storage[name] = CardStorage(home, root_system.place().parent, journal=bool(self.hardware.like))
         return self._storage[name].home
 
     def _assembled(self, name: str, home: Path) -> Machine:
@@ -268,9 +281,9 @@ class MachineWorld(NamespaceWorld):
 
     def _cut(self, name: str, programs: list[subprocess.Popen[bytes]]) -> None:  # noqa: ARG002  the Pi knows its process
         self._switch.down(name)
-        if self._slow:
+        if name in self._storage:
             # The kernel writes out the Pi's volumes when it unmounts them, and the Pi is not gone before that.
-            self._pis[name].limit_disk(self._storage[name].device, None)
+            self._pis[name].limit_disk(self._storage[name].device, UNLIMITED)
         self._pis[name].kill()
         self._switch.unplug(name)
         self._machines.pop(name).close()
@@ -299,7 +312,8 @@ def machines_refused(hardware: Hardware = USUAL) -> str:
         return str(error)
     if missing:
         return f"programs are missing. Run: apt install {' '.join(missing)}"
-    return control_groups.why_not(disks=hardware.slow)
+    is_small = bool(hardware.like)
+    return control_groups.why_not(disks=hardware.slow or is_small, memory=is_small, processor=is_small)
 
 
 def run_machines(

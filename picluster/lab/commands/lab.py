@@ -2,18 +2,22 @@
 
   up      create the root file system if it is missing (half a minute), and boot the Pis; they stay up. With --fresh each is
           like a new card with Raspberry Pi OS, without picluster, to try `new`, `up` and `reset`. They boot Debian 13, or
-          what --debian says. With --slow their cards and links carry 10 MB/s
+          what --debian says. With --slow their cards and links carry 10 MB/s. With --like they have the processor, the
+          memory and the card of a Pi 3 or a Pi 4
   status  power and state of each Pi, and the holder of the floating address; for one Pi, whether it has power
   cut     pull a Pi's power cable            plug    plug it in again: the same disk boots. Both take --all
   freeze  stop all of a Pi but its kernel    thaw    let it continue
   reboot  shut a Pi down cleanly, and boot it again
+  stall   let a Pi's card pause, while you go on:  picluster lab stall pi1 5
+  switch  turn the network switch off or on, or only the port of one Pi:  picluster lab switch on pi2
   shell   a shell on a Pi, or a command:  picluster lab shell pi1 journalctl -u picluster
   run     a command on this machine, in the Pis' network:  picluster lab run picluster up
   flash   put a fresh card into a Pi, and boot it (in a fresh lab)
   plugs   the inventory sections by which picluster switches the Pis' power here (docs/guides/power.md)
   down    end the lab, and keep only the root file system for the next time
 
-After each action it prints the outage that a client with 1,000 requests a second measured. docs/project/lab.md has more.
+After cut, plug, freeze, thaw and reboot it prints the outage that a client with 1,000 requests a second measured.
+docs/project/lab.md has more.
 """
 
 from __future__ import annotations
@@ -29,7 +33,7 @@ from typing import Any, NoReturn
 from picluster.core.console.sudo import go_on_as_root
 from picluster.errors import LabError
 from picluster.lab.booted import lab_client
-from picluster.lab.booted.hardware import Hardware, read_releases
+from picluster.lab.booted.hardware import PROFILES, Hardware, read_releases
 from picluster.lab.booted.stock_system import PASSWORD
 from picluster.lab.cluster_files import FEWEST_PIS, FLOATING, MOST_PIS, Stack
 
@@ -54,6 +58,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     up.add_argument("--nodes", type=int, default=FEWEST_PIS, help=f"{FEWEST_PIS} to {MOST_PIS} (default: %(default)s)")
     up.add_argument("--fresh", action="store_true", help="Pis with fresh cards, without picluster")
     up.add_argument("--slow", action="store_true", help="cards and links of 10 MB/s")
+    up.add_argument("--like", choices=tuple(PROFILES), help="as slow and as small as this board")
     up.add_argument(
         "--debian", action="append", default=[], metavar="[PI=]RELEASE", help="12 or 13 (default), for all Pis or for one"
     )
@@ -81,7 +86,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     flash = verbs.add_parser("flash", help="put a fresh card into a Pi")
     flash.add_argument("pi")
     flash.add_argument("--secrets", metavar="DIR", help="use a card written by picluster, with the keys in this folder")
-    with_json.append(flash)
+    stall = verbs.add_parser("stall", help="let a Pi's card pause")
+    stall.add_argument("pi", help="such as pi1")
+    stall.add_argument("seconds", type=float, help="for how long")
+    switch = verbs.add_parser("switch", help="turn the network switch off or on")
+    switch.add_argument("position", choices=("off", "on"))
+    switch.add_argument("pi", nargs="?", default="", help="only the port of this Pi")
+    with_json += [flash, stall, switch]
     for verb in with_json:
         verb.add_argument("--json", action="store_true", help="print the answer as JSON")
 
@@ -91,7 +102,8 @@ def run(arguments: argparse.Namespace) -> int:
         go_on_as_root("a lab needs root")
     match arguments.do:
         case "up":
-            hardware = Hardware(*read_releases(arguments.debian, Stack(arguments.nodes).names), slow=arguments.slow)
+            releases = read_releases(arguments.debian, Stack(arguments.nodes).names)
+            hardware = Hardware(*releases, slow=arguments.slow, like=arguments.like or "")
             show(arguments, lab_client.bring_up(arguments.nodes, emit, fresh=arguments.fresh, hardware=hardware))
             if arguments.fresh:
                 emit(HOW_TO_GO_ON)
@@ -110,15 +122,26 @@ def run(arguments: argparse.Namespace) -> int:
             wheels = (Path(directory).as_uri() for directory in lab_client.ask_lab(do="wheels")["directories"])
             os.environ.update(PIP_NO_INDEX="1", PIP_FIND_LINKS=" ".join(wheels))
             become(lab_client.beside(arguments.command[arguments.command[:1] == ["--"] :]))
-        case "flash":
-            more = {"secrets": str(Path(arguments.secrets).resolve())} if arguments.secrets else {}
-            show(arguments, lab_client.ask_lab(do="flash", pi=arguments.pi, **more))
-        case "cut" | "plug" if arguments.all:
-            show(arguments, lab_client.ask_lab(do=f"{arguments.do}-all"))
-        case action:
-            agent = {"agent": "yes"} if getattr(arguments, "agent", False) else {}
-            show(arguments, lab_client.ask_lab(do=action, pi=arguments.pi, **agent))
+        case _:
+            show(arguments, lab_client.ask_lab(**build_request(arguments)))
     return 0
+
+
+def build_request(arguments: argparse.Namespace) -> dict[str, str]:
+    """For an action that the lab's daemon carries out."""
+    match arguments.do:
+        case "flash" if arguments.secrets:
+            return {"do": "flash", "pi": arguments.pi, "secrets": str(Path(arguments.secrets).resolve())}
+        case "stall":
+            return {"do": "stall", "pi": arguments.pi, "seconds": str(arguments.seconds)}
+        case "switch":
+            return {"do": f"switch-{arguments.position}", "pi": arguments.pi}
+        case "cut" | "plug" if arguments.all:
+            return {"do": f"{arguments.do}-all"}
+        case "freeze" if arguments.agent:
+            return {"do": "freeze", "pi": arguments.pi, "agent": "yes"}
+        case action:
+            return {"do": action, "pi": arguments.pi}
 
 
 def become(command: list[str]) -> NoReturn:
@@ -147,6 +170,10 @@ def show(arguments: argparse.Namespace, answer: Mapping[str, Any]) -> None:
         print(json.dumps(answer, indent=2))
     elif "pis" in answer:
         print(standing_lines(answer))
+    elif "stall_s" in answer:
+        print(f"the card of {answer['pi']} pauses for {answer['stall_s']:g} s from now")
+    elif "without_link" in answer:
+        print(describe_ports(answer["without_link"]))
     else:
         print(outcome_line(answer))
 
@@ -157,7 +184,15 @@ def standing_lines(status: Mapping[str, Any]) -> str:
     lines.append(
         f"{status['answering'] or 'nobody'} answers for {address}; two at once: {status['double_ms']:.0f} ms when asked"
     )
+    if status.get("without_link"):
+        lines.append(describe_ports(status["without_link"]))
     return "\n".join(lines)
+
+
+def describe_ports(without_link: list[str]) -> str:
+    if not without_link:
+        return "all ports of the switch are on"
+    return f"the switch is off for {', '.join(without_link)}, until: picluster lab switch on"
 
 
 def outcome_line(outcome: Mapping[str, Any]) -> str:

@@ -152,6 +152,27 @@ def test_a_lab_of_fresh_cards_and_the_way_into_its_network(tmp_path: Path) -> No
     assert not groups(marks)
 
 
+@pytest.mark.rare
+@pytest.mark.usefixtures("standing")
+def test_a_small_pi_whose_card_pauses_and_whose_switch_goes_off() -> None:
+    if refused := machines_refused(Hardware(like="pi3")):
+        pytest.skip(refused)
+    answer("up", "--like", "pi3")
+    marks = marks_of_the_lab()
+    assert "921600 kB" in lab("shell", "pi1", "grep", "MemTotal", "/proc/meminfo").stdout
+    assert answer("stall", "pi1", "1.5")["stall_s"] == 1.5
+    assert "cannot pause for -1 s" in lab("stall", "pi1", "-1").stderr
+    assert "there is no 'pi9'" in lab("switch", "off", "pi9").stderr
+    assert answer("switch", "off")["without_link"] == ["pi1", "pi2", "pi3"]
+    assert not answer("status")["answering"]
+    assert "is off for pi1, pi3" in lab("switch", "on", "pi2").stdout
+    assert lab("switch", "on").stdout == "all ports of the switch are on\n"
+    until(lambda: answer("status")["answering"], "the address is back")
+    answer("stall", "pi1", "30")
+    assert lab("down").stdout == "the lab is gone\n"
+    assert not groups(marks)
+
+
 def check_plugs(inventory: Path) -> None:
     """The lab is what switches the Pis' power, where an inventory has the lines that it prints."""
     inventory.write_text(f'[cluster]\nname = "home"\n{lab("plugs").stdout}')
