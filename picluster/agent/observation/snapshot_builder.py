@@ -221,7 +221,8 @@ class _Looker:
         )
 
     def floating(self, floating: FloatingAddress) -> FloatingView:
-        view = FloatingView(floating.name, str(floating.address), floating.candidate_names, None)
+        priorities = tuple(candidate.priority for candidate in floating.candidates)
+        view = FloatingView(floating.name, str(floating.address), floating.candidate_names, None, priorities=priorities)
         found = self._holder(floating.name)
         if found is None:
             holder = self.elsewhere.get(floating.name)
@@ -241,6 +242,7 @@ class _Looker:
             lease_left_ms=min(lease_ms, held.lease_left_us / 1e3),
             last_move=move,
             successors=self._successors(floating, name),
+            priorities=priorities,
         )
 
     def _start_ms(self, floating: FloatingAddress, holder: str) -> float | None:

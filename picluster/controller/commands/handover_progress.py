@@ -1,4 +1,4 @@
-"""Shows the progress of a planned handover."""
+"""Shows the progress of a planned handover, and waits for its services."""
 
 from __future__ import annotations
 
@@ -6,7 +6,15 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from typing import TYPE_CHECKING
 
+from picluster.errors import ControlError
+
+if TYPE_CHECKING:
+    from picluster.agent.clients.agents import Agents
+
+START_S = 300.0
+"""How long the new holder may take to open the data."""
 QUIET_S, EVERY_S = 1.0, 5.0
 """Nothing is shown of a quick handover. Each text gets a line, since the table of nodes is redrawn on the same terminal."""
 
@@ -27,3 +35,12 @@ def progress_line() -> Iterator[Callable[[str], None]]:
     except KeyboardInterrupt:
         print("\nthe handover continues; see picluster services", file=sys.stderr)
         raise
+
+
+def await_services(agents: Agents, address: str, node: str) -> list[str]:
+    """Wait until the apps and services of the address answer on that node; returns their names. Raises ControlError."""
+    views = [view for view in agents.snapshot().services if view.address == address and not view.stopped]
+    services = [view.name for view in views if not view.is_side_part]
+    for name, why in agents.until_answering(node, services, patience_s=START_S, address=address).items():
+        raise ControlError(f"{name} does not answer on {node} ({why}). See picluster services logs {name}")
+    return list(dict.fromkeys(view.app or view.name for view in views if view.name in services))

@@ -127,6 +127,8 @@ class FloatingView:
     last_move: MoveView | None = None
     successors: tuple[str, ...] = ()
     """The nodes that could take it over if its holder failed, in the order in which they would."""
+    priorities: tuple[int, ...] = ()
+    """Of the candidates, in their order. Agents before 0.6.0 report none."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,7 @@ from collections.abc import Callable
 
 from picluster.agent.commands.agent_commands import add_run_dir, agent_status, asks_here
 from picluster.agent.commands.observer_session import add_cluster, observed, seconds
+from picluster.core.balance import describe_balance_hint
 from picluster.core.conditions.cluster import as_json
 from picluster.core.model.serialization import Plain, plain
 from picluster.core.model.snapshot import ClusterSnapshot, Health
@@ -40,7 +41,7 @@ def run(arguments: argparse.Namespace) -> int:
         print(json.dumps({**whole, "readings": plain(readings_of(snapshot))}, indent=2))
     else:
         print(drawn(snapshot), end="")
-        print("", *filter(None, (unheard(snapshot), waiting_updates(snapshot))), sep="\n")
+        print("", *filter(None, (unheard(snapshot), waiting_updates(snapshot), describe_balance_hint(snapshot))), sep="\n")
     return EXIT_CODES[snapshot.health]
 
 

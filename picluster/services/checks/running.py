@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from picluster.core.balance import BALANCE, describe_imbalance
 from picluster.core.conditions.cluster import of_kind
 from picluster.core.conditions.condition import Kind
 from picluster.core.conditions.rehearsals import Proof
@@ -66,6 +67,11 @@ def spare(evidence: Evidence) -> Iterator[Finding]:
             findings.setdefault(name, good(f"{name}: {describe_successor(seen, service)}"))
     findings |= {found.subject: finding_of(found, evidence) for found in of_kind(seen, Kind.REHEARSAL_FAILED)}
     yield from findings.values()
+
+
+def balance(evidence: Evidence) -> Iterator[Finding]:
+    if (seen := latest_snapshot(evidence)) and (imbalance := describe_imbalance(seen)):
+        yield hint(imbalance, "To spread them", f"{BALANCE} -i {evidence.place}" if evidence.place else BALANCE)
 
 
 def kernels(evidence: Evidence) -> Iterator[Finding]:

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 
 from picluster.agent.commands.agent_commands import add_run_dir, asks_here, own_agent
 from picluster.agent.commands.observer_session import add_observing, joined, observed, seconds
+from picluster.core.balance import describe_balance_hint
 from picluster.core.conditions.cluster import failure_of, of_kind
 from picluster.core.conditions.condition import Kind
 from picluster.core.conditions.rehearsals import rehearsal_on
@@ -293,6 +294,8 @@ def lines_of(snapshot: ClusterSnapshot, only: str | None = None) -> Iterator[str
             shared.setdefault(failover, []).append(name)
     for failover, names in shared.items():
         yield from (f"! {listed(names)}", *(f"    {line}" for line in failover))
+    if not only and (hint := describe_balance_hint(snapshot)):
+        yield hint
 
 
 def _advice(snapshot: ClusterSnapshot, name: str, service: ServiceView) -> Iterator[str]:

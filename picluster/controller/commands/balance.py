@@ -1,0 +1,95 @@
+"""Carries out `picluster move --balance`."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections.abc import Iterator
+from dataclasses import replace
+
+from picluster.agent.clients.agents import Agents
+from picluster.agent.clients.cluster import Cluster
+from picluster.agent.requests import Move
+from picluster.controller.commands.handover_progress import await_services, progress_line
+from picluster.core.balance import PlannedMove, count_apps, plan_moves
+from picluster.core.console.dialogue import show_lines
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.core.texts.amounts import listed
+from picluster.errors import ControlError
+from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.console import watcher_for
+from picluster.provision.commands.ssh_session import open_session
+
+
+def balance(arguments: argparse.Namespace) -> int:
+    path, inventory = opened(arguments)
+    with open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
+        return balance_apps(Cluster(session.pool, inventory), inventory, dry_run=arguments.dry_run, as_json=arguments.json)
+
+
+def balance_apps(agents: Agents, inventory: Inventory, *, dry_run: bool, as_json: bool) -> int:
+    """Returns the exit code. Raises ControlError if the state of the cluster is not known."""
+    snapshot = _with_priorities(agents.snapshot(), inventory)
+    if not snapshot.quorum.held:
+        raise ControlError("the voters have no majority, so no app can move. See picluster status")
+    outcomes = ((move, "") for move in plan_moves(snapshot)) if dry_run else _move_in_turn(agents, inventory, snapshot)
+    rows: list[dict[str, object]] = []
+    for move, error in outcomes:
+        places = {"address": move.address, "apps": move.apps, "from": move.source, "to": move.target}
+        rows.append({**places, "moved": not (dry_run or error), "error": error or None})
+        if not as_json:
+            show_lines(_describe_outcome(move, error, dry_run=dry_run))
+    if as_json:
+        print(json.dumps({"moves": rows}, indent=2))
+    elif not rows:
+        show_lines(_describe_no_moves(snapshot))
+    return 1 if any(row["error"] for row in rows) else 0
+
+
+def _move_in_turn(agents: Agents, inventory: Inventory, snapshot: ClusterSnapshot) -> Iterator[tuple[PlannedMove, str]]:
+    """Yields each move with its error, and ends at the first one. A move may take minutes, so each is planned anew."""
+    moved: list[str] = []
+    while moves := plan_moves(snapshot, moved):
+        move = moves[0]
+        try:
+            agents.ask(move.source, Move(move.address, move.target))
+            with progress_line() as show:
+                agents.until_released(move.source, [move.address], show)
+            await_services(agents, move.address, move.target)
+            snapshot = _with_priorities(agents.snapshot(move.target), inventory)
+        except ControlError as error:
+            yield move, str(error)
+            return
+        moved.append(move.address)
+        yield move, ""
+
+
+def _with_priorities(snapshot: ClusterSnapshot, inventory: Inventory) -> ClusterSnapshot:
+    """Agents before 0.6.0 do not report them."""
+    addresses = []
+    for view in snapshot.addresses:
+        floating = inventory.configuration.floating(view.name)
+        priorities = tuple(floating.priority_of(name) or 0 for name in view.candidates) if floating else ()
+        addresses.append(replace(view, priorities=view.priorities or priorities))
+    return replace(snapshot, addresses=tuple(addresses))
+
+
+def _describe_outcome(move: PlannedMove, error: str, *, dry_run: bool) -> str:
+    apps = listed(move.apps)
+    way = f"from {move.source} to {move.target}"
+    if error:
+        return f"✗ the move of {apps} {way} failed, so no other app is moved: {error}"
+    return f"this would move {apps} {way}" if dry_run else f"✓ {apps} moved {way}"
+
+
+def _describe_no_moves(snapshot: ClusterSnapshot) -> str:
+    counts = count_apps(snapshot)
+    if not counts:
+        return "nothing to move: no app runs"
+    used = {service.address for service in snapshot.services}
+    nodes = sorted({name for floating in snapshot.addresses if floating.name in used for name in floating.candidates})
+    places = ", ".join(f"{counts[name]} on {name}" for name in nodes)
+    if max(counts.values()) - min(counts[name] for name in nodes) > 1:
+        return f"nothing to move: no Pi with fewer apps can take one now ({places}). See picluster ps"
+    return f"nothing to move: the apps are spread evenly ({places})"
