@@ -7,7 +7,7 @@ only if its node has at least two apps more than the other.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from picluster.core.conditions.reasons import Code

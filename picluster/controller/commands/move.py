@@ -58,7 +58,9 @@ def _check_options(arguments: argparse.Namespace) -> None:
         if arguments.address or arguments.to or arguments.force or arguments.no_wait:
             raise PiclusterError("--balance chooses the moves itself. Leave out the address, --to, --force and --no-wait")
         if asks_here(arguments):
-            raise PiclusterError("--balance logs in to several Pis. Run it on the machine with the inventory, or add -i NAME")
+            raise PiclusterError(
+                "--balance logs in to several Pis. Run it on the machine with the inventory, or add -i NAME"
+            )
     elif not (arguments.address and arguments.to):
         raise PiclusterError("name what moves where, as in picluster move web --to pi3, or run picluster move --balance")
     elif arguments.dry_run or arguments.json:
