@@ -12,7 +12,6 @@ PART = Checks(
             "a service survives the failure of its Pi only if another one can run it",
             running.spare,
         ),
-        Check("balance", "services", "apps do not move back by themselves when a Pi returns", running.balance),
         Check("volume space", "services", "a service cannot write to a full volume", volumes.space),
         Check("card wear", "services", "SD cards wear out by what is written to them", volumes.wear),
         Check("kernel modules", "services", "the data of a service cannot move to a node without them", running.kernels),

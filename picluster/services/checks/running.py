@@ -39,6 +39,8 @@ def running(evidence: Evidence) -> Iterator[Finding]:
         yield replace(finding, verdict=Verdict.GOOD) if found.kind is Kind.SERVICE_STOPPED else finding
     named = {name for found in wrong for name in found.services}
     yield from (good(f"{service.name} {describe_place(service)}") for service in seen.services if service.name not in named)
+    if imbalance := describe_imbalance(seen):
+        yield hint(imbalance, "To spread them", f"{BALANCE} -i {evidence.place}" if evidence.place else BALANCE)
 
 
 def maintenance(evidence: Evidence) -> Iterator[Finding]:
@@ -67,11 +69,6 @@ def spare(evidence: Evidence) -> Iterator[Finding]:
             findings.setdefault(name, good(f"{name}: {describe_successor(seen, service)}"))
     findings |= {found.subject: finding_of(found, evidence) for found in of_kind(seen, Kind.REHEARSAL_FAILED)}
     yield from findings.values()
-
-
-def balance(evidence: Evidence) -> Iterator[Finding]:
-    if (seen := latest_snapshot(evidence)) and (imbalance := describe_imbalance(seen)):
-        yield hint(imbalance, "To spread them", f"{BALANCE} -i {evidence.place}" if evidence.place else BALANCE)
 
 
 def kernels(evidence: Evidence) -> Iterator[Finding]:
