@@ -12,6 +12,7 @@
 #   make cuts      a mirrored volume whose writer loses its power or network, or freezes, 100 times: 35 minutes; needs root
 #   make zoo       ten real apps are added, lose their Pi, are updated and restored: 20 minutes; needs root
 #   make household Home Assistant and other real programs under seeded faults, judged from outside: 20 minutes; needs root
+#   make ordinary-days          a switch reboots, a card pauses, no Pi dies: never worse than Docker on one Pi; needs root
 #   make release-check          every test, on the last commit; it goes on where it stopped; hours; needs root
 #   make check     format, lint, types; those of the controller also for macOS and Windows
 #   make format    mend what format and lint can mend
@@ -59,7 +60,7 @@ WITHOUT_ENSUREPIP := $(PYTHON) -m venv --without-pip $(VENV) && cd $(VENV) && ap
 # Programs are started here by the hundred: Python is to keep what it has compiled, whatever this shell says.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: release-check bench-idle bench-planned-work bench-app-edit bench-apps programs cuts zoo household data-safety help demo quick test scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
+.PHONY: release-check bench-idle bench-planned-work bench-app-edit bench-apps programs cuts zoo household ordinary-days data-safety help demo quick test scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
 help:
 	@sed -n 's/^#   //p' Makefile
 
@@ -117,6 +118,10 @@ cuts: $(VENV)/dev
 household: $(VENV)/dev
 	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd
 	@$(BIN)/python -m tests.household $(ARGS)
+
+ordinary-days: $(VENV)/dev
+	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn dnsmasq
+	@$(BIN)/python -m tests.ordinary_days $(ARGS)
 
 zoo: $(VENV)/dev
 	@$(PROGRAMS) --if-root all

@@ -74,7 +74,7 @@ class Landing:
         machines = budget.choose(machines, self.durations, self._room_left_s(scenarios))
         self._stories("machines", machines)
         print("── left out, for make release-check", *left_out_lines(stories, scenarios + machines), sep="\n")
-        print("  make cuts, make household, make mutants; bounds of real time; as root, the tests that need no root")
+        print("  make cuts, household, ordinary-days, mutants; bounds of real time; as root, the tests that need no root")
 
     def plan(self):
         """All stories, and the chosen ones. The seed is not HEAD: a landing that was refused meets the same again."""

@@ -34,6 +34,7 @@ def stages(journal, commit, labs):
         "emulated": make("emulated", *whole),
         "cuts": make("cuts"),
         "household": make("household", seed, "--minutes=8"),
+        "ordinary-days": make("ordinary-days", seed),
         "data-safety": make("data-safety", seed.removeprefix("--seed=")),
         "mutants": make("mutants", seed, "--each=5"),
     }
@@ -59,7 +60,7 @@ def report(names, journal):
     latest = journal.latest()
     for name in names:
         result = latest.get(name)
-        print(f"{name:<10} " + (f"{result.outcome} on {result.commit[:8]} in {result.seconds:.0f} s" if result else "open"))
+        print(f"{name:<13} " + (f"{result.outcome} on {result.commit[:8]} in {result.seconds:.0f} s" if result else "open"))
     for result in journal.results():
         if result.outcome == "failed":
             last = latest[result.name]

@@ -1,0 +1,77 @@
+"""The Compose files and the image that the cluster and its twin both run.
+
+Each container syncs two records a second to its volume, also without a network, and those that clients send. It notes each
+outcome in a file in its memory, which the host reads (`witness`). The diary is only a bystander.
+"""
+
+import io
+import tarfile
+from pathlib import Path
+
+from tests.docker_judge import images
+from tests.machines.support.image_server import PORT
+
+IMAGE = f"127.0.0.1:{PORT}/diarist:1"
+SETTINGS = {"Env": ["PATH=/bin"], "Cmd": ["/bin/diarist"]}
+PORTS = {"diary": 8001, "busy": 8002, "edited": 8003}
+"""By app, which is also the name of its container with that port."""
+CONTAINERS = (*PORTS, "diary-db")
+KEEP_S = 10
+PROGRAMS = {
+    "diarist": """
+run=$(cut -c1-8 /proc/sys/kernel/random/uuid)
+echo "$NAME $run" >/witness/notes
+trap 'exit 0' TERM
+trap 'exit 1' USR1
+busybox nc -ll -p 8080 -e /bin/dictation &
+while :; do
+    number=$((number + 1))
+    store "$run-$number"
+    if [ -s /witness/task ]; then
+        task=$(cat /witness/task); rm /witness/task
+        { $task; echo "done $task" >>/witness/notes; } &
+    fi
+    sleep 0.5
+done""",
+    "store": """
+if echo "$1" >>/files/records && sync /files/records; then outcome=stored; else outcome=failed; fi
+echo "$outcome $1" >>/witness/notes""",
+    "dictation": 'while read -r record; do store "$record"; echo "$record"; done',
+    "large-file": f"""
+busybox dd if=/dev/urandom of=/files/large bs=1M count=300 conv=fsync || echo "failed large-file" >>/witness/notes
+sleep {KEEP_S}; rm /files/large""",
+    "leak": """
+awk 'BEGIN { piece = "x"; for (n = 0; n < 20; n++) piece = piece piece
+             for (n = 0; n < 2500; n++) { kept[n] = piece n; if (n % 20 == 0) system("sleep 0.2") } }' || kill -USR1 1""",
+    "logs": """awk 'BEGIN { for (n = 0; n < 40000; n++) print "chatter", n }'""",
+}
+CONTAINER = """  {part}:
+    image: {image}
+    restart: always
+    environment: [NAME={name}, EDITION={edition}]
+    volumes: ["./{part}:/files"]
+    tmpfs: [/witness]
+    healthcheck: {{test: [CMD, test, -s, /witness/notes], interval: 10s}}
+"""
+
+
+def write_compose_file(place: Path, app: str, edition: int = 0) -> None:
+    text = "services:\n" + CONTAINER.format(part="web", image=IMAGE, name=app, edition=edition)
+    text += f'    ports: ["{PORTS[app]}:8080"]\n'
+    if f"{app}-db" in CONTAINERS:
+        text += "    depends_on: {db: {condition: service_healthy}}\n"
+        text += CONTAINER.format(part="db", image=IMAGE, name=f"{app}-db", edition=edition)
+    (place / app).mkdir(exist_ok=True)
+    (place / app / "compose.yml").write_text(text)
+
+
+def layer() -> bytes:
+    buffer = io.BytesIO(images.layer())
+    with tarfile.open(fileobj=buffer, mode="a") as archive:
+        for name, text in PROGRAMS.items():
+            content = f"#!/bin/sh\n{text}\n".encode()
+            entry = tarfile.TarInfo(f"bin/{name}")
+            entry.size = len(content)
+            entry.mode = 0o755
+            archive.addfile(entry, io.BytesIO(content))
+    return buffer.getvalue()

@@ -1,0 +1,159 @@
+"""Plays events on a cluster or on its twin. One ends when all is well again, so whatever is seen belongs to one event."""
+
+from __future__ import annotations
+
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Protocol
+
+from picluster.lab.booted.fresh_pis import FreshWorld
+from picluster.lab.booted.machine import entrance
+from tests.ordinary_days.apps import CONTAINERS
+from tests.ordinary_days.outcome import Outcome
+from tests.ordinary_days.plan import ROLES, Event
+from tests.ordinary_days.witness import Witness
+
+STEP_S = 0.05
+AFTERMATH_S = 8.0
+"""Longer than a lease, and than the watchdogs of the daemons that guard it."""
+PATIENCE_S = 240.0
+
+
+class House(Protocol):
+    """What differs between the two. Methods return their complaints."""
+
+    world: FreshWorld
+    addresses: Mapping[str, str]
+
+    def disturb_daemon(self, node: str, event: Event) -> list[str]: ...
+
+    def back_up(self) -> list[str]: ...
+
+    def edit(self, app: str, edition: int) -> list[str]: ...
+
+    def settle(self) -> list[str]: ...
+
+
+class Days:
+    def __init__(self, house: House, log: Callable[[str], None]) -> None:
+        self._house = house
+        self._world = house.world
+        self._log = log
+        self._witness = Witness(house.world, log)
+
+    def play(self, events: Sequence[Event]) -> Iterator[Outcome]:
+        """It ends early if an app stays away."""
+        with self._witness.watching(self._house.addresses):
+            complaints = self._await_apps() or self._house.settle()
+            assert not complaints, f"before the first event: {complaints}"
+            self._world.slow_down()
+            self._witness.take_seen()
+            for number, event in enumerate(events, 1):
+                self._announce(f"event {number} of {len(events)}: {event}")
+                began_s = time.monotonic()
+                node = self._node(event.role)
+                hit = [name for name in CONTAINERS if self._witness.latest[name].node == node]
+                complaints = self._cause(event, number, node)
+                pause(self._world, AFTERMATH_S)
+                absent = self._await_apps()
+                complaints += self._house.settle()
+                complaints += absent or self._await_apps() or self._count_losses(began_s)
+                yield Outcome(self._witness.take_seen(), complaints, hit)
+                if absent:
+                    return
+
+    def _announce(self, text: str) -> None:
+        self._log(f"── {text}")
+        for name in self._world.stack.names:
+            with self._world.log(name).open("a") as journal:
+                journal.write(f"── {text}\n")
+
+    def _cause(self, event: Event, number: int, node: str) -> list[str]:
+        match event.kind:
+            case "switch":
+                self._world.switch_off()
+                self._return_one_by_one(event, node, self._world.switch_on)
+            case "power":
+                self._world.cut_all()
+                self._return_one_by_one(event, node, self._world.plug)
+            case "card":
+                self._log(f"the card of {node} pauses")
+                self._world.stall(node, event.seconds)
+                pause(self._world, event.seconds)
+            case "restart" | "standstill":
+                return self._house.disturb_daemon(node, event)
+            case "backup":
+                return self._house.back_up()
+            case "edit":
+                before = self._witness.latest["edited"]
+                complaints = self._house.edit("edited", number)
+                return complaints or self._await(lambda: self._witness.latest["edited"] is not before, "the edit arrives")
+            case task:
+                run = self._witness.latest["busy"]
+                done = run.tasks_done
+                (run.root / "witness/task").write_text(task)
+                return self._await(
+                    lambda: not run.root.exists() or (task != "leak" and run.tasks_done > done), f"{task} ends"
+                )
+        return []
+
+    def _node(self, role: str) -> str:
+        """The twin has all roles."""
+        holder = self._witness.latest["diary"].node
+        nodes = sorted(self._world.stack.names, key=lambda name: name != holder)
+        return nodes[ROLES.index(role) % len(nodes)]
+
+    def _return_one_by_one(self, event: Event, last: str, bring_back: Callable[[str], None]) -> None:
+        """The twin returns when the cluster's last Pi does."""
+        nodes = sorted(self._world.stack.names, key=lambda name: name == last)
+        pause(self._world, event.seconds + event.gap_s * (len(ROLES) - len(nodes)))
+        for node in nodes:
+            bring_back(node)
+            self._log(f"{node} has its {'link' if event.kind == 'switch' else 'power'} again")
+            if node != last:
+                pause(self._world, event.gap_s)
+
+    def _await(self, condition: Callable[[], bool], what: str) -> list[str]:
+        return [] if wait(self._world, condition, PATIENCE_S) else [f"not within {PATIENCE_S:.0f} s: {what}"]
+
+    def _await_apps(self) -> list[str]:
+        since_s = time.monotonic()
+        wait(self._world, lambda: not self._witness.silent_since(since_s), PATIENCE_S)
+        return [f"{name} does not work within {PATIENCE_S:.0f} s" for name in self._witness.silent_since(since_s)]
+
+    def _count_losses(self, began_s: float) -> list[str]:
+        complaints = []
+        for name in CONTAINERS:
+            try:
+                self._witness.count_losses(name, began_s)
+            except OSError as error:
+                complaints.append(f"the records of {name} cannot be read: {error.strerror}")
+        return complaints
+
+
+def wait(world: FreshWorld, condition: Callable[[], bool], most_s: float) -> bool:
+    """Whether the condition came true in time. Pis that reset themselves boot meanwhile."""
+    deadline_s = time.monotonic() + most_s
+    while not condition():
+        if time.monotonic() > deadline_s:
+            return False
+        world.tend()
+        time.sleep(STEP_S)
+    return True
+
+
+def pause(world: FreshWorld, seconds: float) -> None:
+    wait(world, lambda: False, seconds)
+
+
+def run_on(world: FreshWorld, node: str, *words: str) -> list[str]:
+    """Run a command that may take long; returns a complaint if it fails. Its output goes to the Pi's journal."""
+    command = [*entrance(world.pi(node).leader()), *words]
+    with (
+        world.log(node).open("a") as journal,
+        subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=journal, stderr=journal) as process,
+    ):
+        wait(world, lambda: process.poll() is not None, PATIENCE_S)
+        process.kill()
+    return [f"on {node}, this ended with {process.returncode}: {' '.join(words)}"] if process.returncode else []
