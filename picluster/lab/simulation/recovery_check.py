@@ -9,7 +9,8 @@ drift margin m, round trip r:
     + probe            where no previous holder is known
     + a few r, retries and steps of rank; twelve retries, since two candidates may collide once, and withdraw
 
-and, where a kernel has refused an address or a foreign machine had one, the pause that follows.
+and, where a kernel has refused an address or a foreign machine had one, the pause that follows. A candidate that was cut off
+waits for the last holder of a service first.
 
 An address that goes back to a preferred node may take longer: its holder may offer it to a node that has just failed, and
 whose last heartbeats still count. Such addresses only have to be held at the end.
@@ -110,6 +111,15 @@ class Calm:
             held_up_ns = max(held_up_ns, LONGEST_STOP_NS)
         begin_ns = max(self._began_ns + held_up_ns, free_ns, _by_any_clock(self._faults.last_refusal_ns + pause_ns))
         promise_ns = begin_ns + self._election_ns(newest)
+        self.promised_ns = promise_ns - self._began_ns
+        return promise_ns
+
+    def promise_after_waits_ns(self) -> int:
+        """The same, once it is known which candidates wait for a last holder that does not return."""
+        promise_ns = self._shared.timeline.now_ns
+        for machine in (self._machines[name] for name in self._present):
+            if machine.process is not None and (until_ns := machine.process.member.awaits_holders_until_ns):
+                promise_ns = max(promise_ns, machine.clock.true_ns(until_ns) + self._election_ns(self._controller.newest))
         self.promised_ns = promise_ns - self._began_ns
         return promise_ns
 
