@@ -18,7 +18,7 @@ from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.model.membership import PeerView
-from picluster.core.model.messages import DataReports, Dead, Envelope, Fragment, Hearing, Heartbeat, Message, Services
+from picluster.core.model.messages import DataReports, Dead, Envelope, Fragment, Grant, Hearing, Heartbeat, Message, Services
 from picluster.core.model.sighting import DiscoveredAgent
 from picluster.core.ports import EVERYTHING, Datagrams
 from picluster.core.texts.amounts import duration
@@ -116,6 +116,8 @@ class Messenger:
         targets = link.targets(now_ns, search=isinstance(message, Heartbeat))
         if not targets:
             return
+        if isinstance(message, Grant) and message.alone_ms and not _is_after_0_5(link.heartbeat):
+            message = replace(message, alone_ms=0)
         own = self.identity
         envelope = Envelope(own.node, own.incarnation, to, link.next_sequence(now_ns), link.echo, message)
         datagram = self._codec.encode(envelope)
@@ -427,6 +429,11 @@ class Messenger:
 def is_after_0_1(version: str) -> bool:
     """Agents of 0.1.0 know no services, and take a message about them for a damaged one."""
     return not version.startswith("0.1.")
+
+
+def _is_after_0_5(heartbeat: Heartbeat | None) -> bool:
+    """Earlier agents take a grant with a history for a damaged datagram."""
+    return heartbeat is not None and not heartbeat.version.startswith(("0.1.", "0.2.", "0.3.", "0.4.", "0.5."))
 
 
 def _is_news(before: Heartbeat, heartbeat: Heartbeat) -> bool:

@@ -32,6 +32,8 @@ class Ballot:
     def __init__(self) -> None:
         self._claims: dict[int, SentClaim] = {}
         self._granted_until_ns: dict[str, int] = {}
+        self._alone_ns: dict[str, tuple[int, int]] = {}
+        """By voter, from when until when it has no grant to another node."""
         self._willing: set[str] = set()
         self._free_ns: dict[str, int] = {}
         self._heard_ns: dict[str, int] = {}
@@ -52,6 +54,7 @@ class Ballot:
     def void_claims(self) -> None:
         """After a release no grant of an earlier claim counts, however late it comes: its voter may have been set free."""
         self._claims.clear()
+        self._alone_ns.clear()
         self._granted_until_ns.clear()
 
     def sent(self, number: int, now_ns: int, term_ns: int) -> None:
@@ -82,6 +85,9 @@ class Ballot:
     def granted(self, voter: str, until_ns: int) -> None:
         self._granted_until_ns[voter] = max(until_ns, self._granted_until_ns.get(voter, 0))
 
+    def note_history(self, voter: str, since_ns: int, until_ns: int) -> None:
+        self._alone_ns[voter] = (since_ns, until_ns)
+
     def refused(self, voter: str, free_ns: int) -> None:
         """`free_ns` is when it may say otherwise; `NEVER_NS` where only another configuration would change its mind."""
         self._willing.discard(voter)
@@ -105,6 +111,12 @@ class Ballot:
         """Until when a majority of the voters stands by its grants; 0 while there is no majority."""
         ends = sorted(filter(None, map(self._granted_until_ns.get, voters)))
         return ends[-majority] if len(ends) >= majority else 0
+
+    def alone_since_ns(self, voters: Sequence[str], majority: int, now_ns: int) -> int:
+        """Since when a majority knows that no other node has held the address; `now_ns` if none does."""
+        histories = (self._alone_ns[voter] for voter in voters if voter in self._alone_ns)
+        beginnings_ns = sorted(since_ns for since_ns, until_ns in histories if now_ns < until_ns)
+        return beginnings_ns[majority - 1] if len(beginnings_ns) >= majority else now_ns
 
     def waits(self, voters: Sequence[str]) -> dict[str, int]:
         """From when on those that refused may say yes (ns), where that is known."""

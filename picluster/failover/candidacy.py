@@ -7,12 +7,14 @@ from __future__ import annotations
 
 from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.messages import Cause, Claim, Grant, Offer, Refusal, RefusalReason, Release
-from picluster.core.model.timing import grant_length_ns
+from picluster.core.model.timing import DRIFT_RATIO, grant_length_ns
+from picluster.core.units import NS_PER_MS
 from picluster.failover import event_text
 from picluster.failover.ballot import GATEWAY, NEVER_NS, Ballot, SentClaim
 from picluster.failover.candidacy_context import CandidacyContext
 from picluster.failover.claims import Claims
 from picluster.failover.effects import Emit, Prepare, Probe
+from picluster.failover.holder_wait import HolderWait
 from picluster.failover.lease import Lease
 from picluster.failover.leaving import Leaving
 from picluster.failover.phase import Phase, check_transition
@@ -35,6 +37,7 @@ class Candidacy:
         self.floating = floating
         self.phase = Phase.WATCHING
         self.last = PreviousHolder(now_ns)
+        self.holder_wait = HolderWait()
         self._ballot = self.ballot_kind()
         self.claims = Claims(member, floating, self.last, self._ballot, self._own_vote_seen)
         self.lease = Lease(member, floating, self.last, self.claims)
@@ -130,7 +133,7 @@ class Candidacy:
 
     def _consider_asking(self, now_ns: int) -> None:
         # Two that collided hear each other's withdrawal at one moment: only the pause that each drew keeps them apart.
-        pause_ns = max(self.leaving.barred_until_ns, self._in_use_until_ns, self._pause_until_ns)
+        pause_ns = max(self.leaving.barred_until_ns, self._in_use_until_ns, self._pause_until_ns, self.holder_wait.until_ns)
         if not self.last.name:
             pause_ns = max(pause_ns, self._homes_first_ns)
         self._others_first_ns = self._member.rank(now_ns, self.floating) * self.claims.timing.rank_step_ns
@@ -203,6 +206,7 @@ class Candidacy:
         if claim.ask or self.phase is Phase.HOLDING:
             return
         self.last.renews(by, now_ns)
+        self.holder_wait.end()
         self.claims.term.learn(now_ns, self.claims.timing.lease_ns, claim.term_us * 1_000)
         self.vacant_ns = now_ns + grant_length_ns(claim.term_us * 1_000)
         self.leaving.releases.end()
@@ -218,6 +222,18 @@ class Candidacy:
             if self.phase is Phase.WATCHING:
                 self._watch(now_ns + self.claims.timing.grant_ns)
 
+    def note_cut_off(self) -> None:
+        """This node has lost its link or its majority, so the silence of the holder proves nothing."""
+        is_unreleased = self.last.holder is not None or self.last.cause is Cause.SILENCE
+        if self.floating.once and is_unreleased and self.last.name not in ("", self._member.me.node):
+            self.holder_wait.note_cut_off()
+
+    def stop_waiting_for_holder(self, now_ns: int) -> None:
+        """The last holder will not take the address again."""
+        if self.phase is Phase.WATCHING and now_ns < self.holder_wait.until_ns:
+            self.wake_ns = max(now_ns, self.vacant_ns)
+        self.holder_wait.end()
+
     def offer_seen(self, now_ns: int, by: Holder, offer: Offer) -> None:
         """The holder waits for this node's claim."""
         is_free = self.phase is Phase.WATCHING and now_ns >= self.leaving.barred_until_ns and self._may_hold
@@ -232,6 +248,7 @@ class Candidacy:
         if self._heard_release == (by, release.number):
             return  # said again for those who missed it; the head start of its successor is not to grow by that
         self._heard_release = (by, release.number)
+        self.holder_wait.end()
         self._in_use_until_ns = 0
         if self.last.holder is not None:
             self.last.is_gone(now_ns, release.cause)
@@ -254,6 +271,7 @@ class Candidacy:
         """Whoever may have held it has no power any more."""
         if self.phase is Phase.HOLDING or self.last.holder not in (None, holder):
             return
+        self.holder_wait.end()
         if self.last.holder is not None:
             self.last.is_gone(self.last.heard_ns, Cause.SILENCE)
         if self.phase is not Phase.CLAIMING:
@@ -273,7 +291,10 @@ class Candidacy:
                 self._ballot.would_grant(voter)
                 self._count_willing(now_ns)
         elif self.phase in (Phase.CLAIMING, Phase.HOLDING):
-            self._ballot.granted(voter, self.entitled_until_ns(claim.sent_ns, claim.term_ns, now_ns))
+            until_ns = self.entitled_until_ns(claim.sent_ns, claim.term_ns, now_ns)
+            self._ballot.granted(voter, until_ns)
+            if grant.alone_ms:  # the voter has counted it before now, and its clock may be the faster one
+                self._ballot.note_history(voter, now_ns - int(grant.alone_ms * NS_PER_MS / (1 + DRIFT_RATIO)), until_ns)
             self._count_votes(now_ns)
 
     def refusal_seen(self, now_ns: int, voter: str, refusal: Refusal) -> None:
@@ -332,7 +353,10 @@ class Candidacy:
     def _count_willing(self, now_ns: int) -> None:
         if not self._ballot.would_win(self.claims.voters(now_ns), self._member.configuration.majority):
             return
-        if self.last.name or self._yielded:
+        if self.holder_wait.begin_if_due(now_ns):
+            self._member.do(Emit(event_text.awaits_holder(self.floating, self.last.name)))
+            self._watch(now_ns)
+        elif self.last.name or self._yielded:
             self._start_claiming(now_ns)
         else:
             self._become(Phase.PROBING)
@@ -353,6 +377,7 @@ class Candidacy:
             return
         if self.phase is Phase.CLAIMING:
             self._become(Phase.HOLDING)
+            self.holder_wait.end()
             self.leaving.begin()
             self.lease.begin(now_ns, end_ns)
         else:

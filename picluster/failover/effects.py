@@ -43,6 +43,8 @@ class Hold:
 
     address: str
     until_ns: int
+    alone_since_ns: int = 0
+    """If the address has a service that may not run twice: no other node has held it since then."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +53,8 @@ class LetGo:
     `could_not_let_go`."""
 
     address: str
+    may_return: bool = False
+    """Whether it is lost by a fault while its services run, so that a pause may save them."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.messages import Cause
+from picluster.core.model.timing import LAST_WRITER_WAIT_S
 from picluster.core.units import NS_PER_MS
 
 
@@ -48,6 +49,11 @@ def majority_lost(floating: FloatingAddress) -> Event:
 def woke_late(floating: FloatingAddress, late_ns: int) -> Event:
     text = f"{floating.name} given up: this node was {late_ns // NS_PER_MS} ms late to renew the lease. Is it too busy?"
     return Event(EventKind.LOST, Severity.BAD, text, floating.name, reason=Cause.EXPIRED.value)
+
+
+def awaits_holder(floating: FloatingAddress, holder: str) -> Event:
+    text = f"{floating.name} is left to {holder} for {LAST_WRITER_WAIT_S} s, which had it before the network was away"
+    return Event(EventKind.LEASE, Severity.INFO, text, floating.name, holder)
 
 
 def other_term(floating: FloatingAddress, term_ns: int, lease_ns: int) -> Event:

@@ -38,6 +38,7 @@ class Lease:
         """When voters that have not answered are asked again."""
         self._retry_pause_ns = 0
         """That of the timers under which the present lease was granted. Newer ones may wait for longer than it lasts."""
+        self._alone_since_ns = 0
         self._previous = ""
         self._outage_ns = 0
         self._conflict_ns = 0
@@ -63,7 +64,9 @@ class Lease:
         self._renew_ns = member.pulse.next_ns(now_ns, self._claims.timing.renewal_ns)
         self._retry_pause_ns = self._claims.timing.retry_ns
         self.announcements.begin(now_ns)
-        member.do(Hold(self.floating.name, end_ns))
+        self._alone_since_ns = now_ns
+        self._review_history(now_ns)
+        self._hold()
         self._announce(now_ns)
         member.do(Emit(event_text.taken(self.floating, self._previous, last.outage_cause, self._outage_ns)))
         self._end_retries()
@@ -71,7 +74,8 @@ class Lease:
     def extend(self, now_ns: int, end_ns: int) -> None:
         """A majority has granted it for longer."""
         left_ns, self.end_ns, self.is_renewed = self.end_ns - now_ns, end_ns, True
-        self._member.do(Hold(self.floating.name, end_ns))
+        self._review_history(now_ns)
+        self._hold()
         self._adapt_term(now_ns, left_ns)
         self._end_retries()
 
@@ -93,11 +97,24 @@ class Lease:
 
     def restore(self) -> None:
         """Something else took the address off its interface, though the lease holds: put it back."""
-        self._member.do(Hold(self.floating.name, self.end_ns))
+        self._hold()
         self._member.do(Announce(self.floating.name, self.end_ns))
         self._member.do(Emit(event_text.restored(self.floating)))
 
     # ── inside ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _hold(self) -> None:
+        self._member.do(Hold(self.floating.name, self.end_ns, self._alone_since_ns if self.floating.once else 0))
+
+    def _review_history(self, now_ns: int) -> None:
+        """The voter that completes the proof may answer later than those that have granted the lease."""
+        if not self.floating.once:
+            return
+        configuration = self._member.configuration
+        if configuration.voters == self.floating.candidate_names == (self._member.me.node,):
+            self._alone_since_ns = 0  # there is no other node, whatever this one has forgotten in a restart
+        proven_ns = self._claims.ballot.alone_since_ns(configuration.voters, configuration.majority, now_ns)
+        self._alone_since_ns = min(self._alone_since_ns, proven_ns)
 
     def _renew(self, now_ns: int) -> None:
         timing, pulse = self._claims.timing, self._member.pulse

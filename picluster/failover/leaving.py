@@ -104,6 +104,8 @@ class Leaving:
         self._claims = claims
         self._lease = lease
         self._watch = watch
+        self._is_lost = False
+        """Whether a fault has ended the last lease, and no decision."""
         self._gate_until_ns = 0
         """Until when the kernel may go on answering if it does not let go."""
         self._unfit_ns = NEVER_NS
@@ -136,6 +138,7 @@ class Leaving:
         """This node takes the address."""
         self.occupied, self.visited, self._unfit_ns = self.floating.once, self.floating.drained, NEVER_NS
         self.failback_from_ns = self._cancellations = 0
+        self._is_lost = False
         self.releases.end()
 
     def reconfigure(self, floating: FloatingAddress) -> None:
@@ -156,7 +159,15 @@ class Leaving:
         elif now_ns >= self._unfit_ns:
             self._unfit_ns = NEVER_NS
             if not self._member.may_hold(self.floating.name):
-                self.hand_over(now_ns, Cause.UNFIT, self._member.heir(now_ns, self.floating))
+                self._leave_if_replaceable(now_ns)
+
+    def _leave_if_replaceable(self, now_ns: int) -> None:
+        """An unfit node stops its services only for an heir. If its renewals have ended too, it is cut off, and the others
+        may be no better off."""
+        heir = self._member.heir(now_ns, self.floating)
+        is_renewed = self._lease.end_ns - self._claims.term_ns > now_ns - UNFIT_NS
+        if (heir and is_renewed) or not self.bears_with(now_ns):
+            self.hand_over(now_ns, Cause.UNFIT, heir)
 
     # ── in good order ───────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -301,6 +312,7 @@ class Leaving:
         event = event_text.woke_late(self.floating, late_ns) if is_late else event_text.majority_lost(self.floating)
         if term.counts(now_ns - self._lease.end_ns, lease_ns):
             term.lengthen(now_ns, lease_ns)  # this node itself was kept from running
+        self._is_lost = True
         self._part(now_ns, Cause.EXPIRED, "")
         self._member.do(Emit(event))
 
@@ -313,6 +325,7 @@ class Leaving:
         elif self._lease.is_renewed:  # this node was kept from running, just after the votes instead of before
             self.lose(now_ns)
             return
+        self._is_lost = True
         self._part(now_ns, Cause.UNFIT if reason else Cause.EXPIRED, heir)
         why = reason or "the lease ran out before the kernel had it"
         self._member.do(Emit(event_text.given_up(self.floating, why, heir)))
@@ -336,10 +349,10 @@ class Leaving:
 
     def silence_then_release(self, now_ns: int, cause: Cause, heir: str, answer: Answer | None = None) -> None:
         """In this order: whoever hears the release, or the answer to its claim, may answer in the same microsecond."""
-        self._member.do(LetGo(self.floating.name))
+        self._member.do(LetGo(self.floating.name, may_return=self.occupied and self._is_lost))
         if self.occupied:
-            # What may still run here ends before the lease does. Until then nobody is told that the address is free, nor is
-            # that said by a new claim of this node that comes to nothing.
+            # What may still run here is paused or killed before the lease ends. Until then nobody is told that the address
+            # is free, nor is that said by a new claim of this node that comes to nothing.
             self._claims.ballot.void_claims()
             self.barred_until_ns = max(self.barred_until_ns, self._lease.end_ns)
             self.occupied = False

@@ -115,6 +115,16 @@ class Member:
         """Whether it holds something for no longer than until its services have stopped and its successor claims it."""
         return any(candidacy.leaving.under_way for candidacy in self._candidacies.values())
 
+    @property
+    def awaits_holders_until_ns(self) -> int:
+        """Until when it leaves an address to its last holder (`holder_wait`)."""
+        return max((candidacy.holder_wait.until_ns for candidacy in self._candidacies.values()), default=0)
+
+    @property
+    def held_by_peers(self) -> frozenset[str]:
+        """The addresses that other nodes hold, by their heartbeats."""
+        return frozenset(address for peer in self._peers.values() for address in peer.holds)
+
     def leaving(self) -> tuple[str, ...]:
         """The addresses that it is handing over."""
         return tuple(address for address, candidacy in self._candidacies.items() if candidacy.leaving.under_way)
@@ -176,9 +186,9 @@ class Member:
         """What the heartbeats say of the peers has changed, or some time has passed."""
         self._expire(now_ns)
         returned = peers.keys() - self._peers.keys()
+        self._follow_holders(now_ns, peers)
         self._peers = peers
-        held = frozenset(address for peer in peers.values() for address in peer.holds)
-        for address in held & self._candidacies.keys():
+        for address in self.held_by_peers & self._candidacies.keys():
             self._candidacies[address].held_by_peer(now_ns)
         for candidacy in self._holding():
             if returned:
@@ -329,6 +339,8 @@ class Member:
         if obstacles == before:
             return []
         self._expire(now_ns)
+        for address in obstacles.keys() - before.keys():
+            self._candidacies[address].note_cut_off()
         self._stand_down(
             now_ns, Cause.UNFIT, [candidacy for name, candidacy in self._candidacies.items() if name in obstacles]
         )
@@ -380,7 +392,7 @@ class Member:
             if not self._keeps(candidacy, configuration):
                 candidacy.leaving.stand_down(now_ns, Cause.MOVED, self._heirs(now_ns, [candidacy])[candidacy.floating.name])
         self.configuration = configuration
-        self._voter.epoch = configuration.epoch
+        self._voter.enter_epoch(now_ns, configuration.epoch)
         self._settle_candidacies(now_ns)
         self._emit(EventKind.RECONFIGURED, Severity.INFO, f"configuration of epoch {configuration.epoch} in force", "")
         return self._flush()
@@ -397,8 +409,7 @@ class Member:
         return self._number
 
     def vote_myself(self, now_ns: int, claim: Claim) -> Grant | Refusal | None:
-        self._remember_term(claim)
-        return self._voter.consider(now_ns, self.me, claim)
+        return self._vote(now_ns, self.me, claim)
 
     def may_hold(self, address: str) -> bool:
         return self.fit and not self.standby and address not in self.fitness.obstacles
@@ -445,12 +456,33 @@ class Member:
         if candidacy and candidacy.leaving.accepts_offer(now_ns, by, claim):
             return
         if self.me.node in self.configuration.voters and not self.superseded:
-            self._remember_term(claim)
-            answer = self._voter.consider(now_ns, by, claim)
+            answer = self._vote(now_ns, by, claim)
             if answer is not None:
                 self.do(Send(by.node, answer))
         if candidacy:
             candidacy.claim_seen(now_ns, by, claim)
+
+    def _vote(self, now_ns: int, by: Holder, claim: Claim) -> Grant | Refusal | None:
+        self._remember_term(claim)
+        answer = self._voter.consider(now_ns, by, claim)
+        if isinstance(answer, Grant) and not claim.ask and claim.address in self._with_services:
+            return Grant(claim.address, claim.number, alone_ms=self._voter.alone_ms(now_ns, by.node, claim))
+        return answer
+
+    def _is_majority_with(self, peers: Collection[str]) -> bool:
+        configuration = self.configuration
+        heard = sum(voter == self.me.node or voter in peers for voter in configuration.voters)
+        return heard + configuration.tie_breaker >= configuration.majority
+
+    def _follow_holders(self, now_ns: int, peers: Mapping[str, PeerView]) -> None:
+        """Decide whether the last holders are waited for. `peers` are about to replace the known ones."""
+        is_cut_off = self._is_majority_with(self._peers) and not self._is_majority_with(peers)
+        for candidacy in self._candidacies.values():
+            holder = peers.get(candidacy.last.name)
+            if is_cut_off:
+                candidacy.note_cut_off()
+            elif holder is not None and holder.standby:
+                candidacy.stop_waiting_for_holder(now_ns)
 
     def _remember_term(self, claim: Claim) -> None:
         if self._voter.longest_term_us(claim.address) < claim.term_us <= LONGEST_TERM_US:
@@ -527,6 +559,7 @@ class Member:
     def _settle_candidacies(self, now_ns: int) -> None:
         """A candidacy for each address that this node may hold; the ones that stay keep their state."""
         self.fences = any(floating.fence for floating in self.configuration.addresses)
+        self._with_services = {floating.name for floating in self.configuration.addresses if floating.once}
         kept = {}
         for floating in self.configuration.addresses:
             if floating.priority_of(self.me.node) is None:

@@ -13,8 +13,10 @@ from typing import NamedTuple
 
 from picluster.core.model.messages import Claim, Grant, Refusal, RefusalReason, Release
 from picluster.core.model.timing import LONGEST_LEASE_MS, grant_length_ns
+from picluster.core.units import NS_PER_MS
 
 LONGEST_TERM_US = LONGEST_LEASE_MS * 1_000
+LONGEST_HISTORY_MS = (1 << 32) - 1
 
 
 def quarantine_ns(longest_term_us: int | None, uptime_ns: int) -> int:
@@ -69,6 +71,25 @@ class Voter:
         self._latest: dict[tuple[str, str], tuple[int, int]] = {}
         self._dead: dict[str, int] = {}
         """By node, the incarnation that ended with its power."""
+        self._granted_until_ns: dict[str, dict[str, int]] = {}
+        """By address and node, when its last grant ends or has ended."""
+        self._epoch_began_ns = 0
+
+    def enter_epoch(self, now_ns: int, epoch: int) -> None:
+        if epoch != self.epoch:
+            self.epoch = epoch
+            self._epoch_began_ns = now_ns
+
+    def alone_ms(self, now_ns: int, node: str, claim: Claim) -> int:
+        """For how long no other node has had a grant for the claim's address. This reaches back neither before a restart nor
+        into another epoch, whose majorities need not share a voter with those of the claim."""
+        if claim.epoch != self.epoch:
+            return 0
+        own = self._remembered.get(claim.address)
+        started_ns = self.votes_from_ns if own is None else own.votes_from_ns
+        others_ns = (until_ns for other, until_ns in self._granted_until_ns.get(claim.address, {}).items() if other != node)
+        since_ns = max(started_ns, self._epoch_began_ns, *others_ns)
+        return min(max(0, now_ns - since_ns) // NS_PER_MS, LONGEST_HISTORY_MS)
 
     def live_grant(self, address: str, now_ns: int) -> LiveGrant | None:
         grant = self._grants.get(address)
@@ -83,7 +104,9 @@ class Voter:
         if refusal is not None:
             return refusal
         if not claim.ask:
-            self._grants[claim.address] = LiveGrant(holder, claim.number, self._stand_by_until_ns(now_ns, holder, claim))
+            until_ns = self._stand_by_until_ns(now_ns, holder, claim)
+            self._grants[claim.address] = LiveGrant(holder, claim.number, until_ns)
+            self._granted_until_ns.setdefault(claim.address, {})[holder.node] = until_ns
         return Grant(claim.address, claim.number, claim.ask)
 
     def released(self, holder: Holder, release: Release) -> None:

@@ -177,4 +177,4 @@ def test_a_standby_ends_with_its_cancelled_handover(step, event, leaving):
 )
 def test_whatever_wakes_a_holder_at_the_end_of_its_lease_it_lets_go_first(method, arguments):
     holder = Holder(ONCE)
-    assert getattr(holder.member, method)(holder.now_ns + 5 * 10**9, *arguments)[:1] == [LetGo("web")]
+    assert getattr(holder.member, method)(holder.now_ns + 5 * 10**9, *arguments)[:1] == [LetGo("web", may_return=True)]

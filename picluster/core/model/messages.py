@@ -67,6 +67,8 @@ class Grant:
     address: str
     number: int
     ask: bool = False
+    alone_ms: int = 0
+    """For so long the voter has had no valid grant to any other node; 0: it does not tell."""
 
 
 @dataclass(frozen=True, slots=True)

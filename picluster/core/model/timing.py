@@ -27,7 +27,10 @@ LONGEST_LEASE_MS = 5_000
 MOST_HEARTBEATS_HEARD = 16
 """Heartbeats that a node receives a second, from all peers together."""
 STOPPING_MS = 1_500
-"""So long before its lease ends, a service that may not run twice is killed."""
+"""So long before its lease ends, a service that may not run twice is paused or killed."""
+LAST_WRITER_WAIT_S = 30
+"""After the network or the power has returned, the node with the newest data is waited for so long. A port with the spanning
+tree protocol takes that time to forward (IEEE 802.1D, twice the forward delay)."""
 RENEWALS_PER_LONG_LEASE = 5
 DRIFT_RATIO = 0.01
 """How much faster one clock may run than another. Crystal and NTP slewing together stay below 0.1 %."""

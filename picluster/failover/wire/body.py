@@ -45,6 +45,7 @@ from picluster.failover.wire.services import read_services, write_services
 _FRAME = struct.Struct("!BQQQ")
 _CLAIM = struct.Struct("!QIIBB")
 _GRANT = struct.Struct("!QB")
+_GRANT_WITH_HISTORY = struct.Struct("!QBI")
 _REFUSAL = struct.Struct("!QIB")
 _RELEASE = struct.Struct("!QB")
 _OFFER = struct.Struct("!B")
@@ -52,7 +53,7 @@ _DEAD = struct.Struct("!Q")
 
 _MOST_U64 = (1 << 64) - 1
 _KIND_HEARTBEAT, _KIND_CLAIM, _KIND_GRANT, _KIND_REFUSAL, _KIND_RELEASE, _KIND_OFFER, _KIND_SERVICES = range(1, 8)
-_KIND_UNHEARD, _KIND_DEAD, _KIND_DATA, _KIND_CONNECTED, _KIND_FRAGMENT = range(8, 13)
+_KIND_UNHEARD, _KIND_DEAD, _KIND_DATA, _KIND_CONNECTED, _KIND_FRAGMENT, _KIND_GRANT_WITH_HISTORY = range(8, 14)
 _REPORT = struct.Struct("!BIBII")
 _NO_PERCENT, _NO_AGE = 0xFF, 0xFFFF_FFFF
 
@@ -128,7 +129,7 @@ def _write_message(message: Message, room: int, sequence: int) -> tuple[int, byt
             fixed = _CLAIM.pack(number, message.term_us, message.epoch, message.ask, cause)
             return _KIND_CLAIM, fixed + write_name(message.address)
         case Grant():
-            return _KIND_GRANT, _GRANT.pack(message.number, message.ask) + write_name(message.address)
+            return _write_grant(message)
         case Refusal():
             fixed = _REFUSAL.pack(message.number, message.remaining_us, REASON_CODES[message.reason])
             return _KIND_REFUSAL, fixed + write_name(message.address) + write_optional_name(message.holder)
@@ -141,6 +142,13 @@ def _write_message(message: Message, room: int, sequence: int) -> tuple[int, byt
             return _KIND_HEARTBEAT, write_heartbeat(message, room, sequence)
         case _:
             return _write_other(message, room)
+
+
+def _write_grant(grant: Grant) -> tuple[int, bytes]:
+    address = write_name(grant.address)
+    if grant.alone_ms:
+        return _KIND_GRANT_WITH_HISTORY, _GRANT_WITH_HISTORY.pack(grant.number, grant.ask, grant.alone_ms) + address
+    return _KIND_GRANT, _GRANT.pack(grant.number, grant.ask) + address
 
 
 def _write_other(message: Services | DataReports | Fragment | Connected | Unheard | Dead, room: int) -> tuple[int, bytes]:
@@ -169,6 +177,14 @@ def _read_grant(body: bytes, at: int) -> tuple[Grant, int]:
     number, ask = _GRANT.unpack_from(body, at)
     address, at = read_name(body, at + _GRANT.size)
     return Grant(address, number, ASKS[ask]), at
+
+
+def _read_grant_with_history(body: bytes, at: int) -> tuple[Grant, int]:
+    number, ask, alone_ms = _GRANT_WITH_HISTORY.unpack_from(body, at)
+    if not alone_ms:
+        raise malformed("a grant with a history of 0 ms")
+    address, at = read_name(body, at + _GRANT_WITH_HISTORY.size)
+    return Grant(address, number, ASKS[ask], alone_ms), at
 
 
 def _read_refusal(body: bytes, at: int) -> tuple[Refusal, int]:
@@ -215,4 +231,5 @@ _READERS: dict[int, Callable[[bytes, int], tuple[Message, int]]] = {
     _KIND_DATA: read_data_reports,
     _KIND_CONNECTED: read_connected,
     _KIND_FRAGMENT: read_fragment,
+    _KIND_GRANT_WITH_HISTORY: _read_grant_with_history,
 }

@@ -41,9 +41,10 @@ KINDS = (
     "lease",
     "wild voters",
     "executor restart",
+    "switch",
 )
 """The kinds of faults; `picluster.lab.simulation.faults` implements them."""
-WITH_SERVICES = ("executor restart",)
+WITH_SERVICES = ("executor restart", "switch")
 WITHOUT_SERVICES = ("lease", "wild voters")
 """Kinds that only simulations with services have, and kinds that only those without services have."""
 WITH_GATEWAY = (
@@ -74,6 +75,8 @@ class Plan:
     """Whether all nodes start together and without faults, so that the addresses have to be spread evenly."""
     sluggishness: float
     """The probability of a delay between two effects of a process."""
+    older: frozenset[str] = frozenset()
+    """The nodes that are not upgraded yet."""
 
     @property
     def longest_lease_ns(self) -> int:
@@ -107,7 +110,9 @@ def draw_plan(chance: Random, only: frozenset[str] | None = None, *, services: b
         sluggishness=chance.choice((0.0, 0.02, 0.1, 0.3)),
     )
     doors = tuple(replace(floating, drained=chance.random() < 0.3) for floating in configuration.addresses)
-    return replace(plan, configuration=replace(configuration, addresses=doors))
+    older_share = chance.choice((0.0, 0.0, 0.4))
+    older = frozenset(name for name in nodes if chance.random() < older_share)
+    return replace(plan, configuration=replace(configuration, addresses=doors), older=older)
 
 
 def _occupied(chance: Random, timing: Timing, floating: FloatingAddress) -> FloatingAddress:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import replace
+from functools import partial
 from random import Random
 
 from picluster.failover.ballot import GATEWAY
@@ -74,6 +75,7 @@ class Faults:
             "lease": controller.change_lease,
             "wild voters": controller.go_wild,
             "executor restart": self._executor_restart,
+            "switch": self._switch,
         }
 
     def begin(self) -> None:
@@ -221,6 +223,15 @@ class Faults:
         """Split the nodes into two groups without any link between them."""
         side = set(self._chance.sample(self._names, self._chance.randint(1, len(self._names) - 1)))
         return self._cut((first, other) for first, other in self._links() if (first in side) != (other in side))
+
+    def _switch(self) -> bool:
+        """The switch is away, and its ports return one by one."""
+        away_ns = self._while()
+        for name in self._names:
+            links = [link for link in self._links() if name in link]
+            self._shared.network.cut(links)
+            self._timeline.after(away_ns + self._while() // 4, self._undo, partial(self._shared.network.mend, links))
+        return True
 
     def _flapping(self) -> bool:
         """Cut and restore all links of one node several times."""

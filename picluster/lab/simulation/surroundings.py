@@ -49,6 +49,8 @@ class Surroundings:
     sluggishness: float = 0.0
     post: dict[str, Callable[[Packet], None]] = field(default_factory=dict)
     """The function that delivers a datagram, by node."""
+    older: frozenset[str] = frozenset()
+    """Nodes that behave as release 0.5.0: they pause nothing, wait for no holder, and their grants have no history."""
     foreign: set[str] = field(default_factory=set)
     """Addresses that a machine outside the cluster uses."""
     cut_power: Callable[[str, Callable[[], None]], None] = lambda _node, _done: None

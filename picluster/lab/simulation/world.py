@@ -61,16 +61,17 @@ class World:
         gateway: bool = False,
         recovery: bool = False,
         executor_rules: type[Tenancies] = Tenancies,
+        plan: Plan | None = None,
     ) -> None:
         """`member_kind` and `executor_rules` let a test break a rule. `write` receives the transcript, line by line. `only`
         restricts the kinds of faults (`picluster.lab.simulation.fault_plan.KINDS`). With `recovery` a majority dies, is
-        given up, and returns."""
+        given up, and returns. A `plan` replaces the one of the seed."""
         self.seed = seed
         kinds = None if only is None else frozenset(only)
         if recovery:
             kinds = frozenset(KINDS if kinds is None else kinds) - NOT_WITH_RECOVERY
         self._has_recovery = recovery
-        self.plan: Plan = draw_plan(self._chance("plan"), kinds, services=services, gateway=gateway)
+        self.plan: Plan = plan or draw_plan(self._chance("plan"), kinds, services=services, gateway=gateway)
         timeline = Timeline()
         self.shared = Surroundings(
             timeline=timeline,
@@ -79,6 +80,7 @@ class World:
             chance=self._chance("processes"),
             member_kind=witnessed(member_kind),
             executor_rules=executor_rules,
+            older=self.plan.older,
             journal=None if write is None else Journal(timeline, write),
         )
         configuration, machines = self.plan.configuration, self._chance("machines")
@@ -119,6 +121,7 @@ class World:
     def _calm_down(self) -> None:
         self.calm.begin()
         self._run_until(self.calm.promise_ns())
+        self._run_until(self.calm.promise_after_waits_ns())
         if not self.shared.oracle.violations:
             self.calm.check_held()
         rest_ns = self.plan.terms_of_calm * self.plan.longest_lease_ns + self.calm.longest_end_ns

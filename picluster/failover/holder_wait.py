@@ -1,0 +1,35 @@
+"""Lets the last holder of an address go first after the network has returned.
+
+A candidate that was cut off itself cannot tell whether the holder has died. The ports of a switch return one by one, and the
+holder has the newest data, and perhaps an app that is only paused. A candidate that has kept its link and its majority does
+not wait, so this adds nothing to the takeover from a node that has lost its power.
+"""
+
+from __future__ import annotations
+
+from picluster.core.model.timing import LAST_WRITER_WAIT_S
+from picluster.core.units import NS_PER_S
+
+
+class HolderWait:
+    """Of one candidate, for one address."""
+
+    def __init__(self) -> None:
+        self.until_ns = 0
+        self._is_due = False
+
+    def note_cut_off(self) -> None:
+        """This node has lost its link or its majority."""
+        self._is_due = True
+
+    def begin_if_due(self, now_ns: int) -> bool:
+        """A majority would grant the address. Returns whether the wait begins now."""
+        if not self._is_due:
+            return False
+        self._is_due = False
+        self.until_ns = now_ns + LAST_WRITER_WAIT_S * NS_PER_S
+        return True
+
+    def end(self) -> None:
+        self._is_due = False
+        self.until_ns = 0
