@@ -4,7 +4,7 @@
                       │                                         ▼
                       └──claims, grants, refusals, releases──▶ member ──effects, in order──▶ address keeper, messenger, log
 
-It never blocks, and nothing on its fast path writes a file. `picluster.agent.entry` gives it its ports.
+It never blocks, and nothing on its fast path touches the card. `picluster.agent.entry` gives it its ports.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from picluster.agent.hosting.local_data import LocalData
 from picluster.agent.hosting.services import LocalServices
 from picluster.agent.hosting.waiting_clients import WaitingClients
 from picluster.agent.interface_choice import Placement
+from picluster.agent.late_renewals import LateRenewals
 from picluster.agent.latency_probe import Listener, Surveyor
 from picluster.agent.local_status import Condition
 from picluster.agent.lossy_link import LossyLink
@@ -109,6 +110,7 @@ class Agent:
         self._services_ns = 0
         """When others are told next how the services are."""
         self._quorum = QuorumWatch()
+        self._late_renewals = LateRenewals(self._started_ns)
         self._terms = Terms(ports.boot, self.emit)
         self.services = LocalServices(ports.executor, ports.boot, identity.node, settings.inventory)
         self.data = LocalData()
@@ -192,6 +194,7 @@ class Agent:
         ports, clock = self.ports, self.ports.clock
         now_ns = clock.now_ns()
         if now_ns >= self.member.deadline_ns:
+            self._late_renewals.note_turn(now_ns, max(self.member.deadline_ns, self._heartbeats.due_ns))
             self._carry_out(self.member.tick(now_ns))
         self.surveyor.turn()
         if self.member.fences:
@@ -437,7 +440,8 @@ class Agent:
         """To everybody, and to the rules: an address goes where its services are well."""
         self.services.news, self._services_ns = False, now_ns + TELL_SERVICES_NS
         self._waiting.follow(now_ns)
-        for event in self.services.new_events(now_ns):
+        why_late = self._late_renewals.describe_cause(now_ns, self.member.fitness.note)
+        for event in self.services.new_events(now_ns, why_late):
             self.emit(event)
         self.member.maintained = self.services.maintained
         self._carry_out(self.member.set_unable(now_ns, self.services.unable(now_ns)))
@@ -482,6 +486,10 @@ class Agent:
                 self._services_ns = now_ns  # it may have missed that somebody stopped one
         self.messenger.news = False
         self._carry_out(self.member.see(now_ns, self.messenger.views(now_ns)))
+        taken = (
+            {floating.name for floating in self.placement.floats} if self.member.superseded else self.member.held_by_peers
+        )
+        self.services.end_pauses(taken)
         arriving = now_ns - self._started_ns < self.messenger.silent_ns
         change = self._quorum.change(self.inventory.configuration, self.messenger.voters_heard(now_ns), arriving=arriving)
         if change is not None:

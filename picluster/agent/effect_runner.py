@@ -96,7 +96,7 @@ class EffectRunner:
         silenced = True
         for effect in effects:
             if isinstance(effect, LetGo):
-                silenced = self._let_go(self._placement.floating(effect.address)) and silenced
+                silenced = self._let_go(self._placement.floating(effect.address), may_return=effect.may_return) and silenced
             elif not silenced:
                 continue
             elif isinstance(effect, Send):
@@ -164,7 +164,7 @@ class EffectRunner:
             if self._keeper.hold(self._placement.floating(effect.address), effect.until_ns):
                 self._stuck.pop(effect.address, None)
                 self._held_until_ns[effect.address] = effect.until_ns
-                self._services.held(effect.address, effect.until_ns)
+                self._services.held(effect.address, effect.until_ns, effect.alone_since_ns)
                 return True
             reason = ""
         except KernelError as error:
@@ -172,7 +172,7 @@ class EffectRunner:
         self.run(self._member.could_not_hold(self._clock.now_ns(), effect.address, reason))
         return False
 
-    def _let_go(self, floating: FloatingAddress) -> bool:
+    def _let_go(self, floating: FloatingAddress, *, may_return: bool = False) -> bool:
         if self._held_until_ns.pop(floating.name, 0) > self._clock.now_ns() + SPARE_NS:
             self._before_release(floating)
         try:
@@ -184,7 +184,7 @@ class EffectRunner:
                 text = f"{floating.name} could not be removed from this machine, trying again: {error}"
                 self._emit(Event(EventKind.LOST, Severity.BAD, text, floating.name, reason=str(error)))
             return False
-        self._services.let_go(floating.name)
+        self._services.let_go(floating.name, may_return=may_return)
         if self._stuck.pop(floating.name, None):
             text = f"{floating.name} is removed from this machine now"
             self._emit(Event(EventKind.RELEASED, Severity.INFO, text, floating.name))

@@ -19,12 +19,12 @@ class Requests:
         self._told: dict[str, Hold] = {}
         """The last `Hold` sent to the executor, by address."""
 
-    def held(self, address: str, until_ns: int, *, maintenance: bool = False) -> Request | None:
+    def held(self, address: str, until_ns: int, *, maintenance: bool = False, alone_since_ns: int = 0) -> Request | None:
         """The address is held until `until_ns`. None where it has no services."""
         tasks = tuple(self._tasks_of(address))
         if not tasks and address not in self._told:
             return None
-        self._told[address] = hold = Hold(address, until_ns, tasks, maintenance)
+        self._told[address] = hold = Hold(address, until_ns, tasks, maintenance, alone_since_ns)
         return Extend(address, until_ns) if address in self._waiting else hold
 
     def stop(self, address: str) -> Leave:
@@ -38,11 +38,18 @@ class Requests:
         self._waiting.pop(address, None)
         return self._told.get(address)
 
-    def let_go(self, address: str) -> Request | None:
-        """The address is no longer held, even if services still run. None where it has none."""
+    def let_go(self, address: str, *, may_return: bool = False) -> Request | None:
+        """The address is no longer held, even if services still run. None where it has none, and where the executor is to
+        pause them, which it does by itself."""
         hold = self._told.pop(address, None)
-        self._waiting.pop(address, None)
-        return None if hold is None else self._leave(hold)
+        is_stopping = self._waiting.pop(address, None) is not None
+        if hold is None or (may_return and not is_stopping and any(task.may_pause for task in hold.tasks)):
+            return None
+        return self._leave(hold)
+
+    def end_pause(self, address: str) -> Leave | None:
+        """Another node holds the address. None if that is out of date, since this one does."""
+        return None if address in self._told else self._leave(Hold(address, 0, tuple(self._tasks_of(address))))
 
     def answered(self, address: str, number: int) -> bool:
         """Whether this is the expected answer."""

@@ -12,7 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from picluster.core.conditions.reasons import Code, Reason, reason
-from picluster.core.model.services import Service, ServiceReport, ServiceState
+from picluster.core.model.services import Check, Service, ServiceReport, ServiceState
 from picluster.core.units import NS_PER_S
 
 STEADY_S = 3
@@ -35,9 +35,20 @@ class Readiness:
     checked_ns: int | None = None
     passed_ns: int | None = None
     answers_since_ns: int | None = None
+    excused_until_ns: int = 0
+
+    def resume(self, now_ns: int, check: Check | None) -> None:
+        """A pause has ended. A check that it has interrupted fails, and a container's result stays until its next check."""
+        if self.checked_ns is not None:
+            self.checked_ns = now_ns
+        if check is not None:
+            self.excused_until_ns = now_ns + 2 * (check.every_s + check.timeout_s) * NS_PER_S
 
     def record(self, now_ns: int, problem: str, *, passed: bool) -> bool:
         """The result of a check; returns whether the state may have changed."""
+        if problem and now_ns < self.excused_until_ns:
+            problem = self.problem
+            passed = False
         is_news = problem != self.problem or (passed and self.passed_ns is None)
         if passed and not problem:
             if self.answers_since_ns is None:

@@ -14,6 +14,7 @@ from picluster.agent.hosting.executor_requests import Requests
 from picluster.agent.hosting.local_rehearsals import LocalRehearsals
 from picluster.agent.hosting.maintenance import Maintenance
 from picluster.agent.hosting.manual_orders import Orders
+from picluster.agent.hosting.paused_services import PausedServices, find_pausable
 from picluster.agent.hosting.readiness import Readiness
 from picluster.core.conditions.reasons import Code, Reason, reason
 from picluster.core.model import messages
@@ -71,6 +72,7 @@ class LocalServices:
         self._reports: tuple[ServiceReport, ...] = ()
         self._runs: dict[str, Readiness] = {}
         """The services whose units are active."""
+        self._paused = PausedServices(node)
         self._killed: list[str] = []
         """Services whose stop needed SIGKILL, until that has become an event."""
         self._updating_until_ns: dict[str, int] = {}
@@ -97,6 +99,7 @@ class LocalServices:
         """An app that was edited has a new chance."""
         mine = self._mine()
         self._services_here = [one for one in self._inventory.services if one.address is None or one.address in mine]
+        self._pausable = find_pausable(self._here())
         self._orders.held = {service.name for service in self._inventory.services if service.is_held}
         apps = apps_in(service for service in self._here() if service.run is Run.ONCE and service.container)
         kept = {name: moves for name, moves in self._moves.items() if moves.app == apps.get(name)}
@@ -141,19 +144,19 @@ class LocalServices:
                 # No service runs, and none can start without an executor.
                 self._abandoned.append(leave.address)
 
-    def held(self, address: str, until_ns: int) -> None:
-        """The address is held until `until_ns`."""
+    def held(self, address: str, until_ns: int, alone_since_ns: int = 0) -> None:
+        """The address is held until `until_ns`, and no other node has held it since `alone_since_ns`."""
         is_new = address not in self._holding
         self._holding.add(address)
         if address not in self._accompanied:
             return
         self.news = self.news or is_new
-        request = self._requests.held(address, until_ns, maintenance=self.maintained)
+        request = self._requests.held(address, until_ns, maintenance=self.maintained, alone_since_ns=alone_since_ns)
         if request is not None:
             self._executor.ask(request)
 
-    def let_go(self, address: str) -> None:
-        """The address is no longer held."""
+    def let_go(self, address: str, *, may_return: bool = False) -> None:
+        """The address is no longer held. If it `may_return`, its services are paused where that is safe."""
         self.news = self.news or (address in self._holding and address in self._accompanied)
         self._holding.discard(address)
         self._taken_ns.pop(address, None)
@@ -161,9 +164,16 @@ class LocalServices:
             self._start_ms.pop(service.name, None)
         self.handovers.forget(address)
         self._unanswered.pop(address, None)
-        request = self._requests.let_go(address)
+        request = self._requests.let_go(address, may_return=may_return)
         if request is not None:
             self._executor.ask(request)
+
+    def end_pauses(self, taken: Collection[str]) -> None:
+        """Other nodes hold these addresses, so their paused services are killed here."""
+        paused = {service.address for service in self._here() if service.name in self._paused.since_ns}
+        for address in taken:
+            if address in paused and (request := self._requests.end_pause(address)):
+                self._executor.ask(request)
 
     def stop(self, address: str) -> bool:
         """Stop the services of the address; `left` reports when that is done. False: there has never been an executor that
@@ -347,6 +357,8 @@ class LocalServices:
         not `passed`. ValueError where no such service may run here."""
         if service not in {service.name for service in self._here()}:
             raise ValueError(f"no service {service!r} may run here")
+        if service in self._paused.since_ns:
+            return
         if service in self._runs and self._runs[service].record(now_ns, problem, passed=passed):
             self.news = True
 
@@ -378,7 +390,7 @@ class LocalServices:
         ]
         if not once or self.maintained:
             return []
-        states = {report.service: report.state for report in self.reports(now_ns)}
+        states = {report.service: report.state for report in self.reports(now_ns) if not report.because(Code.PAUSED)}
         changing = (
             service for service in once if states.get(service.name) in CHANGING and not self._orders.stopped(service.name)
         )
@@ -419,9 +431,9 @@ class LocalServices:
                 found.setdefault(service.address, f"{service.title}: {Reason(Code.REHEARSAL_FAILED)}")
         return found
 
-    def new_events(self, now_ns: int) -> Iterator[Event]:
+    def new_events(self, now_ns: int, why_late: str = "") -> Iterator[Event]:
         """The events since the last call: services that have started, stopped or failed, and maintenance that began or
-        ended."""
+        ended. `why_late` tells what would keep this node from renewing its leases."""
         if self.maintained is not self._seen_maintained:
             self._seen_maintained = self.maintained
             yield Event(
@@ -432,6 +444,10 @@ class LocalServices:
             if self._seen.pop(name):
                 text = f"{name} is not a service of {self._node} any more"
                 yield Event(EventKind.SERVICE_DOWN, Severity.INFO, text, reason=ServiceState.STOPPED.value, service=name)
+        for event in self._paused.new_events(addresses, why_late):
+            if event.kind is not EventKind.SERVICE_KILLED:
+                self._seen[event.service] = True if event.kind is EventKind.SERVICE_UP else None
+            yield event
         while self._killed:
             name = self._killed.pop()
             text = f"{name} did not stop in time on {self._node}, and was killed. Give it a longer stop_s"
@@ -474,7 +490,7 @@ class LocalServices:
         name = report.service
         if self._orders.stopped(name):
             return str(Reason(Code.STOPPED_BY_HAND))
-        if report.state is ServiceState.MISSING:
+        if report.state is ServiceState.MISSING or report.because(Code.LEASE_KILL):
             return ""
         if any(task.name == name for task in self._once_with(address)) and (
             address in self._unanswered or address not in self._holding
@@ -504,17 +520,23 @@ class LocalServices:
             report.service for report in reports if report.because(Code.NEEDED_SIGKILL) and report.service not in told
         ]
         self._reports = reports
+        resumed = self._paused.follow(now_ns, reports)
         self._runs = {
             report.service: self._runs.get(report.service) or Readiness(now_ns - report.for_s * 1_000_000_000, now_ns)
             for report in reports
-            if report.state is ServiceState.RUNNING
+            if report.state is ServiceState.RUNNING or (report.because(Code.PAUSED) and report.service in self._runs)
         }
+        for service in self._here() if resumed else ():
+            if service.name in resumed and service.name in self._runs:
+                self._runs[service.name].resume(now_ns, service.check)
 
     def _judged(self, now_ns: int, service: Service, said: ServiceReport | None, *, absent: bool) -> ServiceReport:
         if away := service.data_only_on(self._node):
             return ServiceReport(service.name, ServiceState.MISSING, reasons=(away,))
         if said is None or (absent and not self._awaits_executor(now_ns, said)):
             return ServiceReport(service.name, ServiceState.MISSING, reasons=(Reason(Code.NO_EXECUTOR),))
+        if said.because(Code.PAUSED):
+            return said
         if said.state is ServiceState.STOPPED and self.maintained and service.address in self._holding:
             return said.having(said.state, Reason(Code.MAINTAINED))
         if said.state is ServiceState.STOPPED and self._orders.stopped(service.name):
@@ -564,6 +586,7 @@ class LocalServices:
             priority=service.priority if service.app else None,
             start_ms=self.rehearsals.ready_ms(service.title),
             used_mb=self._used_mb.get(service.name, 0),
+            may_pause=service.name in self._pausable,
         )
 
 

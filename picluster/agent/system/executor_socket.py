@@ -16,8 +16,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from picluster.agent.system import lease_record
 from picluster.agent.system.service_processes import ServiceProcesses
-from picluster.core.model.executor_messages import Answer, Hold, Request, SendData, read, written
+from picluster.core.model.executor_messages import Answer, Extend, Hold, Request, SendData, read, written
 from picluster.core.system.small_files import read_small
 from picluster.errors import KernelError
 
@@ -41,7 +42,7 @@ CREDENTIALS = struct.Struct("iII")
 
 
 class AgentEnd:
-    """A `picluster.core.ports.Executor`. It also passes the ends of leases to the kernel."""
+    """A `picluster.core.ports.Executor`. It also passes the ends of leases to the kernel, and records them."""
 
     def __init__(self, run_dir: Path, executor: Path | None = None, make_gate: MakeGate | None = None) -> None:
         """`make_gate` is called when the first service must be silenced. Raises OSError if the run directory is not
@@ -52,6 +53,7 @@ class AgentEnd:
         self._near, self._executor = str(run_dir / LAB_SOCKET), str(executor or EXECUTOR_SOCKET)
         self._socket = _bound(self._path)
         self._processes = ServiceProcesses()
+        self._leases = lease_record.LeaseRecord(str(run_dir / lease_record.FILE_NAME))
 
     def fileno(self) -> int:
         return self._socket.fileno()
@@ -62,6 +64,8 @@ class AgentEnd:
     def ask(self, request: Request) -> bool:
         if isinstance(request, Hold) and request.tasks and self._make_gate is not None:
             self._open_gate(self._make_gate, request)
+        if isinstance(request, Hold | Extend):
+            self._leases.note(request)
         datagram = written(request)
         for place in (str(REPLICATOR_SOCKET),) if isinstance(request, SendData) else (self._near, self._executor):
             with suppress(OSError):

@@ -1,4 +1,4 @@
-"""Lists and kills the processes of a service, by its control group.
+"""Lists, freezes and kills the processes of a service, by its control group.
 
 A unit runs in its own slice (`picluster.core.model.services.slice_of`), so all of its processes are below one directory of
 the kernel (Documentation/admin-guide/cgroup-v2.rst). This works even if systemd or a disk hangs.
@@ -35,7 +35,31 @@ class ServiceProcesses:
         return any(next(_pids_below(parent), None) is not None for parent in parents)
 
     def kill(self, service: str) -> None:
-        """Kill all processes, in one step if the kernel supports it (Linux 5.14)."""
+        """Kill all processes. Frozen ones end without running again, so the slice can then be thawed for systemd."""
+        self._send_kill(service)
+        with suppress(OSError):  # it has no freezer
+            self.set_frozen(service, frozen=False)
+
+    def set_frozen(self, service: str, *, frozen: bool) -> None:
+        """Freeze or thaw its slice. No thaw of a group within that lets a process run. Raises OSError."""
+        for group in self._groups(service):
+            if (switch := group / "cgroup.freeze").exists():
+                switch.write_text(str(int(frozen)), encoding="ascii")
+                return
+        raise FileNotFoundError(f"{service} has no control group of version 2")
+
+    def is_frozen(self, service: str) -> bool:
+        for root in self._roots:
+            with suppress(OSError):
+                return read_small(f"{root}/{PARENT}/{slice_of(service)}/cgroup.freeze").strip() == b"1"
+        return False
+
+    def blocks_systemd(self, service: str) -> bool:
+        """Whether systemd has made a process in it that has not reached its command yet."""
+        return any(map(_is_spawning, self.pids(service)))
+
+    def _send_kill(self, service: str) -> None:
+        """In one step if the kernel supports it (Linux 5.14)."""
         for group in self._groups(service):
             with suppress(OSError):
                 (group / "cgroup.kill").write_text("1", encoding="ascii")
@@ -62,6 +86,14 @@ class ServiceProcesses:
     def _pids(self, service: str) -> Iterator[int]:
         for root in self._roots:
             yield from _pids_below(f"{root}/{PARENT}/{slice_of(service)}")
+
+
+def _is_spawning(pid: int) -> bool:
+    """A child of the first process keeps that one's name until it executes a program (man 5 proc_pid_stat)."""
+    with suppress(OSError, IndexError):
+        name, _, fields = read_small(f"/proc/{pid}/stat").partition(b"(")[2].rpartition(b")")
+        return fields.split()[1] == b"1" and name == b"systemd"
+    return False
 
 
 def _pids_below(group: str) -> Iterator[int]:

@@ -43,6 +43,8 @@ class Code(enum.Enum):
     KEEPS_CRASHING = "keeps-crashing"
     RUNS_AGAIN = "runs-again"
     NEEDED_SIGKILL = "needed-sigkill"
+    PAUSED = "paused"
+    LEASE_KILL = "lease-kill"
     CHECK_PENDING = "check-pending"
     CHECK_FAILED = "check-failed"
     CHECKS_STOPPED = "checks-stopped"
@@ -111,6 +113,8 @@ SENTENCES = {
     Code.KEEPS_CRASHING: "keeps crashing",
     Code.RUNS_AGAIN: "it has just started again",
     Code.NEEDED_SIGKILL: "its last stop needed SIGKILL",
+    Code.PAUSED: "paused until its lease is renewed",
+    Code.LEASE_KILL: "killed by picluster, since {}",
     Code.CHECK_PENDING: "it has not passed its check yet",
     Code.CHECKS_STOPPED: "its checks have stopped on this node: does the board hang?",
     Code.PORT_PENDING: "its port {} does not answer yet",

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 
 LAST_SECONDS = "last-seconds"
 """The reason of `DATA_KEPT` for the changes since the last copy, which `keep` allows a power cut to cost."""
+PAUSED = "paused"
+"""The reason of `SERVICE_DOWN` for a service that is frozen until its lease is renewed."""
 
 
 class EventKind(enum.Enum):
@@ -35,7 +37,7 @@ class EventKind(enum.Enum):
     SERVICE_DOWN = "service-down"
     """A service has stopped here, has failed, or is no longer healthy; `reason` is its state."""
     SERVICE_KILLED = "service-killed"
-    """A service did not stop within its `stop_s`, and was killed."""
+    """A service did not stop within its `stop_s`, or has lost its lease, and was killed."""
     UPDATED = "updated"
     """A new version of a service has proved to work on this node."""
     UPDATE_UNDONE = "update-undone"

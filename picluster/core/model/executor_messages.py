@@ -11,6 +11,8 @@ from typing import get_args
 
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.core.model.services import ServiceReport
+from picluster.core.model.timing import STOPPING_MS
+from picluster.core.units import NS_PER_MS
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +47,8 @@ class Task:
     """How long its app took in a rehearsal here."""
     used_mb: int = 0
     """The memory that it used on the node that ran it last."""
+    may_pause: bool = False
+    """Whether it is paused, and not killed, when its lease is late (`picluster.services.rules.pauses`)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +68,27 @@ class Hold:
     until_ns: int
     tasks: tuple[Task, ...]
     maintenance: bool = False
+    alone_since_ns: int = 0
+    """No other node has held the address since then."""
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceLease:
+    """The last `Hold` for one service, as the agent records it for the daemons that have missed it."""
+
+    until_ns: int
+    alone_since_ns: int
+    may_pause: bool = False
+
+    def continues(self, life_end_ns: int) -> bool:
+        """Whether no other node has held the address since the lease that let the service live until then."""
+        return self.alone_since_ns <= life_end_ns + STOPPING_MS * NS_PER_MS
+
+    def prolong(self, life_end_ns: int) -> int:
+        """The end of a permit with this lease. One that the executor has withdrawn stays 0."""
+        if not life_end_ns or not self.continues(life_end_ns):
+            return life_end_ns
+        return max(life_end_ns, self.until_ns - STOPPING_MS * NS_PER_MS)
 
 
 @dataclass(frozen=True, slots=True)

@@ -69,6 +69,7 @@ class Process:
             remembered={name: memory for name, memory in remembered.items() if name},
         )
         self.member.report_to(shared.oracle, shared.timeline, host.clock)
+        self.member.is_older = host.name in shared.older
         self._peers = PeerViews()
         self.effects = EffectRunner(host, shared, run, self.member, self._peers, self.order)
         self._beat()
@@ -172,7 +173,7 @@ class Process:
             self._note(f"  ▶ {describe_value(effect)}")
         if not isinstance(effect, LetGo):
             frames.append(self.effects.carry_out(effect)[::-1])
-        elif not self.effects.let_go(effect.address):
+        elif not self.effects.let_go(effect.address, may_return=effect.may_return):
             # Giving up other addresses is always safe; sending anything is not.
             frames[-1] = [later for later in frames[-1] if isinstance(later, LetGo)]
 

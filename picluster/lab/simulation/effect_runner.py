@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from typing import Protocol
 
 from picluster.agent.hosting.executor_requests import Requests
 from picluster.core.model.events import Event, EventKind
 from picluster.core.model.executor_messages import Request, Task
-from picluster.core.model.messages import FencingMessage, LeaseMessage, Release
+from picluster.core.model.messages import FencingMessage, Grant, LeaseMessage, Release
 from picluster.core.units import NS_PER_MS
 from picluster.failover.ballot import GATEWAY
 from picluster.failover.effects import (
@@ -32,7 +33,7 @@ from picluster.lab.simulation.clock import DriftingClock
 from picluster.lab.simulation.kernel import Kernel
 from picluster.lab.simulation.peer_views import PeerViews
 from picluster.lab.simulation.safety_checker import Opening
-from picluster.lab.simulation.services import Executor, task_of
+from picluster.lab.simulation.services import Executor
 from picluster.lab.simulation.surroundings import Beat, Packet, Surroundings
 
 
@@ -101,7 +102,7 @@ class EffectRunner:
                 pass
         return []
 
-    def let_go(self, address: str) -> bool:
+    def let_go(self, address: str, *, may_return: bool = False) -> bool:
         """Whether the kernel has let go of the address."""
         kernel = self._host.kernel
         if kernel.refuses_let_go and kernel.is_open(address, self._timeline.now_ns):
@@ -115,7 +116,7 @@ class EffectRunner:
         self._unanswered.pop(address, None)
         kernel.let_go(address)
         self._shared.oracle.shut(address, self._host.name)
-        self._host.executor.ask(self._requests.let_go(address))
+        self._host.executor.ask(self._requests.let_go(address, may_return=may_return))
         return True
 
     def retry(self) -> None:
@@ -124,8 +125,14 @@ class EffectRunner:
             self.let_go(address)
         for request in self._unanswered.values():
             self._host.executor.ask(request)
+        for address in self._host.executor.paused():
+            # Safety must not depend on this request, so it is often lost.
+            if address in self._member.held_by_peers and self._shared.chance.random() < 0.1:
+                self._host.executor.ask(self._requests.end_pause(address))
 
     def send(self, to: str, message: LeaseMessage | FencingMessage | Beat) -> None:
+        if isinstance(message, Grant) and message.alone_ms and not self._shared.older.isdisjoint((self._host.name, to)):
+            message = replace(message, alone_ms=0)
         if isinstance(message, Release):
             self._shared.oracle.said_released(self._timeline.now_ns, message.address, self._host.name)
             floating = self._member.configuration.floating(message.address)
@@ -184,7 +191,9 @@ class EffectRunner:
             configuration, me = self._member.configuration, self._member.me
             opening = Opening(me.node, me.incarnation, until_ns, configuration.voters, configuration.tie_breaker)
             self._shared.oracle.opened(now_ns, effect.address, opening)
-            self._host.executor.ask(self._requests.held(effect.address, effect.until_ns))
+            self._host.executor.ask(
+                self._requests.held(effect.address, effect.until_ns, alone_since_ns=effect.alone_since_ns)
+            )
             return []
         self._note(f"◆ could not hold {effect.address}: {reason or 'too late'}")
         return self._member.could_not_hold(self._local_ns(), effect.address, reason)
@@ -200,7 +209,7 @@ class EffectRunner:
 
     def _tasks_of(self, address: str) -> list[Task]:
         floating = self._member.configuration.floating(address)
-        return [task_of(address)] if floating is not None and floating.once else []
+        return [self._host.executor.task_of(address)] if floating is not None and floating.once else []
 
     def _ask_the_wire(self, effect: AskGateway | Probe) -> None:
         """Ask the gateway or probe for an address. The gateway answers at once, if both datagrams arrive."""

@@ -45,6 +45,7 @@ class Machine:
         self.executor = Executor(
             name, self.clock, self._timeline, shared.oracle, Random(chance.getrandbits(64)), shared.executor_rules
         )
+        self.executor.can_pause = name not in shared.older
         self.executor.guard(configuration)
         self.executor.note = self._note
         self.executor.on_left = self._left

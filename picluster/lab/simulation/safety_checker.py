@@ -10,6 +10,7 @@ broken.
     spoke too soon  a release was sent while the gate was open
     still there     a node on standby answers for an address
     two copies      a service that may not run twice runs on two machines at the same true time
+    outdated        a paused service goes on, although another node has held its address meanwhile
     stays on        a node that a recovery gave up answers or runs a service, one lease after it has met a survivor
 
 The first matters to users. The second is a step of the proof that the first cannot happen; a broken rule violates it much
@@ -30,6 +31,7 @@ class Breach(enum.Enum):
     SPOKE_TOO_SOON = "spoke too soon"
     STILL_THERE = "still there"
     TWO_COPIES = "two copies"
+    OUTDATED = "outdated"
     STAYS_ON = "stays on"
     DATA_LOST = "data lost"
     """An address was handed over on purpose to a node that lacked some of its data."""
@@ -86,6 +88,10 @@ class Oracle:
         """Nodes that a recovery gave up, and that cannot know it yet. Each side has to be safe only by itself."""
         self._promises: dict[tuple[str, str], Promise] = {}
         self._openings: dict[str, dict[str, Opening]] = {}
+        self.beginnings: list[tuple[str, str, str]] = []
+        """Each time that a service began to run: its name, its node, and `started` or `resumed`."""
+        self._undisturbed: dict[str, set[str]] = {}
+        """By service, the nodes since whose start of it no rival has held its address."""
         self._running: dict[str, set[str]] = {}
         self._complete: dict[tuple[str, str], set[str]] = {}
         """By service and the node that has run it, the nodes that have all that it wrote there."""
@@ -124,6 +130,8 @@ class Oracle:
         if not self.is_open(now_ns, address, opening.node):
             self.taken_ns[address] = now_ns
         openings[opening.node] = opening
+        if undisturbed := self._undisturbed.get(address):
+            undisturbed -= {node for node in undisturbed if self._are_rivals(node, opening.node)}
         self._look_after(now_ns, address, opening.node)
 
     def shut(self, address: str, node: str) -> None:
@@ -143,7 +151,19 @@ class Oracle:
 
     # ── services ────────────────────────────────────────────────────────────────────────────────────────────────────
 
+    def service_resumed(self, now_ns: int, service: str, node: str) -> None:
+        self.beginnings.append((service, node, "resumed"))
+        if node not in self._undisturbed.get(service, ()):
+            text = f"{service} goes on after a pause on {node}, though another node has held it"
+            self.violations.append(Violation(Breach.OUTDATED, now_ns, text))
+        self._service_runs(now_ns, service, node)
+
     def service_started(self, now_ns: int, service: str, node: str) -> None:
+        self.beginnings.append((service, node, "started"))
+        self._undisturbed.setdefault(service, set()).add(node)
+        self._service_runs(now_ns, service, node)
+
+    def _service_runs(self, now_ns: int, service: str, node: str) -> None:
         running = self._running.setdefault(service, set())
         running.add(node)
         self._complete[service, node] = set()

@@ -10,21 +10,17 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
 
-from picluster.core.model.executor_messages import Extend, Hold, Leave, Left, Request, Task
+from picluster.core.model.executor_messages import Extend, Hold, Leave, Left, Request, ServiceLease, Task
 from picluster.core.model.inventory import Configuration
 from picluster.core.units import NS_PER_MS
 from picluster.lab.simulation.clock import DriftingClock
 from picluster.lab.simulation.safety_checker import Oracle
 from picluster.lab.simulation.timeline import NEVER_NS, Timeline, describe_value
-from picluster.services.rules.lifecycle import Effect, Kill, Permit, Reset, Start, Stop, Tenancies, UnitView
+from picluster.services.rules.lifecycle import Effect, Freeze, Kill, Permit, Reset, Start, Stop, Tenancies, Thaw, UnitView
 
 LONGEST_RESTART_MS = 900
 """The longest time until the watchdog has killed a hung executor, and the next one has started."""
-
-
-def task_of(address: str) -> Task:
-    """The only service of an address in simulations."""
-    return Task(address, f"{address}.service")
+NEVER_PAUSED = "dns"
 
 
 @dataclass(slots=True)
@@ -34,6 +30,8 @@ class Program:
     state: str = "inactive"
     alive: bool = False
     immortal: bool = False
+    frozen: bool = False
+    killed: bool = False
     pid: int = 0
     change: int = 0
     """Counts requests to start or stop it; only the latest one has an effect."""
@@ -62,6 +60,9 @@ class Executor:
         self._chance = chance
         self._programs: dict[str, Program] = {}
         self._permits: dict[str, Permit] = {}
+        self._leases: dict[str, ServiceLease] = {}
+        """The agent's record."""
+        self.can_pause = True
         self._rules = rules
         self._lifecycle = rules()
         self._frozen_until_ns = 0
@@ -71,6 +72,13 @@ class Executor:
         """The share of programs that survive SIGKILL."""
         self.copy_failures = 0.25
         """The share of transfers of data that fail."""
+
+    def task_of(self, address: str) -> Task:
+        """The only service of an address in simulations."""
+        return Task(address, f"{address}.service", may_pause=self.can_pause and address != NEVER_PAUSED)
+
+    def paused(self) -> list[str]:
+        return [name for name, program in self._programs.items() if program.frozen and program.alive]
 
     def calm_down(self) -> None:
         """From now on every program ends on SIGKILL."""
@@ -87,19 +95,22 @@ class Executor:
         for name, program in self._programs.items():
             self._ended(name, program)
         self._programs, self._permits, self._waiting = {}, {}, []
+        self._leases = {}
         self._lifecycle, self._frozen_until_ns = self._rules(), NEVER_NS
 
     def ask(self, request: Request | None) -> None:
         """Receive a request from the agent, after a short delay and in order."""
+        if isinstance(request, Hold) and self.can_pause:
+            self._leases[request.address] = ServiceLease(request.until_ns, request.alone_since_ns)
         if request is not None:
             self._waiting.append(request)
             self._timeline.after(self._chance.randrange(10_000, 200_000), self._read)
 
-    def restart(self) -> None:
+    def restart(self, away_ms: int | None = None) -> None:
         """The executor hangs, its watchdog kills it, and it starts again with the recorded permits."""
         if self._frozen_until_ns == NEVER_NS:
             return
-        self._frozen_until_ns = self._timeline.now_ns + self._chance.randrange(LONGEST_RESTART_MS) * NS_PER_MS
+        self._frozen_until_ns = self._timeline.now_ns + (away_ms or self._chance.randrange(LONGEST_RESTART_MS)) * NS_PER_MS
         self.note("executor hangs")
         self._timeline.at(self._frozen_until_ns, self._begin_anew)
 
@@ -113,7 +124,8 @@ class Executor:
 
     def _begin_anew(self) -> None:
         if self._timeline.now_ns >= self._frozen_until_ns:
-            self._lifecycle = self._rules({name: permit.life_end_ns for name, permit in self._permits.items()})
+            life_ends_ns = {name: permit.life_end_ns for name, permit in self._permits.items()}
+            self._lifecycle = self._rules(life_ends_ns, frozen=self.paused())
             self._waiting.clear()
             self._look()
 
@@ -124,7 +136,9 @@ class Executor:
         for request in waiting:
             match request:
                 case Hold():
-                    self._carry_out(self._lifecycle.hold(request.address, request.until_ns, request.tasks))
+                    self._carry_out(
+                        self._lifecycle.hold(request.address, request.until_ns, request.tasks, request.alone_since_ns)
+                    )
                 case Extend():
                     self._carry_out(self._lifecycle.extend(request.address, request.until_ns))
                 case Leave():
@@ -136,7 +150,8 @@ class Executor:
         now_ns = self._timeline.now_ns
         if now_ns < self._frozen_until_ns:
             return
-        tasks = [task_of(address) for address in self._programs]
+        tasks = [self.task_of(address) for address in self._programs]
+        self._carry_out(self._lifecycle.follow_leases(self._leases))
         self._carry_out(self._lifecycle.tick(self._clock.local_ns(now_ns), tasks, self._views()))
         pause_ns = self._lifecycle.pause_ns(self._clock.local_ns(now_ns), self._views())
         self._due_ns = now_ns + pause_ns + NS_PER_MS // 100
@@ -148,7 +163,7 @@ class Executor:
 
     def _views(self) -> dict[str, UnitView]:
         return {
-            name: UnitView(program.state, frozenset({program.pid} if program.alive else ()))
+            name: UnitView(program.state, frozenset({program.pid} if program.alive else ()), frozen=program.frozen)
             for name, program in self._programs.items()
         }
 
@@ -164,8 +179,12 @@ class Executor:
                     self._programs[task.name].state = "deactivating"
                     self._after(task, 1, self._chance.choice((50, 1_000, 20_000)), self._stopped)
                 case Kill(task=task):
-                    if not self._programs[task.name].immortal:
-                        self._after(task, 0, 20, self._stopped)
+                    self._kill(task)
+                case Freeze(task=task):
+                    self._programs[task.name].frozen = True
+                    self._oracle.service_ended(task.name, self.name)
+                case Thaw(task=task):
+                    self._thaw(task.name)
                 case Left():
                     self._timeline.after(
                         self._chance.randrange(10_000, 200_000), self.on_left, effect.address, effect.number
@@ -175,6 +194,19 @@ class Executor:
                     return
 
     # ── the programs ────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _kill(self, task: Task) -> None:
+        program = self._programs[task.name]
+        program.killed = program.alive
+        program.frozen = False
+        if not program.immortal:
+            self._after(task, 0, 20, self._stopped)
+
+    def _thaw(self, name: str) -> None:
+        program = self._programs[name]
+        program.frozen = False
+        if program.alive and not program.killed:
+            self._oracle.service_resumed(self._timeline.now_ns, name, self.name)
 
     def _after(self, task: Task, least_ms: int, most_ms: int, change: Callable[[str, Program, int], None]) -> None:
         program = self._programs.setdefault(task.name, Program())
@@ -191,6 +223,7 @@ class Executor:
             return
         program.state, program.alive, program.pid = "active", True, program.pid + 1
         program.immortal = self._chance.random() < self._survivors
+        program.killed = False
         self.note(f"{name} runs")
         self._oracle.service_started(self._timeline.now_ns, name, self.name)
 

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
+from picluster.core.model.membership import PeerView
 from picluster.core.model.messages import Claim, FencingMessage, Grant, LeaseMessage, Refusal, Release
 from picluster.core.model.timing import grant_length_ns
 from picluster.failover.effects import Effect, Send
@@ -15,6 +18,12 @@ from picluster.lab.simulation.timeline import NEVER_NS, Timeline
 class Witnessed(Member):
     """Call `report_to` before anything else. Votes for the node itself are never sent as datagrams, and so are reported here
     as well."""
+
+    is_older = False
+
+    def _follow_holders(self, now_ns: int, peers: Mapping[str, PeerView]) -> None:
+        if not self.is_older:
+            super()._follow_holders(now_ns, peers)
 
     def report_to(self, oracle: Oracle, timeline: Timeline, clock: DriftingClock) -> None:
         self._oracle, self._timeline, self._clock = oracle, timeline, clock

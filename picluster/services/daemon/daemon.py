@@ -8,7 +8,7 @@ the kernel has to work.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Protocol
 
@@ -27,6 +27,7 @@ from picluster.core.model.executor_messages import (
     Request,
     Restart,
     SendData,
+    ServiceLease,
     Status,
     Task,
 )
@@ -36,7 +37,20 @@ from picluster.core.model.volume_notes import closing_note, fault_note, opening_
 from picluster.services.daemon.share_watch import ShareWatch
 from picluster.services.daemon.start_permits import Permits
 from picluster.services.rules.crash_loops import Endings, ending_reason
-from picluster.services.rules.lifecycle import GONE, Effect, Kill, Permit, Reset, Start, Stop, Tenancies, UnitView
+from picluster.services.rules.lifecycle import (
+    GONE,
+    Effect,
+    Freeze,
+    Kill,
+    Permit,
+    Reset,
+    Start,
+    Stop,
+    Tenancies,
+    Thaw,
+    UnitView,
+)
+from picluster.services.rules.pauses import KillCause
 from picluster.services.rules.restarts import Restarts
 from picluster.services.rules.start_blockers import Obstacles
 from picluster.services.rules.start_queue import StartQueue
@@ -45,6 +59,8 @@ ASK_NS = 40_000_000
 """Shortest time between two queries to systemd: its answers wake the executor up, too."""
 STATUS_NS = 2_000_000_000
 """Interval of status reports to the agent while nothing changes."""
+KILL_NOTE_NS = 30_000_000_000
+"""So long the report on a service tells why it was killed, unless it is started again."""
 PODMAN_S = 2
 """Podman kills a container so long before its `stop_s` is over."""
 FULL_CARD, CRASHES = Reason(Code.CARD_FULL), Reason(Code.KEEPS_CRASHING)
@@ -65,6 +81,12 @@ class Systemd(Protocol):
 class Processes(Protocol):
     def pids(self, service: str) -> frozenset[int]: ...
     def kill(self, service: str) -> None: ...
+
+
+class Freezer(Protocol):
+    def set_frozen(self, service: str, *, frozen: bool) -> None: ...
+    def is_frozen(self, service: str) -> bool: ...
+    def blocks_systemd(self, service: str) -> bool: ...
 
 
 class Agent(Protocol):
@@ -104,6 +126,10 @@ class World:
     file_system: Callable[[str], str] = lambda _share: "unknown"
     """The type of what is mounted there; empty if nothing is."""
     queue: Callable[[], StartQueue] = StartQueue
+    freezer: Freezer | None = None
+    """Without one, a service that should be paused is killed."""
+    leases: Callable[[], Mapping[str, ServiceLease]] = dict
+    """By service, as the agent has recorded them."""
 
 
 class Executor:
@@ -112,9 +138,14 @@ class Executor:
     def __init__(self, world: World) -> None:
         self._world = world
         found = dict(world.permits.read())
-        self._tasks = {task.name: task for task in found}
+        pausable = {name for name, lease in world.leases().items() if lease.may_pause}
+        self._tasks = {task.name: replace(task, may_pause=task.name in pausable) for task in found}
         """Every service that may not run twice, by name."""
-        self._lifecycle = Tenancies({task.name: life_end_ns for task, life_end_ns in found.items()}, world.queue())
+        life_ends_ns = {task.name: life_end_ns for task, life_end_ns in found.items()}
+        frozen = [name for name in self._tasks if world.freezer and world.freezer.is_frozen(name)]
+        self._lifecycle = Tenancies(life_ends_ns, world.queue(), frozen)
+        self._kills: dict[str, tuple[KillCause, int]] = {}
+        """By service, why and when it was last killed for its lease."""
         self._draining: dict[str, Drain] = {}
         """By address, the requests that are under way."""
         self._endings: dict[str, Endings] = defaultdict(Endings)
@@ -146,11 +177,17 @@ class Executor:
         """Read what was sent while no executor ran. A renewal keeps a running service alive, but starts none: the request
         that has ended it may have found the socket full."""
         for request in self._world.agent.requests():
-            if isinstance(request, Hold):
-                self._carry_out(self._lifecycle.prolong(self._world.now_ns(), request.until_ns, request.tasks))
-            else:
+            if not isinstance(request, Hold):
                 self._carry_out(self._hear(request))
+            elif not request.alone_since_ns:  # an agent of 0.5.0 keeps no record of its leases
+                self._carry_out(self._lifecycle.prolong(self._world.now_ns(), request.until_ns, request.tasks))
         self._knows_all = False  # before systemd's first answer, a report would say that nothing runs
+
+    def close(self) -> None:
+        """Without an executor nothing would thaw a paused service, and systemd would hang at its stop."""
+        for name in self._lifecycle.pauses:
+            self._lifecycle.pauses.end(name, KillCause.STOPPED)
+            self._kill(Kill(self._tasks[name], KillCause.STOPPED))
 
     def turn(self) -> None:
         world = self._world
@@ -165,6 +202,7 @@ class Executor:
             return
         views = self._look()
         now_ns = world.now_ns()
+        self._carry_out(self._lifecycle.follow_leases(world.leases()))  # after the clock: this process may have stood still
         guarded = [task for task in self._tasks.values() if task.once]
         effects = self._lifecycle.tick(now_ns, guarded, views)
         self._carry_out(effects)
@@ -193,6 +231,8 @@ class Executor:
                 self._knows_all = True
                 self._maintain(on=request.maintenance)
                 self._guard(request.tasks)
+                for removed in set(self._lifecycle.pauses) - {task.name for task in request.tasks}:
+                    self._lifecycle.pauses.end(removed, KillCause.STOPPED)
                 return ()
             case Hold():
                 self._maintain(on=request.maintenance)
@@ -200,7 +240,7 @@ class Executor:
                 known = self._lifecycle.wanted_with(request.address)
                 for task in (task for task in request.tasks if task.name not in known and not task.stopped):
                     self._forget_failures(task.name)
-                return self._lifecycle.hold(request.address, request.until_ns, request.tasks)
+                return self._lifecycle.hold(request.address, request.until_ns, request.tasks, request.alone_since_ns)
             case Extend():
                 return self._lifecycle.extend(request.address, request.until_ns)
             case Leave():
@@ -275,6 +315,7 @@ class Executor:
         """The processes and notes of an app that just runs, or waits for its turn, are read less often."""
         view, until_ns = self._steady.pop(task.name, (GONE, 0))
         is_steady = task.restart and self._world.systemd.state(task.unit) == usual_state
+        is_steady = is_steady and task.name not in self._lifecycle.pauses
         if not (is_steady and view.state == usual_state and now_ns < until_ns):
             view, until_ns = self._view(task, now_ns), now_ns + STATUS_NS
         if is_steady and view == UnitView(usual_state or "", view.pids) and view.alive is (usual_state == "active"):
@@ -310,6 +351,8 @@ class Executor:
             self._reasons[task.name] = CRASHES
         pids, is_sending = world.processes.pids(task.name), self._is_sending(task, now_ns)
         view = UnitView(state, pids, is_sending, crashing=crashing, blocked=bool(obstacles.cause))
+        if task.name in self._lifecycle.pauses and world.freezer and world.freezer.is_frozen(task.name):
+            view = replace(view, frozen=True, blocks_systemd=world.freezer.blocks_systemd(task.name))
         return self._with_restarts(task, now_ns, view) if task.restart else view
 
     def _with_restarts(self, task: Task, now_ns: int, view: UnitView) -> UnitView:
@@ -405,22 +448,48 @@ class Executor:
                     self._end_notes[task.name] = world.own_note(end_note(task.name))
                     world.systemd.start(task.unit)
                     self._started.add(task.name)
+                    self._kills.pop(task.name, None)
                 case Stop(task=task):
                     self._restarts.pop(task.name, None)
                     self._end_notes.pop(task.name, None)
                     self._started.discard(task.name)
                     world.emit(f"stops {task.name} ({task.unit})")
                     world.systemd.stop(task.unit)
-                case Kill(task=task):
-                    world.emit(f"kills {task.name}: its lease ends")
-                    world.processes.kill(task.name)
-                    self._endings[task.name].excuse_kill(world.now_ns())
+                case Kill():
+                    self._kill(effect)
+                case Freeze(task=task) | Thaw(task=task):
+                    self._set_frozen(task.name, frozen=isinstance(effect, Freeze))
                 case Reset():
                     world.emit(f"resets this board: {effect.reason}")
                     world.reset(effect.reason)
                 case Left():
                     world.agent.say(effect)
         self._release_writes([effect.task for effect in effects if isinstance(effect, Kill)])
+
+    def _kill(self, kill: Kill) -> None:
+        """systemd then runs the commands of a stop, which are killed too. So the first cause stays."""
+        name = kill.task.name
+        now_ns = self._world.now_ns()
+        self._world.processes.kill(name)
+        self._endings[name].excuse_kill(now_ns)
+        cause = self._recent_kill(name) or kill.cause
+        if cause is not KillCause.SLOW_STOP:  # that is reported as its own fault
+            self._kills[name] = (cause, now_ns)
+        self._world.emit(f"kills {name}: {cause.value}")
+
+    def _recent_kill(self, service: str) -> KillCause | None:
+        cause, killed_ns = self._kills.get(service, (None, 0))
+        return cause if self._world.now_ns() < killed_ns + KILL_NOTE_NS else None
+
+    def _set_frozen(self, service: str, *, frozen: bool) -> None:
+        """If a freeze fails, the next turn kills the service."""
+        world = self._world
+        world.emit(f"pauses {service}: its lease is late" if frozen else f"ends the pause of {service}")
+        try:
+            if world.freezer is not None:
+                world.freezer.set_frozen(service, frozen=frozen)
+        except OSError as error:
+            world.emit(f"cannot {'freeze' if frozen else 'thaw'} {service}: {error}")
 
     def _release_writes(self, killed: Collection[Task]) -> None:
         """Only if no program is left that could be told of a write which the other node lacks."""
@@ -445,6 +514,8 @@ class Executor:
         def judged(report: ServiceReport) -> ServiceReport:
             if (last := kept.get(report.service)) and last.state is report.state is ServiceState.RUNNING:
                 return replace(last, for_s=report.for_s)
+            if report.because(Code.PAUSED):
+                return report
             is_waiting = report.service in waits and not self._obstacles[report.service].cause
             return report.having(report.state, waits[report.service]) if is_waiting else self._judged(report)
 
@@ -468,8 +539,12 @@ class Executor:
     def _judged(self, report: ServiceReport) -> ServiceReport:
         """The report, with the state `MISSING` where something keeps the service from running on this board, and a note
         while there is one copy of its data."""
+        kill = self._recent_kill(report.service) if report.state is not ServiceState.RUNNING else None
+        killed = reason(Code.LEASE_KILL, kill.value) if kill else None
         if cause := self._obstacles[report.service].cause:
-            return report.having(ServiceState.MISSING, cause)
+            return report.having(ServiceState.MISSING, cause, killed)
+        if killed:
+            return report.having(report.state, killed)
         volumes = self._tasks[report.service].volumes if report.state is not ServiceState.STOPPED else ()
         notes = (self._world.volume_note(name_of(volume)) for name_of in (copies_note, wear_note) for volume in volumes)
         warnings = [warning for note in notes for warning in reasons_in(note or "")]
@@ -485,7 +560,7 @@ class Executor:
         if report.state is ServiceState.RUNNING:
             done = Reason(Code.WORK_DONE) if self._restarts[name].is_resting else None
             return [done, *warnings, *reasons_in(self._world.own_note(name))]
-        killed = Reason(Code.NEEDED_SIGKILL) if self._endings[name].was_killed else None
+        killed = Reason(Code.NEEDED_SIGKILL) if self._endings[name].was_killed and name not in self._kills else None
         if report.state is ServiceState.STARTING and (delay := self._obstacles[name].delay):
             return [delay]
         if report.state is not ServiceState.FAILED:

@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from picluster.agent.system.executor_socket import EXECUTOR_SOCKET, ExecutorEnd, is_agent
+from picluster.agent.system.lease_record import read_leases
 from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.core.model.service_notes import NOTE_BYTES, note_path
 from picluster.core.model.services import LEASES
@@ -59,11 +60,14 @@ def run_executor() -> None:
             log(gap)
         permits = Permits(Path(LEASES))
         running = [(task.name, task.unit) for task, _ in permits.read()]
+        processes = ServiceProcesses()
         world = World(
             now_ns=clock.now_ns,
             agent=AllowedRequests(agent, UNITS, inventory_units, clock.now_ns, log, running),
             systemd=systemd,
-            processes=ServiceProcesses(),
+            processes=processes,
+            freezer=processes,
+            leases=read_leases,
             permits=permits,
             exists=partial(exists, card),
             memory_mb=os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") >> 20,
@@ -92,6 +96,7 @@ def run_executor() -> None:
             daemon.watch(agent)
             daemon.watch(systemd)
             if daemon.run(turn) is Order.STOP:
+                executor.close()
                 return
 
 

@@ -1,4 +1,4 @@
-"""Records for each service that may not run twice until when it may be started, and when it is killed.
+"""Records for each service that may not run twice until when it may be started, and when it is paused or killed.
 
 Each service has a file of its name below /run, with one line:
 

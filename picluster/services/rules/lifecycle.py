@@ -1,11 +1,11 @@
-"""Decides when a service that may never run twice may run on this node, and when to start, stop or kill it.
+"""Decides when a service that may never run twice may run on this node, and when to start, stop, pause or kill it.
 
 The lease of its address decides. With each renewal the agent sends the lease's end to the executor, and until then no other
-node holds the address. So all processes of the service have to be dead by that time, even if the agent hangs, systemd is
-busy or the network is down:
+node holds the address. So all processes of the service have to be frozen (`pauses`) or dead by that time, even if the agent
+hangs, systemd is busy or the network is down:
 
-    ├──────────── may run ─────────────┤ killed ──┤ board reset ──┤ lease ends
-                                       KILL_NS    RESET_NS
+    ├──────────── may run ─────────────┤ paused or killed ──┤ board reset ──┤ lease ends
+                                       KILL_NS              RESET_NS
 
 A process that waits for a disk that hangs does not react to SIGKILL; then only a reset of the board ends it in time.
 
@@ -19,14 +19,15 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from picluster.core.conditions.reasons import Code, Reason
-from picluster.core.model.executor_messages import Left, Task
+from picluster.core.model.executor_messages import Left, ServiceLease, Task
 from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.core.model.timing import STOPPING_MS
 from picluster.core.units import NS_PER_MS
+from picluster.services.rules.pauses import DYING_NS, KillCause, Pauses
 from picluster.services.rules.start_queue import StartQueue
 
 KILL_NS = STOPPING_MS * NS_PER_MS
-"""So long before the lease ends, services that still run are killed."""
+"""So long before the lease ends, services that still run are paused or killed."""
 RESET_NS = 400_000_000
 """So long before the lease ends the board is reset, if a process has survived SIGKILL."""
 LOOK_NS = 50_000_000
@@ -80,6 +81,10 @@ class UnitView:
     """Whether it has ended, and is not to be started now (`picluster.services.rules.restarts`)."""
     resting: bool = False
     """Whether it has done its work, and so counts as running."""
+    frozen: bool = False
+    """Whether its slice is frozen. A backup freezes the unit within it, which does not count."""
+    blocks_systemd: bool = False
+    """Whether systemd is starting a command in the frozen slice. It does nothing else until that command runs."""
 
     @property
     def alive(self) -> bool:
@@ -122,8 +127,21 @@ class Stop:
 
 @dataclass(frozen=True, slots=True)
 class Kill:
-    """Kill all its processes at once, without systemd."""
+    """Kill all its processes at once, without systemd. This thaws its slice afterwards."""
 
+    task: Task
+    cause: KillCause = field(default=KillCause.NOT_PAUSABLE, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Freeze:
+    """Freeze its slice, without systemd."""
+
+    task: Task
+
+
+@dataclass(frozen=True, slots=True)
+class Thaw:
     task: Task
 
 
@@ -134,7 +152,7 @@ class Reset:
     reason: str
 
 
-Effect = Permit | Start | Stop | Kill | Reset | Left
+Effect = Permit | Start | Stop | Kill | Freeze | Thaw | Reset | Left
 
 
 @dataclass(slots=True)
@@ -194,11 +212,18 @@ class Tenancies:
     kill_ns = KILL_NS
     reset_ns = RESET_NS
 
-    def __init__(self, life_ends_ns: Mapping[str, int] | None = None, queue: StartQueue | None = None) -> None:
-        """`life_ends_ns`: when to kill each service, as recorded by an earlier run of the executor."""
+    def __init__(
+        self, life_ends_ns: Mapping[str, int] | None = None, queue: StartQueue | None = None, frozen: Iterable[str] = ()
+    ) -> None:
+        """An earlier run of the executor has recorded when each service has to end, and has left some `frozen`."""
+        self.pauses = Pauses()
+        for service in frozen:
+            self.pauses.begin(service)
         self._queue = queue or StartQueue()
         self._addresses: dict[str, _HeldAddress] = {}
         self._life_ends_ns = dict(life_ends_ns or {})
+        self._interrupted: set[str] = set()
+        """Services whose old permit stands in the way of a new lease."""
         self._since: dict[str, tuple[ServiceState, int]] = {}
         self._failed_ns: dict[str, int] = {}
         """By service, when it last failed to start or to keep running."""
@@ -226,9 +251,12 @@ class Tenancies:
         """The services that should run with it; none if it is not held."""
         return {task.name for task in self._addresses[address].tasks if not task.stopped} if self.holds(address) else set()
 
-    def hold(self, address: str, until_ns: int, tasks: Iterable[Task]) -> list[Effect]:
-        """The address is held here until `until_ns`, and these services are to run with it."""
+    def hold(self, address: str, until_ns: int, tasks: Iterable[Task], alone_since_ns: int = 0) -> list[Effect]:
+        """The address is held here until `until_ns`, and these services are to run with it. No other node has held it since
+        `alone_since_ns`: what is left of an earlier lease has to end before this one counts."""
         ordered = in_order(tasks)
+        if not self._may_follow(address, ServiceLease(until_ns, alone_since_ns), ordered):
+            return []
         for task in () if self.holds(address) else ordered:
             self._failed_ns.pop(task.name, None)  # an old failure says nothing about a new start
         held_address = self._addresses.setdefault(address, _HeldAddress(ordered, until_ns))
@@ -255,6 +283,36 @@ class Tenancies:
         renamed, self._renamed = self._renamed, []
         return [*allowed, *map(Stop, renamed)]
 
+    def _may_follow(self, address: str, lease: ServiceLease, tasks: Sequence[Task]) -> bool:
+        """Whether this lease may prolong the permits of the address and of these services."""
+        names = {task.name for task in tasks}
+        for other_address, other in self._addresses.items():
+            for task in other.tasks if other_address != address else ():
+                if task.name in names:
+                    self.pauses.end(task.name, KillCause.STOPPED)  # the history of this address says nothing about it
+        names.update(task.name for task in (self._addresses[address].tasks if self.holds(address) else ()))
+        interrupted = [name for name in names if (end_ns := self._life_ends_ns.get(name)) and not lease.continues(end_ns)]
+        self._interrupted.update(interrupted)
+        for name in interrupted:
+            self.pauses.await_proof(name, lease.until_ns)
+        return not interrupted and not any(map(self.pauses.is_ending, names))
+
+    def follow_leases(self, leases: Mapping[str, ServiceLease]) -> list[Effect]:
+        """By the agent's record, services live on whose renewals this executor has missed. That starts and thaws none."""
+        for held_address in self._addresses.values():
+            names = [task.name for task in held_address.tasks]
+            if not any(name in self.pauses for name in names):
+                end_ns = self._life_end_ns(held_address)
+                ends_ns = (leases[name].prolong(end_ns) if name in leases else end_ns for name in names)
+                held_address.until_ns = min(ends_ns, default=end_ns) + self.kill_ns
+        held = self._held_services()
+        effects: list[Effect] = []
+        for name, end_ns in self._life_ends_ns.items():
+            if name in leases and name not in held and name not in self.pauses and leases[name].prolong(end_ns) > end_ns:
+                self._life_ends_ns[name] = leases[name].prolong(end_ns)
+                effects.append(Permit(name, 0, self._life_ends_ns[name]))
+        return effects
+
     def prolong(self, now_ns: int, until_ns: int, tasks: Iterable[Task]) -> list[Effect]:
         """Those of these services that an earlier executor has permitted may live on, by a lease until `until_ns`. Not one
         with volumes whose permit has ended: the replicator closes them then."""
@@ -268,7 +326,7 @@ class Tenancies:
     def extend(self, address: str, until_ns: int) -> list[Effect]:
         """The address is held until `until_ns`, while its services stop."""
         held_address = self._addresses.get(address)
-        if held_address is None:
+        if held_address is None or any(task.name in self.pauses for task in held_address.tasks):
             return []
         held_address.until_ns = max(held_address.until_ns, until_ns)
         return [self._permit(task, 0, self._life_end_ns(held_address)) for task in held_address.tasks]
@@ -278,6 +336,8 @@ class Tenancies:
         arguments, because an executor that has just started may not know the address, while its services run."""
         held_address = self._addresses.setdefault(address, _HeldAddress(in_order(tasks), until_ns))
         held_address.leaving = number
+        for task in held_address.tasks:
+            self.pauses.end(task.name, KillCause.STOPPED if until_ns else KillCause.SUCCESSOR)
         return [self._permit(task, 0, self._life_end_ns(held_address)) for task in held_address.tasks]
 
     def restart(self, service: str, now_ns: int) -> list[Effect]:
@@ -306,7 +366,7 @@ class Tenancies:
     def tick(self, now_ns: int, guarded: Sequence[Task], views: Mapping[str, UnitView]) -> list[Effect]:
         """What has to be done now. `guarded` are all services of this node that may not run twice, `views` their present
         state."""
-        effects: list[Effect] = []
+        effects = list(self._follow_pauses(now_ns, guarded, views))
         self._admit(now_ns, views)
         for address, held_address in list(self._addresses.items()):
             if now_ns >= self._life_end_ns(held_address):
@@ -339,7 +399,9 @@ class Tenancies:
     def is_renewal(self, address: str, tasks: Iterable[Task]) -> bool:
         """Whether `hold` would only move the end of the lease."""
         held_address = self._addresses.get(address)
-        return held_address is not None and not held_address.leaving and {*held_address.tasks} == {*tasks}
+        if held_address is None or held_address.leaving or any(task.name in self.pauses for task in held_address.tasks):
+            return False
+        return {*held_address.tasks} == {*tasks}
 
     def calm(self, now_ns: int) -> set[str]:
         """The services that should run, and whose lease is far from its end."""
@@ -349,23 +411,26 @@ class Tenancies:
     def pause_ns(self, now_ns: int, views: Mapping[str, UnitView]) -> int:
         """How long the next `tick` can wait."""
         ends_ns = [self._life_end_ns(held_address) for held_address in self._addresses.values()]
-        busy = any(
-            held_address.leaving or now_ns >= self._life_end_ns(held_address) for held_address in self._addresses.values()
-        )
-        tasks = [task for held_address in self._addresses.values() for task in held_address.tasks]
+        paused = {name for name, view in views.items() if view.frozen and self.pauses.is_paused(name)}
+        awake = [one for one in self._addresses.values() if paused.isdisjoint(task.name for task in one.tasks)]
+        busy = any(held_address.leaving or now_ns >= self._life_end_ns(held_address) for held_address in awake)
+        tasks = [task for held_address in awake for task in held_address.tasks]
         held = {task.name for task in tasks if self._maintenance or not task.stopped}
         starved = {name for name, why in self.waits().items() if why.code is Code.AWAITS_MEMORY}
         changing = any(not views.get(name, GONE).is_settled for name in held - starved)
         busy = busy or (changing and not self._maintenance)
-        busy = busy or any(view.alive for name, view in views.items() if name not in held)
+        busy = busy or any(view.alive for name, view in views.items() if name not in held and name not in paused)
         return max(0, min([LOOK_NS if busy else IDLE_NS, *(end_ns - now_ns for end_ns in ends_ns if end_ns > now_ns)]))
 
     def reports(self, now_ns: int, tasks: Sequence[Task], views: Mapping[str, UnitView]) -> list[ServiceReport]:
         """The state of each service, and how long it has lasted."""
-        tenancies = {task.name: held_address for held_address in self._addresses.values() for task in held_address.tasks}
+        tenancies = self._held_services()
         found = []
         for task in tasks:
             view, held_address = views.get(task.name, GONE), tenancies.get(task.name)
+            if self.pauses.is_paused(task.name):  # its state lasts across the pause
+                found.append(ServiceReport(task.name, ServiceState.STOPPED, reasons=(Reason(Code.PAUSED),)))
+                continue
             if task.once:
                 state = self._state(task, view, held_address, now_ns)
             else:
@@ -381,6 +446,8 @@ class Tenancies:
 
     def _state(self, task: Task, view: UnitView, held_address: _HeldAddress | None, now_ns: int) -> ServiceState:
         """A failure is reported for a while (`FORGET_NS`), so that the address does not return here at once."""
+        if self.pauses.is_ending(task.name):
+            return ServiceState.STOPPING
         if self._maintenance and held_address is not None and not held_address.leaving and not view.resting:
             return STATES.get(view.state, ServiceState.STARTING)
         if task.stopped or (task.restart and (held_address is None or held_address.leaving)):
@@ -403,18 +470,66 @@ class Tenancies:
 
     def _permit(self, task: Task, until_ns: int, life_end_ns: int) -> Permit:
         self._life_ends_ns[task.name] = life_end_ns
+        self._interrupted.discard(task.name)
         return Permit(task.name, until_ns, life_end_ns)
 
+    def _held_services(self) -> dict[str, _HeldAddress]:
+        return {task.name: held_address for held_address in self._addresses.values() for task in held_address.tasks}
+
+    def _follow_pauses(self, now_ns: int, guarded: Sequence[Task], views: Mapping[str, UnitView]) -> Iterable[Effect]:
+        """Let paused services go on, or kill them."""
+        for task in (task for task in guarded if task.name in self.pauses):
+            view = views.get(task.name, GONE)
+            pause = self.pauses[task.name]
+            held_address = self._held_services().get(task.name)
+            pause.was_frozen = pause.was_frozen or view.frozen
+            if pause.cause is None and pause.was_frozen and not view.frozen and task.volumes:
+                pause.cause = (
+                    KillCause.SUCCESSOR
+                )  # the replicator has killed and thawed it, for the node that wants its volume
+                yield from [] if view.alive else [Kill(task, pause.cause)]  # so that the cause is told
+            if not view.alive:
+                self.pauses.forget(task.name)
+                yield from [Thaw(task)] if view.frozen else []
+                continue
+            if pause.cause is None and not view.frozen:
+                pause.cause = KillCause.NOT_FROZEN
+                pause.reset_ns = self._life_ends_ns.get(task.name, 0) + self.kill_ns - self.reset_ns
+            is_renewed = held_address is not None and now_ns < self._life_end_ns(held_address)
+            is_stopping = task.stopped or view.blocks_systemd or view.state == "deactivating"
+            if not task.may_pause or (is_stopping and not is_renewed):
+                self.pauses.end(task.name, KillCause.STOPPED)
+            if pause.cause is not None:
+                pause.reset_ns = pause.reset_ns or now_ns + DYING_NS
+                yield from self._kill([task], pause.cause, pause.reset_ns, now_ns, views)
+                yield from _ask(held_address, Stop, [task], now_ns) if held_address else ()
+            elif is_renewed:
+                self.pauses.forget(task.name)
+                yield Thaw(task)
+
+    def _pause(self, tasks: Iterable[Task], views: Mapping[str, UnitView]) -> Iterable[Effect]:
+        """Freeze those of these services for which that is safe, and which are not about to end anyway."""
+        for task in tasks:
+            view = views[task.name]
+            is_killed = not view.pids.isdisjoint(self._seen.get(task.name, ()))
+            is_ending = task.stopped or is_killed or view.state in ("deactivating", "inactive", "failed")
+            if task.may_pause and not is_ending and task.name not in self.pauses:
+                self.pauses.begin(task.name)
+                yield Freeze(task)
+
     def _end(self, address: str, held_address: _HeldAddress, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[Effect]:
-        """The lease is about to end: kill the services that still run."""
+        """The lease is about to end: pause or kill the services that still run."""
         alive = [task for task in held_address.tasks if views.get(task.name, GONE).alive]
         if not alive:
             del self._addresses[address]
             yield from (self._permit(task, 0, 0) for task in held_address.tasks)
             yield Left(address, held_address.leaving)
             return
-        yield from self._kill(alive, held_address.until_ns - self.reset_ns, now_ns, views)
-        yield from _ask(held_address, Stop, alive, now_ns)  # or systemd would start them again and again
+        yield from self._pause(() if held_address.leaving else alive, views)
+        running = [task for task in alive if task.name not in self.pauses]
+        for task in running:
+            yield from self._kill([task], _cause_of_late_kill(task), held_address.until_ns - self.reset_ns, now_ns, views)
+        yield from _ask(held_address, Stop, running, now_ns)  # or systemd would start them again and again
 
     def _stop(
         self, address: str, held_address: _HeldAddress, now_ns: int, views: Mapping[str, UnitView]
@@ -431,34 +546,44 @@ class Tenancies:
         lasting = [
             task for task in running if held_address.stops_for_ns(task.name, now_ns) > task.stop_s * 1_000_000_000 + GRACE_NS
         ]
-        yield from self._kill(lasting, now_ns, now_ns, views)
+        yield from self._kill(lasting, KillCause.SLOW_STOP, now_ns, now_ns, views)
 
     def _sweep(self, now_ns: int, guarded: Sequence[Task], views: Mapping[str, UnitView]) -> Iterable[Effect]:
-        """Kill services that run without a lease: the agent or an earlier executor has ended, or a user started them without
-        systemd."""
-        held = {task.name for held_address in self._addresses.values() for task in held_address.tasks}
+        """Pause or kill services that run without a lease: the agent or an earlier executor has ended, or a user started
+        them without systemd."""
+        held = self._held_services()
         for task in guarded:
             life_end_ns = self._life_ends_ns.get(task.name, 0)
-            if task.name in held or not views.get(task.name, GONE).alive or now_ns < life_end_ns:
+            if task.name in held or task.name in self.pauses or now_ns < life_end_ns:
                 continue
-            if life_end_ns:
-                yield from self._kill([task], life_end_ns + self.kill_ns - self.reset_ns, now_ns, views)
+            if not views.get(task.name, GONE).alive:
+                yield from [self._permit(task, 0, 0)] if task.name in self._interrupted else []
+            elif life_end_ns:
+                last_ns = life_end_ns + self.kill_ns - self.reset_ns
+                frozen = list(self._pause([task], views))
+                yield from frozen or self._kill([task], _cause_of_late_kill(task), last_ns, now_ns, views)
             elif any(now_ns >= since_ns + STRAY_NS for since_ns in self._overdue(task, now_ns, views)):
-                yield Kill(task)
+                yield Kill(task, KillCause.NO_LEASE)
 
-    def _kill(self, tasks: Sequence[Task], last_ns: int, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[Effect]:
+    def _kill(
+        self, tasks: Sequence[Task], cause: KillCause, last_ns: int, now_ns: int, views: Mapping[str, UnitView]
+    ) -> Iterable[Effect]:
         """Kill these services; from `last_ns` on, reset the board if a process has survived that."""
         for task in tasks:
             overdue = self._overdue(task, now_ns, views)
             if now_ns >= last_ns and any(now_ns >= since_ns + MORTAL_NS for since_ns in overdue):
                 yield Reset(f"{task.name} survived SIGKILL")
-            yield Kill(task)
+            yield Kill(task, cause)
 
     def _overdue(self, task: Task, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[int]:
         """When each process of the service was first seen after it should have ended."""
         before = self._seen.get(task.name, {})
         self._seen[task.name] = {pid: before.get(pid, now_ns) for pid in views[task.name].pids}
         return self._seen[task.name].values()
+
+
+def _cause_of_late_kill(task: Task) -> KillCause:
+    return KillCause.WHILE_STOPPING if task.may_pause else KillCause.NOT_PAUSABLE
 
 
 def _start(held_address: _HeldAddress, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[Effect]:

@@ -1,0 +1,77 @@
+"""Which services may be paused when their lease is late, and the events that tell of pauses and kills."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+
+from picluster.core.conditions.reasons import Code
+from picluster.core.model.events import PAUSED, Event, EventKind, Severity
+from picluster.core.model.services import Run, Service, ServiceReport, ServiceState
+from picluster.core.texts.amounts import duration
+from picluster.core.units import NS_PER_S
+
+
+def find_pausable(services: Collection[Service]) -> frozenset[str]:
+    """The names of those for which a pause is safe. The parts of an app, and the users of a volume, end together."""
+    pausable = {service.name: service for service in services if _is_safe_to_pause(service)}
+    while True:
+        killed = [service for service in services if service.run is Run.ONCE and service.name not in pausable]
+        titles = {service.title for service in killed}
+        volumes = {volume.name for service in killed for volume in service.volumes}
+        left = {
+            name: service
+            for name, service in pausable.items()
+            if service.title not in titles and volumes.isdisjoint(volume.name for volume in service.volumes)
+        }
+        if len(left) == len(pausable):
+            return frozenset(left)
+        pausable = left
+
+
+def _is_safe_to_pause(service: Service) -> bool:
+    """A unit from elsewhere may work through the kernel, or have a watchdog. A frozen program would keep its locks on a
+    share, and keep the other node from opening a mirror."""
+    if service.run is not Run.ONCE or service.container is None:
+        return False
+    return not service.container.shares and not any(volume.mirrored for volume in service.volumes)
+
+
+class PausedServices:
+    """Of one node, by the reports of its executor."""
+
+    def __init__(self, node: str) -> None:
+        self.since_ns: dict[str, int] = {}
+        """By service that is paused."""
+        self._node = node
+        self._killed: set[str] = set()
+        self._untold: list[tuple[ServiceReport, int]] = []
+        """Reports that are news, each with the length of the pause that it ends."""
+
+    def follow(self, now_ns: int, reports: Sequence[ServiceReport]) -> list[str]:
+        """Returns the services whose pause has ended."""
+        before_ns = self.since_ns
+        paused = (report.service for report in reports if report.because(Code.PAUSED))
+        self.since_ns = {name: before_ns.get(name, now_ns) for name in paused}
+        killed = {report.service for report in reports if report.because(Code.LEASE_KILL)}
+        changed = (before_ns.keys() ^ self.since_ns.keys()) | (killed - self._killed)
+        self._killed = killed
+        for report in reports:
+            if report.service in changed:
+                self._untold.append((report, now_ns - before_ns.get(report.service, now_ns)))
+        return [name for name in before_ns if name not in self.since_ns]
+
+    def new_events(self, addresses: Mapping[str, str], why_late: str) -> Iterator[Event]:
+        """`addresses` are by service. `why_late` tells what keeps this node from renewing leases."""
+        while self._untold:
+            report, paused_ns = self._untold.pop(0)
+            name = report.service
+            address = addresses.get(name, "")
+            if report.because(Code.PAUSED):
+                text = f"{name} is paused on {self._node}, since its lease is late: {why_late}"
+                yield Event(EventKind.SERVICE_DOWN, Severity.WARNING, text, address, reason=PAUSED, service=name)
+            elif kill := report.because(Code.LEASE_KILL):
+                text = f"{name} on {self._node} was {kill}"
+                yield Event(EventKind.SERVICE_KILLED, Severity.WARNING, text, address, reason=kill.code.value, service=name)
+            elif report.state is ServiceState.RUNNING:
+                text = f"{name} goes on after a pause of {duration(paused_ns / NS_PER_S)} on {self._node}"
+                yield Event(EventKind.SERVICE_UP, Severity.INFO, text, address, service=name)

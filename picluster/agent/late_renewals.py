@@ -1,0 +1,25 @@
+"""Finds out why this node's leases are late, for the event that tells of a pause."""
+
+from __future__ import annotations
+
+from picluster.core.units import NS_PER_S
+
+STANDSTILL_NS = NS_PER_S // 2
+RECENT_NS = 3 * NS_PER_S
+"""The executor has reported a pause by then, also to an agent that has just started."""
+
+
+class LateRenewals:
+    def __init__(self, started_ns: int) -> None:
+        self._own_fault = "the agent has restarted"
+        self._own_fault_ns = started_ns
+
+    def note_turn(self, now_ns: int, due_ns: int) -> None:
+        if now_ns - due_ns >= STANDSTILL_NS:
+            self._own_fault = f"the agent stood still for {(now_ns - due_ns) / NS_PER_S:.1f} s"
+            self._own_fault_ns = now_ns
+
+    def describe_cause(self, now_ns: int, unfit_note: str) -> str:
+        if now_ns < self._own_fault_ns + RECENT_NS:
+            return self._own_fault
+        return unfit_note or "no majority of the voters answers. Is the network away?"

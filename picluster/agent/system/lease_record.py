@@ -1,0 +1,86 @@
+"""The agent's record of the last lease of each service that may not run twice.
+
+With it a permit follows the lease while the executor restarts or stands still. The file is in memory, and has a line for
+each service. Times are CLOCK_BOOTTIME in nanoseconds:
+
+    NAME UNTIL ALONE-SINCE pause|kill
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
+from functools import lru_cache
+from pathlib import Path
+
+from picluster.core.model.executor_messages import Extend, Hold, ServiceLease
+
+FILE_NAME = "service-leases"
+"""In the agent's run directory."""
+PATH = f"/run/picluster/{FILE_NAME}"
+MOST_BYTES = 1 << 16
+
+
+def read_leases(path: str = PATH) -> Mapping[str, ServiceLease]:
+    """By service; empty under an agent of 0.5.0. Root reads this file of another user, so it follows no link, and waits for
+    no pipe."""
+    content = b""
+    with suppress(OSError):
+        descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+        try:
+            content = os.read(descriptor, MOST_BYTES)
+        finally:
+            os.close(descriptor)
+    return _parse(content)
+
+
+@lru_cache(maxsize=1)
+def _parse(content: bytes) -> Mapping[str, ServiceLease]:
+    """The replicator reads the file for each volume."""
+    leases = {}
+    for line in content.splitlines():
+        with suppress(ValueError):
+            name, until, alone_since, ending = line.split()
+            leases[name.decode()] = ServiceLease(int(until), int(alone_since), ending == b"pause")
+    return leases
+
+
+class LeaseRecord:
+    """The agent's side. It keeps what an earlier agent has recorded, whose services may still run or be paused."""
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+        self._leases = dict(read_leases(path))
+        self._services: dict[str, list[str]] = {}
+        """By address."""
+
+    def note(self, request: Hold | Extend) -> None:
+        """A record that cannot be renewed is removed, or a new permit would be judged by the history of an old lease. The
+        executor's permits then count alone."""
+        if isinstance(request, Hold):
+            self._services[request.address] = [task.name for task in request.tasks]
+            for task in request.tasks:
+                self._leases[task.name] = ServiceLease(request.until_ns, request.alone_since_ns, task.may_pause)
+        else:
+            for name in self._services.get(request.address, ()):
+                self._leases[name] = replace(self._leases[name], until_ns=request.until_ns)
+        if not self._services.get(request.address):
+            return
+        try:
+            self._write()
+        except OSError:
+            with suppress(OSError):
+                Path(self._path).unlink()
+
+    def _write(self) -> None:
+        lines = (
+            f"{name} {lease.until_ns} {lease.alone_since_ns} {'pause' if lease.may_pause else 'kill'}\n"
+            for name, lease in self._leases.items()
+        )
+        fresh = f"{self._path}.new"
+        descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+        with os.fdopen(descriptor, "wb") as file:
+            file.write("".join(lines).encode())
+        os.replace(fresh, self._path)  # noqa: PTH105  at each renewal, where pathlib would cost as much as the write

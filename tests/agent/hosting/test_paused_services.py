@@ -1,0 +1,116 @@
+"""Which services are paused, and what the agent makes of a pause."""
+
+from dataclasses import replace
+
+import pytest
+
+from picluster.agent.hosting.paused_services import find_pausable
+from picluster.core.conditions.reasons import Code, Reason, reason
+from picluster.core.model.containers import Container, Volume
+from picluster.core.model.events import EventKind
+from picluster.core.model.executor_messages import Leave
+from picluster.core.model.messages import Cause, Claim, Grant, Held
+from picluster.core.model.services import Run, Service, ServiceReport, ServiceState
+from picluster.core.ports import LinkChanged
+from tests.agent.hosting.test_services import requests
+from tests.agent.support.workbench import SECOND, Bench
+
+HOME = '[services.home]\nimage = "example.org/home:1"\naddress = "web"\ncheck = { tcp = 80 }\nports = ["80:80"]\n'
+DATA = Volume("data", "/srv/data", ("pi1", "pi2"), copy_s=10)
+WEB = Service("web", "web.service", Run.ONCE, "web", container=Container("web:1"), app="blog", volumes=(DATA,))
+OTHER = replace(WEB, name="other", app="", volumes=())
+MIRROR = Volume("mirror", "/srv/mirror", ("pi1", "pi2"), mirrored=True)
+
+
+@pytest.mark.parametrize(
+    ("other", "pausable"),
+    [
+        ({}, {"web", "other"}),
+        ({"run": Run.EVERYWHERE}, {"web"}),
+        ({"container": None}, {"web"}),
+        ({"container": Container("other:1", shares=("/mnt/nas",))}, {"web"}),
+        ({"volumes": (MIRROR,)}, {"web"}),
+        ({"volumes": (MIRROR,), "app": "blog"}, set()),
+        ({"container": None, "volumes": (DATA,)}, set()),
+    ],
+)
+def test_where_a_pause_is_safe(other, pausable):
+    assert find_pausable([WEB, replace(OTHER, **other)]) == pausable
+
+
+def pause(cause=lambda bench: bench.run(4_000)):
+    bench = Bench(more=HOME).holding()
+    bench.agent.services.checked(bench.clock.ns, "home", "")
+    bench.step()
+    for puppet in bench.puppets.values():
+        puppet.mute = True
+    cause(bench)
+    bench.executor.say(ServiceReport("home", ServiceState.STOPPED, reasons=(Reason(Code.PAUSED),)))
+    bench.step()
+    return bench
+
+
+def lose_link(bench):
+    bench.observe(LinkChanged("eth0", up=False))
+    bench.run(4_500)
+
+
+def stand_still(bench):
+    bench.clock.ns += 5 * SECOND
+
+
+@pytest.mark.parametrize(
+    ("cause", "words"),
+    [
+        (lambda bench: bench.run(4_500), "no majority of the voters answers"),
+        (lose_link, "eth0 has no link"),
+        (stand_still, "the agent stood still for 4."),
+    ],
+)
+def test_a_pause_is_told_once_with_its_cause_and_nothing_is_stopped(cause, words):
+    bench = pause(cause)
+    [event] = bench.told(EventKind.SERVICE_DOWN)
+    assert event.text.startswith(f"home is paused on pi1, since its lease is late: {words}")
+    assert (bench.keeper.held, requests(bench, Leave)) == (set(), [])
+
+
+def test_a_pause_fails_no_check():
+    bench = pause()
+    services = bench.agent.services
+
+    def state_after_a_failed_check(later_s):
+        bench.clock.ns += later_s * SECOND
+        bench.executor.say(ServiceReport("home", ServiceState.RUNNING, 600))
+        bench.step()
+        services.checked(bench.clock.ns, "home", "no answer", passed=False)
+        return services.reports(bench.clock.ns)[0].state
+
+    services.checked(bench.clock.ns, "home", "no answer", passed=False)
+    assert state_after_a_failed_check(180) is ServiceState.RUNNING
+    assert bench.told(EventKind.SERVICE_UP)[-1].text.startswith("home goes on after a pause of 3 min")
+    assert len(bench.told(EventKind.SERVICE_DOWN)) == 1
+    assert state_after_a_failed_check(20) is ServiceState.UNWELL
+
+
+def test_a_successor_ends_it_and_the_kill_does_not_blame_the_app():
+    bench = pause()
+    pi2 = bench.puppets["pi2"]
+    pi2.state = replace(pi2.state, holds=(Held("web", 10**6, 1, "pi1", Cause.SILENCE, 0),))
+    bench.run(200)
+    assert requests(bench, Leave)[-1].until_ns == 0
+    bench.executor.say(ServiceReport("home", ServiceState.STOPPED, reasons=(reason(Code.LEASE_KILL, "pi2 has it"),)))
+    bench.run(3_000)
+    [event] = bench.told(EventKind.SERVICE_KILLED)
+    assert event.text == "home on pi1 was killed by picluster, since pi2 has it"
+
+
+@pytest.mark.parametrize(("version", "has_history"), [("0.1.0", False), ("0.5.0", False), ("0.6.0", True), ("0.10.0", True)])
+def test_only_newer_agents_get_the_history_of_a_grant(version, has_history):
+    bench = Bench(more=HOME)
+    pi2 = bench.puppets["pi2"]
+    pi2.state = replace(pi2.state, version=version)
+    bench.ready()
+    pi2.say(Claim("web", 1, 4_000_000, 1))
+    bench.run(20)
+    [grant] = pi2.heard_of(Grant)
+    assert bool(grant.alone_ms) is has_history

@@ -1,0 +1,113 @@
+"""What the executor does with a service whose lease is late, and which cause it tells."""
+
+from dataclasses import replace
+
+import pytest
+
+from picluster.core.model.executor_messages import Guard, Hold, Leave, ServiceLease
+from picluster.core.model.services import ServiceState
+from picluster.services.daemon.daemon import Executor
+from picluster.services.rules.pauses import KillCause
+from tests.services.daemon.test_daemon import WITH_DATA, Board, S, restarted
+
+APP = replace(WITH_DATA, may_pause=True, restart="always")
+
+
+class PausingBoard(Board):
+    def __init__(self, directory):
+        super().__init__(directory)
+        self.done = []
+        self.leases = {}
+        self.frozen = False
+        self.is_spawning = False
+        self.has_freezer = True
+        self.world.processes.kill = self.kill
+        self.world = replace(self.world, freezer=self, leases=lambda: self.leases)
+        self.executor = Executor(self.world)
+        self.hears(Guard((APP,)))
+        self.renew()
+
+    def set_frozen(self, _service, *, frozen):
+        if not self.has_freezer:
+            raise FileNotFoundError
+        self.frozen = frozen
+        self.done.append("freeze" if frozen else "thaw")
+
+    def is_frozen(self, _service):
+        return self.frozen
+
+    def blocks_systemd(self, _service):
+        return self.is_spawning
+
+    def kill(self, _service):
+        self.frozen = False
+        self.systemd.states[APP.unit] = "inactive"
+        self.done.append("kill")
+
+    def renew(self, alone_since_ns=1, address="home"):
+        self.leases["home"] = ServiceLease(self.now_ns + 3 * S, alone_since_ns, may_pause=True)
+        return self.hears(Hold(address, self.now_ns + 3 * S, (APP,), alone_since_ns=alone_since_ns))
+
+    def wait(self, seconds):
+        self.now_ns += int(seconds * S)
+        return self.hears()
+
+
+@pytest.fixture
+def board(tmp_path):
+    return PausingBoard(tmp_path)
+
+
+def test_it_goes_on_without_a_request_to_systemd_and_keeps_its_age(board):
+    assert board.wait(2) == board.wait(600) == []
+    assert board.report() == (ServiceState.STOPPED, "paused until its lease is renewed")
+    assert board.executor.pause_s > 0.4
+    assert board.renew() == []
+    assert board.done == ["freeze", "thaw"]
+    assert board.report() == (ServiceState.RUNNING, "")
+    assert board.said[-1].reports[0].for_s > 600
+
+
+def renew_without_proof(board):
+    taken_ns = board.now_ns
+    board.renew(taken_ns)
+    board.wait(2)
+    assert board.done == ["freeze"], "the last voter may still answer"
+    board.renew(taken_ns)
+
+
+ENDS = {
+    "a successor": (lambda board: board.hears(Leave("home", 1, 0, (APP,))), KillCause.SUCCESSOR),
+    "no proof": (renew_without_proof, KillCause.UNPROVEN),
+    "stopped by hand": (lambda board: board.hears(Guard((replace(APP, stopped=True),))), KillCause.STOPPED),
+    "removed": (lambda board: board.hears(Guard(())), KillCause.STOPPED),
+    "another address": (lambda board: board.renew(address="other"), KillCause.STOPPED),
+    "an agent of 0.5.0": (lambda board: board.hears(Hold("home", board.now_ns + 3 * S, (WITH_DATA,))), KillCause.STOPPED),
+    "systemd waits": (lambda board: setattr(board, "is_spawning", True), KillCause.STOPPED),
+    "the executor stops": (lambda board: board.executor.close(), KillCause.STOPPED),
+    "ended by the replicator": (lambda board: setattr(board, "frozen", False), KillCause.SUCCESSOR),
+}
+
+
+@pytest.mark.parametrize(("end", "cause"), ENDS.values(), ids=ENDS)
+def test_every_other_end_is_a_kill_with_its_cause(board, end, cause):
+    board.wait(10)
+    end(board)
+    board.hears()
+    assert board.done == ["freeze", "kill"]
+    notes = {report.note for answer in board.said for report in getattr(answer, "reports", ())}
+    assert f"killed by picluster, since {cause.value}" in notes
+
+
+def test_it_is_killed_at_once_where_the_kernel_cannot_freeze(board):
+    board.has_freezer = False
+    board.wait(1.3)
+    assert board.done == ["kill"]
+
+
+@pytest.mark.parametrize(("alone_for_s", "done"), [(15, []), (1, ["freeze"])])
+def test_a_new_executor_follows_the_lease_that_the_agent_has_recorded(board, alone_for_s, done):
+    restarted(board)
+    board.leases["home"] = ServiceLease(board.now_ns + 3 * S, board.now_ns - alone_for_s * S, may_pause=True)
+    board.hears()
+    assert board.done == done
