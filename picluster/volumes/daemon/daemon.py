@@ -122,7 +122,8 @@ class Replicator:
         """The data was mounted before this process began: go on if a service may use it, and else unmount it."""
         node, volume = self._node, self._volume(name)
         if node.lease_ns(name) <= node.now_ns():
-            self.close(name)
+            with self._locks[name]:
+                self._close_unless_paused(volume)
             return
         try:
             self.open(name)
@@ -212,6 +213,8 @@ class Replicator:
                 return self._record.answer(request)
             case messages.OfferSnapshot():
                 return self._copies.receive(self._volume(request.volume), request, pieces)
+            case messages.NoteLastChanges() | messages.SendLastChanges():
+                return self._copies.answer(self._volume(request.volume), request)
             case messages.TakeStartList() if self._starts is not None:
                 return self._starts.receive(request, pieces)
             case messages.AskAccepted() | messages.DiscardData():
@@ -255,12 +258,22 @@ class Replicator:
                 self._node.log(f"{name}: {failed}")
 
     def _take_up(self, volume: Volume) -> None:
-        """If `resume` has failed, a service writes to a volume that is not copied: try it again. Raises VolumeError."""
+        """If `resume` has failed or has met a pause, a service uses a volume that is not copied. Raises VolumeError."""
         if volume.mirrored or self._copies.is_open(volume):
             return
         with self._locks[volume.name]:
-            if self._node.files.is_mounted(volume) and self._node.lease_ns(volume.name) > self._node.now_ns():
+            if self._copies.is_open(volume) or not self._node.files.is_mounted(volume):
+                return
+            if self._node.now_ns() < self._node.lease_ns(volume.name):
                 self._copies.open(volume)
+            else:
+                self._close_unless_paused(volume)
+
+    def _close_unless_paused(self, volume: Volume) -> None:
+        """Its services have no lease. Raises VolumeError."""
+        node = self._node
+        if not (node.users(volume.name) and node.is_frozen(volume.name)):
+            node.close_by_force(volume, self._way(volume).close)
 
     def _note(self, volume: Volume) -> None:
         way = self._way(volume)

@@ -44,7 +44,7 @@ from picluster.volumes.system.record_file import RecordFile
 from picluster.volumes.system.replication_channel import ANSWER_S, TRANSFER_S, ReplicationServer, call, own_address
 from picluster.volumes.system.replicator_request import SOCKET
 from picluster.volumes.system.replicator_socket import RUN_DIR, read_note, write_note
-from picluster.volumes.system.service_leases import lease_end_ns
+from picluster.volumes.system.service_leases import is_unbroken, lease_end_ns, may_pause
 from picluster.volumes.system.start_lists import StartListFiles
 from picluster.volumes.system.storage_probe import StorageProbe
 from picluster.volumes.system.stored_data import CheckFile, MirrorFile, StoredFiles
@@ -56,6 +56,8 @@ KEY = "volumes.pem"
 VOTE_S = 5.0
 PATIENCE_S = {messages.ReadRecord: VOTE_S, messages.WriteRecord: VOTE_S, messages.TakeSnapshot: TRANSFER_S}
 """How long answers may take, where that is not `ANSWER_S`."""
+LAST_WORDS = (messages.NoteLastChanges, messages.ListSnapshots, messages.TakeSnapshot)
+"""The requests by which a writer without a lease hands over its last changes."""
 USE_S = 5.0
 """The agent forgets a report of a volume's use after three times that."""
 ALIVE_S = 4.0
@@ -73,13 +75,14 @@ def run_replicator(path: Path) -> None:
     place, key = read_place(path), path.with_name(KEY)
     PLACE.mkdir(mode=0o700, parents=True, exist_ok=True)
     callers = RequestSocket(RUN_DIR / SOCKET, "replicator", most_callers=MOST_CALLERS)
+    has_booted = not any(RUN_DIR.glob("*.note"))
     for old in (*RUN_DIR.glob(f"{copies_note('*')}.note"), *RUN_DIR.glob(f"{closing_note('*')}.note")):
         old.unlink()
     reports, ended = Reports(place), threading.Event()
     node = node_of(place, key, reports)
     mine = [volume for volume in node.volumes().values() if node.name in volume.nodes]
     stalls = {volume.name: Stall(StorageProbe(volume, PLACE), node.now_ns) for volume in mine}
-    node = replace(node, failed_since_ns=lambda name: stalls[name].failed_since_ns)
+    node = replace(node, failed_since_ns=lambda name: stalls[name].failed_since_ns, has_booted=has_booted)
     starts = WarmStarts(
         node, StartListFiles(PLACE / "start.lists", moving_services(place), partial(newest_copies, place, node))
     )
@@ -195,7 +198,22 @@ def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
 
     def send(node: str, request: messages.Request[messages.AnswerKind], pieces: Iterable[bytes] = ()) -> messages.AnswerKind:
         answer_s = PATIENCE_S.get(type(request), ANSWER_S)
-        return messages.read_answer(request, call(places.of(node), key, messages.encode(request), pieces, answer_s))
+        # A lease may have ended because the agent stands still. All other requests ask it where the node is now.
+        is_last_word = isinstance(request, LAST_WORDS) and lease_ns(request.volume) <= clock.now_ns()
+        endpoint = (places.last_known.get(node) if is_last_word else None) or places.of(node)
+        try:
+            answer = call(endpoint, key, messages.encode(request), pieces, answer_s)
+        except VolumeError:
+            places.last_known.pop(node, None)
+            raise
+        places.last_known[node] = endpoint
+        return messages.read_answer(request, answer)
+
+    def lease_ns(volume: str) -> int:
+        return max(map(lease_end_ns, services.get(volume, ())), default=0)
+
+    def users(volume: str) -> list[str]:
+        return [service for service in services.get(volume, ()) if processes.pids(service)]
 
     return LocalNode(
         place.node.name,
@@ -205,13 +223,13 @@ def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
         DrbdDisks(PLACE, key, places.of_mirror, place.node.name),
         RecordFile(PLACE / "records.json"),
         send,
-        lambda volume: max(map(lease_end_ns, services.get(volume, ())), default=0),
+        lease_ns,
         clock.now_ns,
         log,
         write_note,
         partial(fit, frozenset(in_containers)),
         reset,
-        lambda volume: [service for service in services.get(volume, ()) if processes.pids(service)],
+        users,
         reports.kept,
         partial(reports.event, LowSpace),
         reports.use,
@@ -219,6 +237,9 @@ def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
         epoch=lambda: place.inventory.configuration.epoch,
         report_last_seconds=partial(reports.kept, reason=LAST_SECONDS),
         kill=processes.kill,
+        may_pause=lambda volume: may_pause(services.get(volume, ())),
+        is_frozen=lambda volume: all(map(processes.is_frozen, users(volume))),
+        is_unbroken=lambda volume, end_ns: is_unbroken(services.get(volume, ()), end_ns),
     )
 
 
@@ -270,6 +291,8 @@ class Endpoints:
 
     def __init__(self, place: Place) -> None:
         self._place = place
+        self.last_known: dict[str, tuple[str, int]] = {}
+        """By node, where it has answered the last request."""
 
     def of(self, node: str) -> tuple[str, int]:
         """The address and port of its replicator. Raises VolumeError."""

@@ -197,8 +197,7 @@ class Mirrors:
         node, volume, refresh_ns = self._node, use.volume, 0
         while not use.over.wait(WATCH_S):
             if node.now_ns() >= node.lease_ns(volume.name):  # the clock first: this thread may pause in between
-                node.kill_users(volume.name)
-                self.close(volume)
+                node.close_by_force(volume, self.close)
                 return
             if node.now_ns() >= refresh_ns:
                 refresh_ns = node.now_ns() + REFRESH_S * NS_PER_S
@@ -238,7 +237,7 @@ class Mirrors:
             if self._node.lease_ns(volume.name) > self._node.now_ns():
                 self.open(volume)
             else:
-                self.close(volume)
+                self._node.close_by_force(volume, self.close)
 
     def _connect(self, volume: Volume) -> str | None:
         """Only a copy that was struck out gives way to the other one. Raises VolumeError."""

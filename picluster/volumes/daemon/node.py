@@ -133,10 +133,19 @@ class LocalNode:
     """As `report_kept`, of the changes since the last copy."""
     kill: Callable[[str], None] = lambda _service: None
     """Kills all processes of a service."""
+    may_pause: Callable[[str], bool] = lambda _volume: False
+    """Whether the executor pauses the services of a volume when their lease is late."""
+    is_frozen: Callable[[str], bool] = lambda _volume: False
+    """Whether it has frozen all of them that have processes."""
+    is_unbroken: Callable[[str, int], bool] = lambda _volume, _end_ns: True
+    """Whether no other node has held the address of a volume since `lease_ns` gave this time."""
+    has_booted: bool = False
+    """Whether this is the first replicator since the boot."""
 
-    def kill_users(self, volume: str) -> None:
-        """Before a volume is closed for want of a lease. The executor kills them too, unless it was late and has got a
-        renewal meanwhile. Then they would write beside the volume."""
-        for service in self.users(volume):
-            self.log(f"kills {service}: the lease of its volume {volume} has ended")
+    def close_by_force(self, volume: Volume, unmount: Callable[[Volume], None]) -> None:
+        """The one way to close a volume whose services have not stopped. They are killed first: the executor may be late,
+        or have paused them, and with a renewal they would write beside the volume. Raises VolumeError."""
+        for service in self.users(volume.name):
+            self.log(f"kills {service}: the lease of its volume {volume.name} has ended")
             self.kill(service)
+        unmount(volume)

@@ -20,11 +20,21 @@ from picluster.core.model.volume_space import Space
 from picluster.core.units import NS_PER_S
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.copy_checks import CopyChecks
+from picluster.volumes.daemon.last_changes import LastChanges
 from picluster.volumes.daemon.majority_record import MajorityRecord
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.daemon.snapshot_sender import Sender
+from picluster.volumes.daemon.volume_lease import LeaseState
 from picluster.volumes.rules.lineage import Holding, Lineage, is_same
-from picluster.volumes.rules.messages import ListSnapshots, OfferSnapshot, Snapshots, TakeSnapshot
+from picluster.volumes.rules.messages import (
+    ListSnapshots,
+    Noted,
+    NoteLastChanges,
+    OfferSnapshot,
+    SendLastChanges,
+    Snapshots,
+    TakeSnapshot,
+)
 from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.snapshots import is_nearly_all, obsolete, sorted_names, turn_of
 
@@ -44,6 +54,7 @@ class SnapshotCopies:
         self._senders: dict[str, Sender] = {}
         """By volume, the sender of its last turn here, which may have ended."""
         self._checks = CopyChecks(node)
+        self._last_changes = LastChanges(node)
         self._received_ns: dict[str, int] = {}
         """By volume, when another node last confirmed that the copy here is current."""
 
@@ -52,6 +63,15 @@ class SnapshotCopies:
     def open(self, volume: Volume) -> str:
         """Raises VolumeError."""
         node, name = self._node, volume.name
+        if (earlier := self._senders.get(name)) is not None and not node.is_unbroken(name, earlier.lease.end_ns):
+            self._close_by_force(volume, earlier)
+        if not self.is_open(volume) and self._last_changes.may_exist(volume) and node.now_ns() < node.lease_ns(name):
+            self._last_changes.fetch(volume, self._record.read(volume))  # without the lock, which receiving needs
+        return self._open_own_copy(volume)
+
+    def _open_own_copy(self, volume: Volume) -> str:
+        node = self._node
+        name = volume.name
         with self._locks[name]:
             if self.is_open(volume):
                 return "open already"
@@ -71,8 +91,9 @@ class SnapshotCopies:
             sender = self.sender_kind(node, self._record, volume, writer)
             about = self._mount(volume, sender)
             self._checks.trust(volume)
+            self._last_changes.settle(volume)
             self._senders[name] = sender
-            sender.start(set(complete) & set(before.current), lambda: self._lease_ended(volume, sender))
+            sender.start(set(complete) & set(before.current), lambda state: self._lease_ended(volume, sender, state))
         return f"turn {writer.turn}, {about}"
 
     def _check(self, volume: Volume, record: Record, *, is_urgent: bool) -> tuple[Record, Holding]:
@@ -96,7 +117,7 @@ class SnapshotCopies:
             has_lease = node.lease_ns(volume.name) > node.now_ns()
             try:
                 if has_lease and volume.name not in self._senders and node.files.is_mounted(volume):
-                    self.open(volume)  # an earlier process had opened it, and the last changes have to be sent
+                    self._open_own_copy(volume)  # an earlier process had opened it, and the last changes have to be sent
             finally:
                 if self.is_open(volume):
                     node.log(f"closed {volume.name}")
@@ -104,17 +125,29 @@ class SnapshotCopies:
                     (sender.close if has_lease else sender.end)()
                 node.files.close(volume)
 
-    def _lease_ended(self, volume: Volume, sender: Sender) -> None:
-        with self._locks[volume.name]:
-            was_open = sender.is_open
-            sender.end()
+    def _lease_ended(self, volume: Volume, sender: Sender, state: LeaseState) -> None:
+        threading.Thread(target=self._announce_last_changes, args=(volume,), daemon=True).start()
+        if state is LeaseState.ENDED:
             try:
-                if was_open:
-                    self._node.kill_users(volume.name)
-                    self._node.log(f"closed {volume.name}: its lease has ended")
-                    self._node.files.close(volume)
+                self._close_by_force(volume, sender)
             except VolumeError as error:
                 self._node.log(f"{volume.name}: {error}")
+
+    def _close_by_force(self, volume: Volume, sender: Sender | None) -> None:
+        """End the turn of this sender; without one, that of an earlier process. Raises VolumeError."""
+        with self._locks[volume.name]:
+            was_open = self._node.files.is_mounted(volume) if sender is None else sender.is_open
+            if sender is not None:
+                sender.end()
+            if was_open:
+                self._node.close_by_force(volume, self._node.files.close)
+                self._node.log(f"closed {volume.name}: its lease has ended")
+
+    def _announce_last_changes(self, volume: Volume) -> None:
+        node = self._node
+        sender = self._senders.get(volume.name)
+        if sender is not None and node.now_ns() >= node.lease_ns(volume.name) and node.failed_since_ns(volume.name) is None:
+            self._last_changes.announce(volume, sender.incomplete())
 
     def send_to(self, volume: Volume, heir: str, report: Callable[[str], None]) -> None:
         """Before a planned move. Returns when that node lacks little of a volume that is open, or nothing of one that is
@@ -141,6 +174,22 @@ class SnapshotCopies:
         with self._locks[volume.name]:
             self._node.files.prepare(volume)
             return self._checks.holding(volume)
+
+    def answer(self, volume: Volume, request: NoteLastChanges | SendLastChanges) -> Noted:
+        """Raises VolumeError or OSError."""
+        if isinstance(request, NoteLastChanges):
+            self._last_changes.hear(request)
+            return Noted()
+        with self._receiving[volume.name], self._locks[volume.name]:
+            if self._node.now_ns() < self._node.lease_ns(volume.name):
+                raise VolumeError(f"{self._node.name} has the lease of {volume.name} again")
+            self._node.files.prepare(volume)
+            sender = self._senders.get(volume.name)
+            self._close_by_force(volume, sender)
+            if sender is not None:
+                sender.await_last_round(request.heir)
+            self._last_changes.send(volume, request.heir)
+        return Noted()
 
     def receive(self, volume: Volume, request: OfferSnapshot, pieces: Iterator[bytes]) -> Snapshots:
         """Another node has opened the volume, and offers or sends its data. Raises VolumeError."""
@@ -169,6 +218,7 @@ class SnapshotCopies:
                     files.note_lineage(volume, request.lineage)
                 self._received_ns[volume.name] = self._node.now_ns()
                 self._checks.trust(volume)
+                self._last_changes.settle(volume)
         return Snapshots(tuple(have))
 
     def _retire_other_data(self, volume: Volume, lineage: Lineage) -> None:
@@ -203,8 +253,7 @@ class SnapshotCopies:
         sender = self._senders.get(volume.name)
         if turn < self._node.files.turn(volume) or (sender and turn <= sender.writer.turn):
             raise VolumeError(f"{self._node.name} has newer data of {volume.name}")
-        if sender is not None:
-            self._senders.pop(volume.name).end()
+        self._close_by_force(volume, self._senders.pop(volume.name, None))
 
     def _retire_own_data(self, volume: Volume, parent: str, turn: int) -> None:
         """Another node has continued from this snapshot. What a service wrote here beyond it is kept for a week.
@@ -228,10 +277,13 @@ class SnapshotCopies:
         with self._locks[volume.name]:
             self._node.files.prepare(volume)
         self._node.files.tidy(volume)
+        self._announce_last_changes(volume)
         received_ns = self._received_ns.get(volume.name)
         is_fresh = received_ns is not None and self._node.now_ns() - received_ns < volume.copy_s * NS_PER_S
         if not is_fresh and not self.is_open(volume):
-            self._checks.check(volume, self._record.read(volume), is_urgent=False)
+            record = self._record.read(volume)
+            self._last_changes.note_majority(volume)
+            self._checks.check(volume, record, is_urgent=False)
         return ""
 
     def state(self, volume: Volume) -> dict[str, Any]:

@@ -25,12 +25,16 @@ from picluster.core.units import NS_PER_S
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.majority_record import MajorityRecord
 from picluster.volumes.daemon.node import LocalNode
+from picluster.volumes.daemon.volume_lease import LeaseState, VolumeLease
 from picluster.volumes.rules.messages import ListSnapshots, OfferSnapshot, TakeSnapshot
 from picluster.volumes.rules.progress import Progress
 from picluster.volumes.rules.record import Writer
 from picluster.volumes.rules.snapshots import is_before, next_name, obsolete, parent_of, sorted_names, turn_of
 
 WATCH_S = 0.5
+LATE_WATCH_S = 0.2
+LAST_ROUND_S = 20
+"""How long a round that was under way is waited for, before the last changes are sent."""
 REFRESH_S = 30
 FLOOR_S = 600
 """How often the record tells how far the copies are, while nothing else changes. Each time writes to the voters' cards."""
@@ -85,6 +89,10 @@ class Sender:
         self._copies = {peer: Copy() for peer in volume.nodes if peer != node.name}
         self._change = threading.Condition()
         self._ended = False
+        self.lease = VolumeLease(node, volume.name)
+        self._is_late = False
+        """Whether the lease is late. Nothing is sent or recorded then."""
+        self._rounds: dict[str, threading.Thread] = {}
         self._closed_ns: int | None = None
         self._wanted_ns = NEVER_NS
         """Rounds that started before this do not suffice: somebody waits for a newer one."""
@@ -97,13 +105,26 @@ class Sender:
         self._bases = (*names[:1], *names[-2:])
         """Snapshots of earlier turns that other nodes may have."""
 
-    def start(self, complete: Iterable[str], on_lease_end: Callable[[], None]) -> None:
-        """`complete` are the nodes that have all data. Other copies are of unknown age until their first round."""
+    def start(self, complete: Iterable[str], on_lease_end: Callable[[LeaseState], None]) -> None:
+        """`complete` are the nodes that have all data. Other copies are of unknown age until their first round.
+        `on_lease_end` is called when the lease is late, and when it has ended."""
         for peer in self._copies.keys() & set(complete):
             self._copies[peer].confirmed_ns = self._node.now_ns()
         threading.Thread(target=self._watch, args=(on_lease_end,), daemon=True).start()
         for peer in self._copies:
-            threading.Thread(target=self._send_rounds, args=(peer,), daemon=True).start()
+            self._rounds[peer] = threading.Thread(target=self._send_rounds, args=(peer,), daemon=True)
+            self._rounds[peer].start()
+
+    def await_last_round(self, peer: str) -> None:
+        """This sender has ended. Raises VolumeError if it is still sending to that node."""
+        if (rounds := self._rounds.get(peer)) is not None:
+            rounds.join(LAST_ROUND_S)
+            if rounds.is_alive():
+                raise VolumeError(f"an earlier transfer to {peer} is still under way")
+
+    def incomplete(self) -> list[str]:
+        """The nodes that may open the volume, though they may lack its last changes."""
+        return [peer for peer in self._copies if peer in self.writer.current and peer not in self.complete()]
 
     @property
     def is_open(self) -> bool:
@@ -188,11 +209,11 @@ class Sender:
 
     # ── the record ──────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _watch(self, on_lease_end: Callable[[], None]) -> None:
+    def _watch(self, on_lease_end: Callable[[LeaseState], None]) -> None:
         node, refresh_ns = self._node, NEVER_NS
         while not self._ended:
-            if node.now_ns() >= node.lease_ns(self._volume.name):  # the clock first: this thread may pause in between
-                on_lease_end()
+            if not self._await_lease(on_lease_end):
+                on_lease_end(LeaseState.ENDED)
                 return
             if node.now_ns() >= refresh_ns:  # a voter may have missed the record, and the next opening may depend on it
                 refresh_ns = node.now_ns() + REFRESH_S * NS_PER_S
@@ -208,6 +229,23 @@ class Sender:
                         self.end()
                         return
                 self._change.wait(self._pause_s())
+
+    def _await_lease(self, on_lease_end: Callable[[LeaseState], None]) -> bool:
+        """Wait while the services are paused. Returns whether the lease goes on."""
+        while (state := self.lease.read_state()) is LeaseState.LATE and self.is_open:
+            if not self._is_late:
+                self._is_late = True
+                on_lease_end(state)
+            with self._change:
+                self._change.wait(LATE_WATCH_S)
+        if state is not LeaseState.VALID or self._ended:
+            return False
+        if self._is_late:
+            with self._change:
+                self._is_late = False
+                self._wanted_ns = self._node.now_ns()
+                self._change.notify_all()
+        return True
 
     def _judge(self) -> tuple[tuple[str, ...], bool]:
         """The nodes whose copy is current now, and whether the last changes are still being sent to any."""
@@ -249,7 +287,7 @@ class Sender:
 
     def _pause_s(self) -> float:
         now_ns = self._node.now_ns()
-        left_ns = (self._expiry_ns(copy) - now_ns for copy in self._copies.values())
+        left_ns = [self.lease.end_ns - now_ns, *(self._expiry_ns(copy) - now_ns for copy in self._copies.values())]
         return min([WATCH_S, *(some_ns / NS_PER_S for some_ns in left_ns if some_ns > 0)])
 
     def _write_record(self, current: tuple[str, ...]) -> bool:
@@ -298,6 +336,7 @@ class Sender:
         with self._change:
             while not self._ended and copy.started_ns >= self._wanted_ns and self._node.now_ns() < copy.due_ns:
                 self._change.wait((copy.due_ns - self._node.now_ns()) / NS_PER_S)
+            self._change.wait_for(lambda: self._ended or not self._is_late)
             copy.started_ns = copy.active_ns = self._node.now_ns()
             return not self._ended
 

@@ -91,6 +91,20 @@ class TakeSnapshot(OfferSnapshot):
 
 
 @dataclass(frozen=True)
+class NoteLastChanges(Request[Noted]):
+    """This writer has lost its lease, and may have more than the receiver. Replicators of 0.5.0 refuse it."""
+
+    writer: str
+
+
+@dataclass(frozen=True)
+class SendLastChanges(Request[Noted]):
+    """To the last writer, from the node that has the lease now. Replicators of 0.5.0 refuse it."""
+
+    heir: str
+
+
+@dataclass(frozen=True)
 class AskAccepted(Request[Accepted]):
     """Changes nothing."""
 
@@ -128,6 +142,8 @@ KINDS: dict[type[Request[Any]], tuple[str, type[Answer]]] = {
     ListSnapshots: ("have", Snapshots),
     OfferSnapshot: ("offer", Snapshots),
     TakeSnapshot: ("take", Snapshots),
+    NoteLastChanges: ("note-last", Noted),
+    SendLastChanges: ("send-last", Noted),
     AskAccepted: ("accepted", Accepted),
     DiscardData: ("discard", Accepted),
     TakeStartList: ("start-list", Noted),

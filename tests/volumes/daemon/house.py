@@ -185,36 +185,39 @@ class House:
 
             return guarded
 
-        made = Replicator(
-            LocalNode(
-                name,
-                lambda: VOTERS,
-                lambda: self.volumes,
-                Disks(diary=self.disks[name], album=self.albums[name]),
-                None,
-                SimpleNamespace(read=self.records[name].read, write=if_alive(self.records[name].write)),
-                if_alive(lambda to, request, pieces=(): self.call(name, to, request, pieces)),
-                lambda volume: time.monotonic_ns() + 10**9 if self.holds(name, volume) else 0,
-                time.monotonic_ns,
-                lambda _text: None,
-                lambda note, text: (
-                    self.notes.update({name: sentences(text)})
-                    if note == "diary"
-                    else self.other_notes.update({(name, note): sentences(text)})
-                ),
-                lambda _volume: None,
-                pytest.fail,
-                lambda _volume: {*self.running},
-                lambda _volume, _place: self.kept.append(name),
-                self.warnings.append,
-                lambda volume, *use: self.uses.update({volume: use}),
-                report_last_seconds=lambda _volume, _place: self.last_seconds.append(name),
-                kill=lambda service: setattr(self, "running", self.running - {service}),
-                failed_since_ns=lambda _volume: self.failed_ns if name == "pi1" else None,
-            )
+        node = LocalNode(
+            name,
+            lambda: VOTERS,
+            lambda: self.volumes,
+            Disks(diary=self.disks[name], album=self.albums[name]),
+            None,
+            SimpleNamespace(read=self.records[name].read, write=if_alive(self.records[name].write)),
+            if_alive(lambda to, request, pieces=(): self.call(name, to, request, pieces)),
+            lambda volume: time.monotonic_ns() + 10**9 if self.holds(name, volume) else 0,
+            time.monotonic_ns,
+            lambda _text: None,
+            lambda note, text: (
+                self.notes.update({name: sentences(text)})
+                if note == "diary"
+                else self.other_notes.update({(name, note): sentences(text)})
+            ),
+            lambda _volume: None,
+            pytest.fail,
+            lambda _volume: {*self.running},
+            lambda _volume, _place: self.kept.append(name),
+            self.warnings.append,
+            lambda volume, *use: self.uses.update({volume: use}),
+            report_last_seconds=lambda _volume, _place: self.last_seconds.append(name),
+            kill=lambda service: setattr(self, "running", self.running - {service}),
+            failed_since_ns=lambda _volume: self.failed_ns if name == "pi1" else None,
         )
+        made = Replicator(self.fit(node))
         made._copies.sender_kind = partial(PatientSender, self)
         return made
+
+    def fit(self, node):
+        """A subclass may change the node."""
+        return node
 
     def holds(self, name, volume):
         return name in self.up and name == (self.holder if volume == "diary" else self.album_holder)

@@ -1,0 +1,118 @@
+"""Brings a volume's last changes to its next holder, from a writer that has lost its lease and is still there.
+
+    the writer has lost its lease     it tells the nodes with a current copy, again and again
+    the next holder has heard that,
+    or has booted since its last copy it asks the writer before it opens the volume
+    the writer is asked               it kills the volume's services, and sends one more snapshot
+
+A writer without power tells nobody anything, so a takeover from it asks nobody. After a boot, a silent writer is waited for
+briefly, since it may only boot more slowly.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import closing, suppress
+
+from picluster.core.model.containers import Volume
+from picluster.core.model.timing import LAST_WRITER_WAIT_S
+from picluster.core.units import NS_PER_S
+from picluster.errors import VolumeError, VolumeWaitsError
+from picluster.volumes.daemon.node import LocalNode
+from picluster.volumes.rules.lineage import is_same
+from picluster.volumes.rules.messages import ListSnapshots, NoteLastChanges, SendLastChanges, TakeSnapshot
+from picluster.volumes.rules.record import Record
+
+NOTED_S = 10
+"""How long a writer's note counts. It repeats it at each look, which silent nodes may delay."""
+MOST_ATTEMPTS = 3
+
+
+class LastChanges:
+    """Of all volumes of a node that are copied by snapshots."""
+
+    def __init__(self, node: LocalNode) -> None:
+        self._node = node
+        self._noted_ns: dict[tuple[str, str], int] = {}
+        """By volume and writer, when that last told that it has lost its lease."""
+        self._settled: set[str] = set()
+        """Volumes that were received or opened since this process has started."""
+        self._majority_ns: dict[str, int] = {}
+        """By volume, when its record could first be read."""
+
+    # ── on the writer ───────────────────────────────────────────────────────────────────────────────────────────────
+
+    def announce(self, volume: Volume, peers: Iterable[str]) -> None:
+        for peer in peers:
+            with suppress(VolumeError):  # it is told again at the next look
+                self._node.call(peer, NoteLastChanges(volume.name, self._node.name))
+
+    def send(self, volume: Volume, heir: str) -> None:
+        """No service writes here any more. Sends nothing unless the data here continues the heir's newest snapshot, which
+        an old or new card does not. Raises VolumeError or OSError."""
+        node = self._node
+        there = node.call(heir, ListSnapshots(volume.name))
+        names = node.files.snapshots(volume)
+        lineage = node.files.lineage(volume)
+        was_written_here = node.files.position(volume) not in ("", *names)
+        if not (was_written_here and there.reached in names and is_same(there.lineage.identity, lineage.identity)):
+            return
+        turn = node.files.turn(volume)
+        name = node.files.snapshot(volume, turn)
+        if name != there.reached:
+            with closing(node.files.send(volume, name, there.reached)) as stream:
+                node.call(heir, TakeSnapshot(volume.name, turn, name, there.reached, lineage=lineage), stream)
+            node.log(f"{volume.name}: {heir} takes over, and has got the last changes")
+
+    # ── on the next holder ──────────────────────────────────────────────────────────────────────────────────────────
+
+    def hear(self, note: NoteLastChanges) -> None:
+        self._noted_ns[note.volume, note.writer] = self._node.now_ns()
+
+    def settle(self, volume: Volume) -> None:
+        self._settled.add(volume.name)
+
+    def note_majority(self, volume: Volume) -> None:
+        self._majority_ns.setdefault(volume.name, self._node.now_ns())
+
+    def may_exist(self, volume: Volume) -> bool:
+        """Whether `fetch` may have anything to do. This needs no record."""
+        return self._is_new_boot(volume) or any(self._is_noted(volume, writer) for writer in volume.nodes)
+
+    def fetch(self, volume: Volume, record: Record) -> None:
+        """This node has the lease. Raises VolumeWaitsError while the writer may still be booting."""
+        node = self._node
+        writer = record.writer
+        if writer == node.name or writer not in volume.nodes or node.name not in record.current:
+            return
+        if not self._is_new_boot(volume) and not self._is_noted(volume, writer):
+            return
+        for _ in range(MOST_ATTEMPTS):
+            if not self._answers(volume, writer):
+                return
+            try:
+                node.call(writer, SendLastChanges(volume.name, node.name))
+            except VolumeError as error:
+                node.log(f"{volume.name}: {writer} has not sent its last changes: {error}")
+            else:
+                return
+
+    def _answers(self, volume: Volume, writer: str) -> bool:
+        """Raises VolumeWaitsError."""
+        self.note_majority(volume)
+        try:
+            self._node.call(writer, ListSnapshots(volume.name))
+        except VolumeError as error:
+            is_early = self._node.now_ns() < self._majority_ns[volume.name] + LAST_WRITER_WAIT_S * NS_PER_S
+            if is_early and self._is_new_boot(volume):
+                raise VolumeWaitsError(f"waits up to {LAST_WRITER_WAIT_S} s for {writer}, which wrote last") from error
+            self._node.log(f"{volume.name}: goes on without the last changes of {writer}: {error}")
+            return False
+        return True
+
+    def _is_new_boot(self, volume: Volume) -> bool:
+        return self._node.has_booted and volume.name not in self._settled
+
+    def _is_noted(self, volume: Volume, writer: str) -> bool:
+        noted_ns = self._noted_ns.get((volume.name, writer))
+        return noted_ns is not None and self._node.now_ns() < noted_ns + NOTED_S * NS_PER_S

@@ -1,0 +1,132 @@
+"""What only a real kernel, systemd and Podman show of a pause. `tests/lab/simulation/test_pauses.py` has the rules."""
+
+import signal
+import socket
+import time
+
+from tests.machines.apps.test_data_of_an_app import begin
+from tests.machines.cluster.test_worst_days import ALBUM, PIS, logs_after_a_failure
+from tests.machines.support.fresh import fresh
+from tests.machines.support.image_server import PORT, Images, serving
+
+APP = f"""
+[apps.album]
+compose = "album/compose.yml"
+address = "{ALBUM}"
+nodes = ["pi1", "pi2"]
+keep = "600 s"
+size = "150 MB"
+rehearse = false
+"""
+COMPOSE = f"""
+services:
+  album:
+    image: 127.0.0.1:{PORT}/home/album:1
+    ports: ["8080:8080"]
+    volumes: ["photos:/data"]
+    restart: unless-stopped
+    healthcheck: {{test: [CMD, /bin/busybox, sleep, "2"], interval: 1s, timeout: 5s, retries: 1}}
+volumes:
+  photos:
+"""
+UNIT = "$(systemctl list-units --plain --no-legend '*album.service' | cut -d' ' -f1)"
+GROUP = "$(dirname $(find /sys/fs/cgroup -path '*/picluster-album.slice/*album.service/cgroup.freeze'))"
+
+
+class Album:
+    def __init__(self, owner):
+        self.owner = owner
+        self.stage = owner.stage
+
+    def write(self, note):
+        """Returns the holder. No other Pi gets the note by the schedule."""
+        self.stage.settled("album", nodes=PIS, most_s=120.0)
+        holder = self.owner.holder("album")
+        self.shell(holder, f"echo {note} >/srv/album/photos/note; sync /srv/album/photos/note")
+        return holder
+
+    def shell(self, name, line):
+        return self.stage.pi(name).run("sh", "-c", line)
+
+    def is_frozen(self, name):
+        return "frozen 1" in self.shell(name, f"cat {GROUP}/cgroup.events")
+
+    def pause(self, holder):
+        self.stage.world.switch_off()
+        self.stage.until(lambda: self.is_frozen(holder), "the pause")
+
+
+def outlives_the_switch(album):
+    world = album.stage.world
+    holder = album.write("spring")
+    with world.controller.entered():
+        connection = socket.create_connection((ALBUM, 8080), timeout=60)
+    with connection, connection.makefile() as answer:
+        album.pause(holder)
+        album.shell(holder, f"echo 1 >{GROUP}/cgroup.freeze; echo 0 >{GROUP}/cgroup.freeze")  # as a backup and its timer
+        album.shell(holder, "systemctl kill --signal=KILL picluster-executor picluster-volumes; systemctl daemon-reload")
+        time.sleep(6)
+        assert album.is_frozen(holder)
+        world.switch_on(*({*PIS} - {holder}))
+        time.sleep(4)
+        world.switch_on()
+        connection.sendall(b"GET /starts HTTP/1.0\r\n\r\n")
+        assert len(answer.read().partition("\n\n")[2].splitlines()) == 1
+    album.stage.settled("album", nodes=PIS, most_s=120.0)
+    events = " ".join(album.owner.asks("events", 0).split())
+    assert f"album is paused on {holder}, since its lease is late: eth0 has no link" in events
+    assert "album goes on after a pause" in events
+    assert "unwell" not in events
+
+
+def does_not_hang_systemd(album):
+    holder = album.write("summer")
+    album.pause(holder)
+    album.shell(holder, f"timeout 15 systemctl stop {UNIT}")
+    album.stage.world.switch_on()
+    album.owner.until_served(album="summer")
+
+
+def moves_with_all_data_if_its_agent_stands_still(album):
+    holder = album.write("autumn")
+    album.stage.world.signal_agent(holder, signal.SIGSTOP)
+    album.stage.until(lambda: album.owner.holder("album") != holder, "the takeover", 60.0)
+    album.owner.until_served(album="autumn")
+
+    def is_told():
+        events = " ".join(album.owner.asks("events --since 1m").split())
+        return f"album on {holder} was killed by picluster, since another node has taken over" in events
+
+    album.stage.until(is_told, "the cause of the kill", 60.0)
+
+
+def keeps_all_data_if_its_pi_boots_last(album):
+    world = album.stage.world
+    holder = album.write("winter")
+    world.cut_all()
+    for name in {*PIS} - {holder}:
+        world.plug(name)
+    [other] = {"pi1", "pi2"} - {holder}
+    world.until_reached(other)
+    album.stage.until(
+        lambda: "which wrote last" in album.shell(other, "journalctl -b -u picluster-volumes"), "the wait", 90.0
+    )
+    world.plug(holder)
+    album.owner.until_served(album="winter")
+
+
+@fresh(3, powered=False, prepared=True, most_s=900.0)
+def test_an_app_loses_nothing_while_its_pi_lives(stage):
+    owner, inventory, base = begin(stage)
+    images = Images()
+    images.add("1", "first")
+    (stage.desk / "album").mkdir()
+    (stage.desk / "album/compose.yml").write_text(COMPOSE)
+    inventory.write_text(base + APP)
+    with serving(images, stage.world.controller), logs_after_a_failure(stage):
+        owner.asks("up --yes", 0)
+        album = Album(owner)
+        outlives_the_switch(album)
+        does_not_hang_systemd(album)
+        moves_with_all_data_if_its_agent_stands_still(album)
+        keeps_all_data_if_its_pi_boots_last(album)

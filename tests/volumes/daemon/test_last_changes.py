@@ -1,0 +1,147 @@
+"""A volume across the pause of its services, and the last changes of a writer that has only lost its lease."""
+
+import time
+from dataclasses import replace
+
+import pytest
+
+from picluster.errors import VolumeError, VolumeWaitsError
+from picluster.volumes.rules import messages
+from tests.volumes.daemon.house import DIARY, Disk, House, until
+
+
+class PausingHouse(House):
+    """pi1 has written a line that pi2 lacks."""
+
+    frozen = False
+    unbroken = True
+    has_booted = False
+    later_ns = 0
+
+    def __init__(self):
+        self.calls = []
+        super().__init__(replace(DIARY, copy_s=3_600))
+        live = self.start("pi1")
+        self.until_current("pi1", "pi2")
+        until(lambda: "pi2" in self.replicators["pi1"].state()["diary"]["current"])
+        self.running = {"app"}
+        live.append("last")
+
+    def fit(self, node):
+        def now_ns():
+            return time.monotonic_ns() + self.later_ns
+
+        return replace(
+            node,
+            now_ns=now_ns,
+            lease_ns=lambda volume: now_ns() + 10**9 if self.holds(node.name, volume) else 1,
+            may_pause=lambda _volume: True,
+            is_frozen=lambda _volume: self.frozen,
+            is_unbroken=lambda _volume, _end_ns: self.unbroken,
+            has_booted=self.has_booted,
+        )
+
+    def call(self, sender, to, request, pieces):
+        try:
+            return super().call(sender, to, request, pieces)
+        finally:
+            self.calls.append((to, type(request)))
+
+    def lose_lease(self, *, frozen):
+        self.frozen = frozen
+        self.holder = ""
+        until(lambda: ("pi2", messages.NoteLastChanges) in self.calls)
+
+    def lose_power(self):
+        self.up.clear()
+        self.cut("pi1")
+        self.has_booted = True
+        self.boot("pi2")
+        self.boot("pi3")
+
+
+@pytest.fixture
+def house():
+    made = PausingHouse()
+    yield made
+    made.frozen = False
+    made.up.clear()
+
+
+def test_it_stays_open_in_a_pause_and_is_copied_right_after(house):
+    house.lose_lease(frozen=True)
+    house.later_ns += 10**10
+    house.replicators["pi1"].look("diary")
+    house.holder = "pi1"
+    until(lambda: ["last"] in list(house.disks["pi2"].copies.values()))
+    assert (house.running, house.disks["pi1"].mounted) == ({"app"}, True)
+
+
+def test_services_that_nobody_freezes_are_killed(house):
+    house.lose_lease(frozen=False)
+    until(lambda: not house.disks["pi1"].mounted)
+    assert house.running == set()
+
+
+def test_a_new_lease_after_another_holder_does_not_continue_the_turn(house):
+    house.lose_lease(frozen=True)
+    house.unbroken = False
+    house.holder = "pi1"
+    until(lambda: not house.disks["pi1"].mounted)
+    assert house.running == set()
+
+
+@pytest.mark.parametrize("frozen", [False, True])
+def test_a_successor_gets_the_last_changes_of_a_writer_that_is_still_there(house, frozen):
+    house.lose_lease(frozen=frozen)
+    assert house.start("pi2") == ["last"]
+    assert house.running == set()
+    until(lambda: house.disks["pi1"].live is None)
+    assert house.kept == house.last_seconds == []
+
+
+def test_a_paused_service_is_killed_before_the_data_of_its_successor_arrives(house):
+    house.frozen = True
+    house.up.discard("pi1")
+    assert house.start("pi2") == []
+    house.up.add("pi1")
+    until(lambda: house.last_seconds == ["pi1"])
+    assert (house.running, house.disks["pi1"].mounted) == (set(), False)
+
+
+def test_a_late_request_does_not_end_a_writer_that_has_its_lease(house):
+    with pytest.raises(VolumeError, match="has the lease"):
+        house.call("pi2", "pi1", messages.SendLastChanges("diary", "pi2"), ())
+    assert house.running == {"app"}
+
+
+def test_a_takeover_after_a_power_cut_does_not_ask_the_dead(house):
+    house.cut("pi1")
+    house.calls.clear()
+    house.start("pi2")
+    assert not {("pi1", messages.ListSnapshots), ("pi1", messages.SendLastChanges)} & set(house.calls)
+
+
+@pytest.mark.parametrize(("writer", "lines"), [("boots late", ["last"]), ("stays dark", []), ("has a new card", [])])
+def test_after_a_power_cut_of_all_the_last_writer_is_waited_for(house, writer, lines):
+    house.lose_power()
+    house.holder = "pi2"
+    with pytest.raises(VolumeWaitsError, match="waits up to 30 s for pi1, which wrote last"):
+        house.replicators["pi2"]._copies.open(house.volumes["diary"])
+    if writer == "has a new card":
+        house.disks["pi1"] = Disk()
+    if writer == "stays dark":
+        house.later_ns += 30 * 10**9
+    else:
+        house.boot("pi1")
+    assert house.start("pi2") == lines
+
+
+@pytest.mark.parametrize("frozen", [False, True])
+def test_a_new_replicator_never_unmounts_under_a_program(house, frozen):
+    house.replicators["pi1"]._copies._senders["diary"].end()
+    house.frozen = frozen
+    house.holder = ""
+    house.boot("pi1")
+    house.replicators["pi1"].resume("diary")
+    assert house.disks["pi1"].mounted is bool(house.running) is frozen
