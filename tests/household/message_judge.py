@@ -28,8 +28,8 @@ CAUSES = {
     "storage": ("hung-disk",),
 }
 """By topic, the faults that may cause a message. Any fault may cause one of another topic."""
-WITHOUT_END = ("power", "update", "damage", "storage", "data")
-BESIDES = ("storage", "data")
+WITHOUT_END = ("power", "update", "damage", "storage", "data", "restart")
+BESIDES = ("storage", "data", "restart")
 """Topics whose message comes beside the one that its fault causes anyway."""
 FLAPPING = "again and again"
 

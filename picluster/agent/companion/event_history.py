@@ -36,7 +36,7 @@ KEPT = frozenset(
         *(EventKind.STARTED, EventKind.STOPPED, EventKind.TOOK, EventKind.HELD, EventKind.VACANT, EventKind.LOST),
         *(EventKind.RELEASED, EventKind.PEER_DOWN, EventKind.QUORUM_LOST, EventKind.QUORUM_REGAINED, EventKind.CONFLICT),
         *(EventKind.SERVICE_UP, EventKind.SERVICE_DOWN, EventKind.POWER, EventKind.DATA_KEPT),
-        *(EventKind.UPDATED, EventKind.UPDATE_UNDONE, EventKind.OUT_OF_MEMORY),
+        *(EventKind.UPDATED, EventKind.UPDATE_UNDONE, EventKind.OUT_OF_MEMORY, EventKind.SERVICE_KILLED),
         *(EventKind.STAYED, EventKind.LOW_SPACE, EventKind.DATA_DAMAGED, EventKind.STORAGE_FAILED),
         *(EventKind.PEER_UP, EventKind.FITNESS, EventKind.MAINTENANCE, EventKind.FENCED),
     }

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from picluster.core.conditions.reasons import Code
-from picluster.core.model.events import PAUSED, Event, EventKind, Severity
+from picluster.core.model.events import AFTER_KILL, PAUSED, Event, EventKind, Severity
 from picluster.core.model.services import Run, Service, ServiceReport, ServiceState
 from picluster.core.texts.amounts import duration
 from picluster.core.units import NS_PER_S
 
 
-def find_pausable(services: Collection[Service]) -> frozenset[str]:
-    """The names of those for which a pause is safe. The parts of an app, and the users of a volume, end together."""
-    pausable = {service.name: service for service in services if _is_safe_to_pause(service)}
+def find_pausable(services: Collection[Service], on_trial: Collection[str] = ()) -> frozenset[str]:
+    """The names of those for which a pause is safe. The parts of an app, and the users of a volume, end together. A
+    version `on_trial` is undone when its lease is late, so it must not go on."""
+    pausable = {service.name: service for service in services if _is_safe_to_pause(service) and service.name not in on_trial}
     while True:
         killed = [service for service in services if service.run is Run.ONCE and service.name not in pausable]
         titles = {service.title for service in killed}
@@ -44,6 +46,8 @@ class PausedServices:
         """By service that is paused."""
         self._node = node
         self._killed: set[str] = set()
+        self._kills: dict[str, str] = {}
+        """By service that was killed and has run nowhere since, the cause."""
         self._untold: list[tuple[ServiceReport, int]] = []
         """Reports that are news, each with the length of the pause that it ends."""
 
@@ -60,6 +64,16 @@ class PausedServices:
                 self._untold.append((report, now_ns - before_ns.get(report.service, now_ns)))
         return [name for name in before_ns if name not in self.since_ns]
 
+    def forget_kill(self, service: str) -> None:
+        """Another node has its address, and the move is told instead."""
+        self._kills.pop(service, None)
+
+    def explain_start(self, event: Event) -> Event:
+        """The owner hears of a kill when the service is back, since the network is back too by then."""
+        if event.kind is not EventKind.SERVICE_UP or event.service not in self._kills:
+            return event
+        return replace(event, text=f"{event.service} runs again. It was {self._kills.pop(event.service)}", reason=AFTER_KILL)
+
     def new_events(self, addresses: Mapping[str, str], why_late: str) -> Iterator[Event]:
         """`addresses` are by service. `why_late` tells what keeps this node from renewing leases."""
         while self._untold:
@@ -70,6 +84,7 @@ class PausedServices:
                 text = f"{name} is paused on {self._node}, since its lease is late: {why_late}"
                 yield Event(EventKind.SERVICE_DOWN, Severity.WARNING, text, address, reason=PAUSED, service=name)
             elif kill := report.because(Code.LEASE_KILL):
+                self._kills[name] = str(kill)
                 text = f"{name} on {self._node} was {kill}"
                 yield Event(EventKind.SERVICE_KILLED, Severity.WARNING, text, address, reason=kill.code.value, service=name)
             elif report.state is ServiceState.RUNNING:

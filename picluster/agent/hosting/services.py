@@ -99,7 +99,7 @@ class LocalServices:
         """An app that was edited has a new chance."""
         mine = self._mine()
         self._services_here = [one for one in self._inventory.services if one.address is None or one.address in mine]
-        self._pausable = find_pausable(self._here())
+        self._pausable = find_pausable(self._here(), self._updating_until_ns)
         self._orders.held = {service.name for service in self._inventory.services if service.is_held}
         apps = apps_in(service for service in self._here() if service.run is Run.ONCE and service.container)
         kept = {name: moves for name, moves in self._moves.items() if moves.app == apps.get(name)}
@@ -135,6 +135,7 @@ class LocalServices:
             return
         self._remind_ns = now_ns + REMIND_NS
         self.handovers.repeat(now_ns)
+        self._end_updates(now_ns)
         tasks = self._guarded()
         if tasks or self._heard_ns:
             self._executor.ask(Guard(tasks, self.maintained))
@@ -170,6 +171,9 @@ class LocalServices:
 
     def end_pauses(self, taken: Collection[str]) -> None:
         """Other nodes hold these addresses, so their paused services are killed here."""
+        for service in self._here():
+            if service.address in taken:
+                self._paused.forget_kill(service.name)
         paused = {service.address for service in self._here() if service.name in self._paused.since_ns}
         for address in taken:
             if address in paused and (request := self._requests.end_pause(address)):
@@ -365,6 +369,12 @@ class LocalServices:
     def updating(self, service: str, until_ns: int) -> None:
         """Until then the service's address stays here if it fails, since its update is being tried and would be undone."""
         self._updating_until_ns[service] = until_ns
+        self._pausable = find_pausable(self._here(), self._updating_until_ns)
+
+    def _end_updates(self, now_ns: int) -> None:
+        if self._updating_until_ns:
+            self._updating_until_ns = {name: end_ns for name, end_ns in self._updating_until_ns.items() if now_ns < end_ns}
+            self._pausable = find_pausable(self._here(), self._updating_until_ns)
 
     def reports(self, now_ns: int) -> tuple[ServiceReport, ...]:
         """The state of each service that may run here."""
@@ -467,7 +477,7 @@ class LocalServices:
             well = True if report.state is ServiceState.RUNNING else False if report.state.is_trouble else None
             before, self._seen[report.service] = self._seen.get(report.service), well
             if well is not before and (well is not None or before):
-                yield self._event(now_ns, report, addresses[report.service])
+                yield self._paused.explain_start(self._event(now_ns, report, addresses[report.service]))
                 self._restarted.discard(report.service)
 
     def _event(self, now_ns: int, report: ServiceReport, address: str) -> Event:

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 
 LAST_SECONDS = "last-seconds"
 """The reason of `DATA_KEPT` for the changes since the last copy, which `keep` allows a power cut to cost."""
+AFTER_KILL = "after-kill"
+"""The reason of `SERVICE_UP` for a service that a late lease has killed, and that no other node has taken over."""
 PAUSED = "paused"
 """The reason of `SERVICE_DOWN` for a service that is frozen until its lease is renewed."""
 

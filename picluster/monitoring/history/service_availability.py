@@ -82,7 +82,7 @@ def _runs_of_boot(service: str, story: Sequence[Told], end_us: int) -> Iterator[
             end = story[max(0, number - 1)]  # the last event of the previous agent
         elif told.event.service == service and told.event.kind is EventKind.SERVICE_DOWN:
             end = told
-        elif told.event.service == service and began_us is None:
+        elif told.event.service == service and told.event.kind is not EventKind.SERVICE_KILLED and began_us is None:
             began_us = happened_us(told)
         if end is not None and began_us is not None:
             yield Run(began_us, end.at_us, end.by)

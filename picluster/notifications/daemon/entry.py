@@ -15,7 +15,7 @@ from typing import Any
 from picluster.agent.configuration import Mode, Place
 from picluster.agent.system.beside_agent import client_of, read_settled, reloading
 from picluster.agent.system.control import local_status
-from picluster.core.model.events import LAST_SECONDS, EventKind
+from picluster.core.model.events import EventKind
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.signal_orders import Order
 from picluster.core.system.clock import BootClock
@@ -26,7 +26,7 @@ from picluster.errors import ControlError
 from picluster.failover.system.boot_state import this_boot
 from picluster.notifications import new_versions
 from picluster.notifications.daemon.state_writer import StateWriter
-from picluster.notifications.rules.notifier import INCIDENTS, Notifier, Start
+from picluster.notifications.rules.notifier import INCIDENTS, Notifier, Start, is_incident
 from picluster.notifications.rules.peers import TICK_S
 from picluster.notifications.rules.reports import opened, port_of, sealed
 from picluster.notifications.rules.sender_choice import Attempt
@@ -155,7 +155,7 @@ class NotifierRun:
         for logged in said.get("past", [said]):
             event, age_s = logged.get("event", {}), self._now_s() - logged.get("uptime_us", 0) / US_PER_S
             for kind in INCIDENTS:
-                if event.get("kind") == kind.value and age_s < RECENT_S and event.get("reason") != LAST_SECONDS:
+                if event.get("kind") == kind.value and age_s < RECENT_S and is_incident(kind, event.get("reason", "")):
                     self._incidents.put((kind, event.get("service", ""), event["text"]))
 
     def _share(self, *, stopping: bool = False) -> None:

@@ -26,6 +26,7 @@ class Topic(enum.Enum):
     STORAGE = "storage"
     DATA = "data"
     MEMORY = "memory"
+    RESTART = "restart"
     CARD = "card"
     FILE_SYSTEM = "file-system"
     VOLTAGE = "voltage"

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 
-from picluster.core.model.events import EventKind, Severity
+from picluster.core.model.events import AFTER_KILL, LAST_SECONDS, EventKind, Severity
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.amounts import listed
@@ -49,12 +49,23 @@ INCIDENTS = {
         Severity.WARNING,
         "If it happens again, check the app's mem_limit, or spread the apps: picluster move",
     ),
+    EventKind.SERVICE_UP: (
+        Topic.RESTART,
+        "{} was restarted",
+        Severity.WARNING,
+        "The network or a daemon was away. See which: picluster events",
+    ),
     EventKind.DATA_KEPT: (Topic.DATA, "Data was set aside on {}", Severity.INFO, "See all: picluster events"),
     EventKind.DATA_DAMAGED: (Topic.DAMAGE, "Damaged data on {}", Severity.BAD, ""),
     EventKind.STORAGE_FAILED: (Topic.STORAGE, "The storage of {} has failed", Severity.BAD, ""),
 }
 """Events that are told at once, and have no end. Their subject is a service or else this node."""
 POWER = Topic.POWER.key()
+
+
+def is_incident(kind: EventKind, reason: str) -> bool:
+    """Whether an event of one of these kinds is told."""
+    return reason == AFTER_KILL if kind is EventKind.SERVICE_UP else reason != LAST_SECONDS
 
 
 class Withdrawals:

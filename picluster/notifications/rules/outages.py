@@ -98,7 +98,7 @@ class Outages:
             f"No majority, {listed(alive)} cannot reach {listed(missing)}",
             excused_s or DOWN_S,
             Severity.BAD,
-            "Unless the others still reach each other, no floating address answers and the services have stopped",
+            "Unless the others still reach each other, no floating address answers and no service runs",
             f"Check the power and the cables of the Pis, and the switch. {lost.cure}",
         )
 

@@ -35,7 +35,7 @@ def holder_of(parts: Sequence[ServiceView]) -> str:
 
 def could_take_over(parts: Sequence[ServiceView], node: str) -> bool:
     reports = [next((report for report in part.nodes if report.node == node), None) for part in parts]
-    return all(one and one.state is ServiceState.STOPPED and not one.because(Code.OUTDATED) for one in reports)
+    return all(one and one.state is ServiceState.STOPPED and not one.because(Code.OUTDATED, Code.PAUSED) for one in reports)
 
 
 def next_due(snapshot: ClusterSnapshot, node: str, paused: Collection[str] = ()) -> str:

@@ -8,10 +8,11 @@ from picluster.agent.hosting.paused_services import find_pausable
 from picluster.core.conditions.reasons import Code, Reason, reason
 from picluster.core.model.containers import Container, Volume
 from picluster.core.model.events import EventKind
-from picluster.core.model.executor_messages import Leave
+from picluster.core.model.executor_messages import Hold, Leave
 from picluster.core.model.messages import Cause, Claim, Grant, Held
 from picluster.core.model.services import Run, Service, ServiceReport, ServiceState
 from picluster.core.ports import LinkChanged
+from picluster.notifications.rules.notifier import is_incident
 from tests.agent.hosting.test_services import requests
 from tests.agent.support.workbench import SECOND, Bench
 
@@ -114,3 +115,26 @@ def test_only_newer_agents_get_the_history_of_a_grant(version, has_history):
     bench.run(20)
     [grant] = pi2.heard_of(Grant)
     assert bool(grant.alone_ms) is has_history
+
+
+def test_a_version_on_trial_is_not_paused():
+    bench = Bench(more=HOME).holding()
+    bench.agent.services.updating("home", bench.clock.ns + 2 * SECOND)
+    bench.run(1_000)
+    assert not requests(bench, Hold)[-1].tasks[0].may_pause
+    bench.run(4_500)
+    assert requests(bench, Hold)[-1].tasks[0].may_pause
+
+
+@pytest.mark.parametrize("has_moved", [False, True])
+def test_the_phone_hears_of_a_kill_that_no_move_explains(has_moved):
+    bench = pause()
+    bench.executor.say(ServiceReport("home", ServiceState.STOPPED, reasons=(reason(Code.LEASE_KILL, "it was late"),)))
+    bench.step()
+    bench.agent.services.end_pauses({"web"} if has_moved else ())
+    bench.executor.say(ServiceReport("home", ServiceState.RUNNING))
+    bench.step()
+    bench.agent.services.checked(bench.clock.ns, "home", "")
+    bench.step()
+    told = [event.text for event in bench.told(EventKind.SERVICE_UP) if is_incident(event.kind, event.reason)]
+    assert told == ([] if has_moved else ["home runs again. It was killed by picluster, since it was late"])
