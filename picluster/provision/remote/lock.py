@@ -9,16 +9,29 @@ from __future__ import annotations
 import fcntl
 import json
 import os
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
-from picluster.provision.remote.failure import Busy, unwritable
+from picluster.provision.remote.failure import Busy, Failure, unwritable
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import Talk
 
 LOCK = "/run/picluster-provision.lock"
+IMMUTABLE = "/var/lib/picluster-volumes/_immutable"
+UNPROTECT = """
+import array, fcntl, os, subprocess, sys
+parent, path = sys.argv[1:]
+subprocess.run(["mount", "--bind", parent, parent], check=True)
+folder = os.open(path, os.O_RDONLY | os.O_NOFOLLOW)
+flags = array.array("l", [0])
+fcntl.ioctl(folder, 0x80006601 | flags.itemsize << 16, flags)
+flags[0] &= ~0x10
+fcntl.ioctl(folder, 0x40006602 | flags.itemsize << 16, flags)
+os.fsync(folder)"""
+"""`chattr -i`, which a node may lack (man 2 ioctl_iflags). The bind mount shows the folder below an open volume."""
 LONGEST_WORDS = 4_096
 TRIES = 80  # 8 s: a controller times out after 12 s
 
@@ -31,7 +44,7 @@ def serve(_talk: Talk, node: Node, request: dict[str, Any]) -> None:
 
 @contextmanager
 def alone(node: Node, request: dict[str, Any]) -> Iterator[None]:
-    """Hold the lock during the block. Raises Busy, or Failure where the file cannot be opened."""
+    """Hold the lock during the block, in which the folders of closed volumes are writable. Raises Busy or Failure."""
     place = node.at(LOCK)
     try:
         place.parent.mkdir(parents=True, exist_ok=True)
@@ -43,9 +56,25 @@ def alone(node: Node, request: dict[str, Any]) -> Iterator[None]:
         with suppress(OSError):  # on a full disk only the message is lost
             os.ftruncate(descriptor, 0)
             os.write(descriptor, json.dumps({"who": str(request.get("who", "somebody")), "since": time.time()}).encode())
+        fcntl.lockf(descriptor, fcntl.LOCK_EX)  # a second kind of lock, with which the replicator makes no controller busy
+        _unprotect_folders(node)
         yield
     finally:
         os.close(descriptor)
+
+
+def _unprotect_folders(node: Node) -> None:
+    """See `picluster.volumes.system.immutable_folders`. This works without the replicator, which may be broken."""
+    parent = node.at("/srv")
+    for note in node.at(IMMUTABLE).glob("*"):
+        folder = parent / note.name
+        try:
+            if folder.is_dir() and not folder.is_symlink():
+                node.commands.run("unshare", "--mount", sys.executable, "-ISc", UNPROTECT, str(parent), str(folder))
+            note.unlink(missing_ok=True)
+        except (Failure, OSError) as error:
+            cause = str(error).splitlines()[-1]
+            raise Failure(f"{folder} stays immutable ({cause}). Check dmesg, or delete {note} to go on") from error
 
 
 def _take(descriptor: int, who: str) -> None:

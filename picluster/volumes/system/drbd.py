@@ -93,6 +93,11 @@ class DrbdDisks:
     def state(self, volume: Volume) -> Mirror:
         return self._look(volume) or Mirror()
 
+    def has_data(self, volume: Volume) -> bool:
+        """Whether the disk here has data, and will not be filled from the volume's folder."""
+        has_begun = self.state(volume).disk in ("UpToDate", "Consistent", "Outdated")
+        return has_begun and not self._mark(volume, "first").exists()
+
     def size_mb(self, volume: Volume) -> int:
         """The size of its file; 0 if it has none."""
         return megabytes_of(self.file(volume))
