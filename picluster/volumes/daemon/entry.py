@@ -49,6 +49,7 @@ from picluster.volumes.system.start_lists import StartListFiles
 from picluster.volumes.system.storage_probe import StorageProbe
 from picluster.volumes.system.stored_data import CheckFile, MirrorFile, StoredFiles
 from picluster.volumes.system.volume_places import check_place
+from picluster.volumes.system.write_guard import WriteGuard
 from picluster.volumes.system.write_rate import WriteRate, written_bytes
 
 KEY = "volumes.pem"
@@ -94,7 +95,8 @@ def run_replicator(path: Path) -> None:
     daemon.watch(agent, partial(hand_over, agent, Handovers(replicator.send_to, agent.say)))
     # Each is a job of its own, so that a slow disk delays no other volume, and not the watch on that disk.
     unseen = {volume.name for volume in mine}
-    looks = [daemon.job(partial(look, replicator, volume, unseen)) for volume in mine]
+    guard = WriteGuard(partial(has_data, node), log)
+    looks = [daemon.job(partial(look, replicator, guard, volume, unseen)) for volume in mine]
     for job, watched in zip(looks, storage.values(), strict=True):
         daemon.every(LOOK_S, job)
         daemon.later(LOOK_S, partial(daemon.every, LOOK_S, daemon.job(watched.checks.look)))  # after `resume`
@@ -104,6 +106,7 @@ def run_replicator(path: Path) -> None:
     daemon.every(ALIVE_S, daemon.supervisor.reset_watchdog)
     daemon.run()
     ended.set()
+    guard.end()
     for listener in (agent, callers, server):
         listener.close()
     for job in looks:
@@ -117,8 +120,14 @@ def hand_over(agent: ExecutorEnd, handovers: Handovers) -> None:
             handovers.handle(request)
 
 
-def look(replicator: Replicator, volume: Volume, unseen: set[str]) -> None:
+def has_data(node: LocalNode, volume: Volume) -> bool:
+    """Raises VolumeError or OSError."""
+    return node.disks.has_data(volume) if volume.mirrored else node.files.turn(volume) > 0
+
+
+def look(replicator: Replicator, guard: WriteGuard, volume: Volume, unseen: set[str]) -> None:
     """`unseen` are the volumes that this process has not looked at yet."""
+    guard.renew(volume)
     try:
         if volume.name in unseen and Path(volume.path).is_mount():
             replicator.resume(volume.name)

@@ -220,6 +220,8 @@ def test_no_confirmed_write_is_lost(stage):
             complete(stage, "diary")
             writer, other = fault(stage, client, writer, other)
         complete(stage, "diary")
+        stray = f"'mkdir {DATA}/stray 2>&1 && rmdir {DATA}/stray; true'"
+        stage.until(lambda: "not permitted" in other.run("sh", "-c", stray), "a write beside the closed volume fails")
 
 
 @pytest.mark.rare

@@ -57,6 +57,10 @@ def writes(stage, name):
     return name in stage.world.running and bool(found := lines(stage, name)) and found[-1] > time.time() - 1
 
 
+def refuses_writes(stage, name):
+    return "not permitted" in stage.pi(name).run("sh", "-c", "mkdir /srv/diary/stray 2>&1 && rmdir /srv/diary/stray; true")
+
+
 def longest_pause(times):
     return max(later - earlier for earlier, later in pairwise(times))
 
@@ -97,6 +101,7 @@ def restart_executor_late(stage):
     pi.run("systemctl", "kill", "--signal=KILL", "--kill-whom=main", EXECUTOR)
     stage.until(lambda: "closed diary: its lease has ended" in pi.run("journalctl", f"--unit={REPLICATOR}"), "it closes")
     stage.until(lambda: pi.run("systemctl", "show", "--value", "-pMainPID", "diary").strip() == "0", "its program has ended")
+    stage.until(lambda: refuses_writes(stage, "pi1"), "a stray write fails")
     pi.run("touch", "/run/go")
     stage.until(lambda: writes(stage, "pi1") or writes(stage, "pi2"), "it writes again", 60.0)
     stage.settled("diary")
@@ -151,6 +156,7 @@ def follow(stage, ssd):
     written = lines(stage, "pi2")
     stage.picluster("move", "web", "--to", "pi1")
     stage.until(lambda: writes(stage, "pi1"), "it writes on the first node again", 40.0)
+    stage.until(lambda: refuses_writes(stage, "pi2"), "a stray write fails")
     now = lines(stage, "pi1")
     assert now[: len(kept)] == kept
     assert now[: len(written)] == written
@@ -195,6 +201,7 @@ def follow(stage, ssd):
     inventory.write_text(with_services.replace(SERVICES, ""))
     stage.picluster("up", "--yes", most_s=200.0)
     assert not any("/srv/diary" in stage.pi(name).run("cat", "/proc/mounts") for name in stage.names)
+    assert not any(refuses_writes(stage, name) for name in stage.names)
     read = "mount -o loop,ro /var/lib/picluster-volumes/diary.btrfs /mnt && cat /mnt/*/lines; umount /mnt"
     copied, returned = max(map(float, stage.pi("pi2").run("sh", "-c", read).split())), time.time()
     inventory.write_text(with_services)
@@ -208,3 +215,4 @@ def follow(stage, ssd):
     assert "picluster-volumes" not in pi.run("cat", "/proc/mounts")
     assert not pi.inside("/var/lib/picluster-volumes/diary.btrfs").exists(), "it is on the disk"
     assert not pi.inside("/etc/picluster/volumes.pem").exists()
+    pi.run("rm", "-r", "/srv/diary")
