@@ -51,6 +51,8 @@ class Control:
                 agent.move(address, to, force=force)
             case requests.Measure(seconds):
                 agent.measure(seconds, lambda words: self.callers.say(caller, as_line(words)))
+            case requests.HolderPaused(node):
+                agent.await_holder(node)
             case requests.Identify(seconds):
                 agent.identify(seconds)
             case requests.Reload():

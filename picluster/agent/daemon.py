@@ -22,6 +22,7 @@ from picluster.agent.granted_terms import Terms
 from picluster.agent.heartbeat_schedule import TOLD_AT_ONCE, HeartbeatSchedule
 from picluster.agent.hosting.dead_connections import DeadConnections
 from picluster.agent.hosting.local_data import LocalData
+from picluster.agent.hosting.paused_services import find_pausable
 from picluster.agent.hosting.services import LocalServices
 from picluster.agent.hosting.waiting_clients import WaitingClients
 from picluster.agent.interface_choice import Placement
@@ -319,6 +320,15 @@ class Agent:
             return
         now_ns = self.ports.clock.now_ns()
         self._carry_out(self.member.power_is_off(now_ns, node, silent=self._silence.is_silent(now_ns, node)))
+
+    def await_holder(self, node: str) -> None:
+        """That node has paused its services. An address that has any other service is taken over as usual."""
+        services = self.inventory.services
+        pausable = find_pausable(services)
+        urgent = {service.address for service in services if service.name not in pausable}
+        for floating in self.inventory.configuration.addresses:
+            if floating.name not in urgent:
+                self._carry_out(self.member.await_holder(self.ports.clock.now_ns(), floating.name, node))
 
     def identify(self, seconds: float) -> None:
         """Show for so long which board this is. ValueError where that is not a valid time."""

@@ -166,6 +166,10 @@ class LowSpace(Request, do="low-space"):
     text: str
 
 
+class HolderPaused(Request, do="holder-paused"):
+    node: str
+
+
 class OutOfMemory(Request, do="out-of-memory"):
     text: str
     service: str = ""

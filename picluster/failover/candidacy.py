@@ -222,11 +222,11 @@ class Candidacy:
             if self.phase is Phase.WATCHING:
                 self._watch(now_ns + self.claims.timing.grant_ns)
 
-    def note_cut_off(self) -> None:
-        """This node has lost its link or its majority, so the silence of the holder proves nothing."""
+    def excuse_holder(self, cause: str) -> None:
+        """The holder may be silent without being dead."""
         is_unreleased = self.last.holder is not None or self.last.cause is Cause.SILENCE
         if self.floating.once and is_unreleased and self.last.name not in ("", self._member.me.node):
-            self.holder_wait.note_cut_off()
+            self.holder_wait.prepare(cause)
 
     def stop_waiting_for_holder(self, now_ns: int) -> None:
         """The last holder will not take the address again."""
@@ -354,7 +354,7 @@ class Candidacy:
         if not self._ballot.would_win(self.claims.voters(now_ns), self._member.configuration.majority):
             return
         if self.holder_wait.begin_if_due(now_ns):
-            self._member.do(Emit(event_text.awaits_holder(self.floating, self.last.name)))
+            self._member.do(Emit(event_text.awaits_holder(self.floating, self.last.name, self.holder_wait.cause)))
             self._watch(now_ns)
         elif self.last.name or self._yielded:
             self._start_claiming(now_ns)

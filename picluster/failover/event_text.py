@@ -51,8 +51,8 @@ def woke_late(floating: FloatingAddress, late_ns: int) -> Event:
     return Event(EventKind.LOST, Severity.BAD, text, floating.name, reason=Cause.EXPIRED.value)
 
 
-def awaits_holder(floating: FloatingAddress, holder: str) -> Event:
-    text = f"{floating.name} is left to {holder} for {LAST_WRITER_WAIT_S} s, which had it before the network was away"
+def awaits_holder(floating: FloatingAddress, holder: str, cause: str) -> Event:
+    text = f"{floating.name} is left to {holder} for {LAST_WRITER_WAIT_S} s, since {cause}"
     return Event(EventKind.LEASE, Severity.INFO, text, floating.name, holder)
 
 

@@ -1,8 +1,8 @@
-"""Lets the last holder of an address go first after the network has returned.
+"""Lets the last holder of an address go first after the network has returned, or while its agent restarts.
 
 A candidate that was cut off itself cannot tell whether the holder has died. The ports of a switch return one by one, and the
-holder has the newest data, and perhaps an app that is only paused. A candidate that has kept its link and its majority does
-not wait, so this adds nothing to the takeover from a node that has lost its power.
+holder has the newest data, and perhaps an app that is only paused. A candidate that has kept its link and its majority
+waits only if the holder has told it of a pause. So this adds nothing to the takeover from a node that has lost its power.
 """
 
 from __future__ import annotations
@@ -16,10 +16,12 @@ class HolderWait:
 
     def __init__(self) -> None:
         self.until_ns = 0
+        self.cause = ""
         self._is_due = False
 
-    def note_cut_off(self) -> None:
-        """This node has lost its link or its majority."""
+    def prepare(self, cause: str) -> None:
+        """The silence of the holder proves nothing, for this reason."""
+        self.cause = cause
         self._is_due = True
 
     def begin_if_due(self, now_ns: int) -> bool:

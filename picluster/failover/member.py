@@ -286,6 +286,14 @@ class Member:
         self._fencing.unheard(now_ns, silent)
         return self._flush()
 
+    def await_holder(self, now_ns: int, address: str, node: str) -> list[Effect]:
+        """That node lives, and has paused its services. If it has held this address, it may take it again first."""
+        self._expire(now_ns)
+        candidacy = self._candidacies.get(address)
+        if candidacy and candidacy.last.name == node and not candidacy.holder_wait.until_ns:
+            candidacy.excuse_holder("its services are only paused there")
+        return self._flush()
+
     def power_is_off(self, now_ns: int, node: str, *, silent: bool) -> list[Effect]:
         """That node was switched off, as the event `fencing` asks for, and what was left in its supply is used up. `silent`:
         nothing has been heard of it since."""
@@ -340,7 +348,7 @@ class Member:
             return []
         self._expire(now_ns)
         for address in obstacles.keys() - before.keys():
-            self._candidacies[address].note_cut_off()
+            self._candidacies[address].excuse_holder("the network was away")
         self._stand_down(
             now_ns, Cause.UNFIT, [candidacy for name, candidacy in self._candidacies.items() if name in obstacles]
         )
@@ -480,7 +488,7 @@ class Member:
         for candidacy in self._candidacies.values():
             holder = peers.get(candidacy.last.name)
             if is_cut_off:
-                candidacy.note_cut_off()
+                candidacy.excuse_holder("the network was away")
             elif holder is not None and holder.standby:
                 candidacy.stop_waiting_for_holder(now_ns)
 

@@ -213,6 +213,9 @@ class Replicator:
                 return self._record.answer(request)
             case messages.OfferSnapshot():
                 return self._copies.receive(self._volume(request.volume), request, pieces)
+            case messages.NotePause():
+                self._node.report_pause(request.holder)
+                return messages.Noted()
             case messages.NoteLastChanges() | messages.SendLastChanges():
                 return self._copies.answer(self._volume(request.volume), request)
             case messages.TakeStartList() if self._starts is not None:

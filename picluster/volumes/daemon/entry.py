@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from picluster.agent.configuration import Place, read_place
-from picluster.agent.requests import DataDamaged, DataKept, LowSpace, StorageFailed, VolumeUse
+from picluster.agent.requests import DataDamaged, DataKept, HolderPaused, LowSpace, StorageFailed, VolumeUse
 from picluster.agent.system.control import ask, local_status
 from picluster.agent.system.executor_socket import REPLICATOR_SOCKET, ExecutorEnd
 from picluster.agent.system.service_processes import ServiceProcesses
@@ -57,8 +57,8 @@ KEY = "volumes.pem"
 VOTE_S = 5.0
 PATIENCE_S = {messages.ReadRecord: VOTE_S, messages.WriteRecord: VOTE_S, messages.TakeSnapshot: TRANSFER_S}
 """How long answers may take, where that is not `ANSWER_S`."""
-LAST_WORDS = (messages.NoteLastChanges, messages.ListSnapshots, messages.TakeSnapshot)
-"""The requests by which a writer without a lease hands over its last changes."""
+LAST_WORDS = (messages.NotePause, messages.NoteLastChanges, messages.ListSnapshots, messages.TakeSnapshot)
+"""The requests of a writer without a lease."""
 USE_S = 5.0
 """The agent forgets a report of a volume's use after three times that."""
 ALIVE_S = 4.0
@@ -246,6 +246,7 @@ def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
         epoch=lambda: place.inventory.configuration.epoch,
         report_last_seconds=partial(reports.kept, reason=LAST_SECONDS),
         kill=processes.kill,
+        report_pause=reports.pause,
         may_pause=lambda volume: may_pause(services.get(volume, ())),
         is_frozen=lambda volume: all(map(processes.is_frozen, users(volume))),
         is_unbroken=lambda volume, end_ns: is_unbroken(services.get(volume, ()), end_ns),
@@ -274,6 +275,11 @@ class Reports:
     def event(self, kind: Callable[[str], Request], text: str) -> None:
         log(text)
         self._waiting.append(kind(text))
+
+    def pause(self, holder: str) -> None:
+        """At once, since the takeover is a second away. An agent that does not run takes nothing over."""
+        with suppress(ControlError):
+            ask(self._run_dir, HolderPaused(holder))
 
     def use(self, volume: str, fill_percent: int, copy_age_s: float | None) -> None:
         """That the copy has grown a little older is no news, and would wake the agent."""

@@ -140,6 +140,8 @@ class LocalNode:
     """Whether it has frozen all of them that have processes."""
     is_unbroken: Callable[[str, int], bool] = lambda _volume, _end_ns: True
     """Whether no other node has held the address of a volume since `lease_ns` gave this time."""
+    report_pause: Callable[[str], None] = lambda _holder: None
+    """Tells the agent that another node has paused its services."""
     has_booted: bool = False
     """Whether this is the first replicator since the boot."""
 

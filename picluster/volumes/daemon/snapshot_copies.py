@@ -23,6 +23,7 @@ from picluster.volumes.daemon.copy_checks import CopyChecks
 from picluster.volumes.daemon.last_changes import LastChanges
 from picluster.volumes.daemon.majority_record import MajorityRecord
 from picluster.volumes.daemon.node import LocalNode
+from picluster.volumes.daemon.pause_notes import PauseNotes
 from picluster.volumes.daemon.snapshot_sender import Sender
 from picluster.volumes.daemon.volume_lease import LeaseState
 from picluster.volumes.rules.lineage import Holding, Lineage, is_same
@@ -55,6 +56,7 @@ class SnapshotCopies:
         """By volume, the sender of its last turn here, which may have ended."""
         self._checks = CopyChecks(node)
         self._last_changes = LastChanges(node)
+        self._pause_notes = PauseNotes(node)
         self._received_ns: dict[str, int] = {}
         """By volume, when another node last confirmed that the copy here is current."""
 
@@ -126,6 +128,8 @@ class SnapshotCopies:
                 node.files.close(volume)
 
     def _lease_ended(self, volume: Volume, sender: Sender, state: LeaseState) -> None:
+        if state is LeaseState.LATE:
+            self._pause_notes.tell_all(volume.name)
         threading.Thread(target=self._announce_last_changes, args=(volume,), daemon=True).start()
         if state is LeaseState.ENDED:
             try:

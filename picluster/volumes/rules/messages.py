@@ -91,6 +91,13 @@ class TakeSnapshot(OfferSnapshot):
 
 
 @dataclass(frozen=True)
+class NotePause(Request[Noted]):
+    """This holder has paused its services. Replicators of 0.5.0 refuse it."""
+
+    holder: str
+
+
+@dataclass(frozen=True)
 class NoteLastChanges(Request[Noted]):
     """This writer has lost its lease, and may have more than the receiver. Replicators of 0.5.0 refuse it."""
 
@@ -142,6 +149,7 @@ KINDS: dict[type[Request[Any]], tuple[str, type[Answer]]] = {
     ListSnapshots: ("have", Snapshots),
     OfferSnapshot: ("offer", Snapshots),
     TakeSnapshot: ("take", Snapshots),
+    NotePause: ("note-pause", Noted),
     NoteLastChanges: ("note-last", Noted),
     SendLastChanges: ("send-last", Noted),
     AskAccepted: ("accepted", Accepted),

@@ -207,3 +207,22 @@ def test_an_app_starts_anew_after_a_successor_that_its_pi_has_never_heard(restar
 )
 def test_a_broken_rule_is_found_out(rules):
     assert after_an_unseen_successor(restarts=True, **rules) == (RESUMED, [Breach.OUTDATED])
+
+
+@pytest.mark.parametrize(("away_s", "beginnings"), [(1, RESUMED), (15, RESUMED), (35, [("pi2", "started")])])
+def test_a_pi_that_tells_of_its_pause_is_waited_for_briefly(away_s, beginnings):
+    home = Home()
+    home.pis["pi1"].crash()
+    home.run(1.6)
+    home.pis["pi2"].order("note", lambda member, now_ns: member.await_holder(now_ns, "web", "pi1"))
+    seen = home.run(away_s)
+    home.pis["pi1"].start()
+    assert seen + home.run(10) == beginnings
+
+
+def test_a_note_of_a_pause_that_is_over_delays_no_takeover():
+    home = Home()
+    home.pis["pi2"].order("note", lambda member, now_ns: member.await_holder(now_ns, "web", "pi1"))
+    home.run(1.5)
+    home.pis["pi1"].cut_power()
+    assert home.run(3.5) == [("pi2", "started")]

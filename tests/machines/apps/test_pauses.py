@@ -87,11 +87,21 @@ def does_not_hang_systemd(album):
     album.owner.until_served(album="summer")
 
 
-def moves_with_all_data_if_its_agent_stands_still(album):
+def outlives_its_agent(album):
+    for number in (signal.SIGKILL, signal.SIGSTOP):
+        holder = album.write(number.name)
+        album.stage.world.signal_agent(holder, number)
+        album.stage.until(lambda holder=holder: album.is_frozen(holder), "the pause")
+        album.owner.until_served(album=number.name)
+        assert len(album.shell(holder, "cat /srv/album/photos/starts").splitlines()) == 1
+
+
+def moves_with_all_data_if_its_agent_stays_away(album):
     holder = album.write("autumn")
-    album.stage.world.signal_agent(holder, signal.SIGSTOP)
-    album.stage.until(lambda: album.owner.holder("album") != holder, "the takeover", 60.0)
+    album.shell(holder, "systemctl kill --signal=KILL --kill-whom=main picluster; systemctl stop picluster")
+    album.stage.until(lambda: album.owner.holder("album") != holder, "the takeover", 90.0)
     album.owner.until_served(album="autumn")
+    album.shell(holder, "systemctl start picluster")
 
     def is_told():
         events = " ".join(album.owner.asks("events --since 1m").split())
@@ -127,6 +137,7 @@ def test_an_app_loses_nothing_while_its_pi_lives(stage):
         owner.asks("up --yes", 0)
         album = Album(owner)
         outlives_the_switch(album)
+        outlives_its_agent(album)
         does_not_hang_systemd(album)
-        moves_with_all_data_if_its_agent_stands_still(album)
+        moves_with_all_data_if_its_agent_stays_away(album)
         keeps_all_data_if_its_pi_boots_last(album)

@@ -94,11 +94,14 @@ def replace_hung_replicator(stage):
 
 
 def restart_executor_late(stage):
-    """The replicator closes a volume whose lease nobody has recorded. Its program must not write on beside it."""
+    """The volume stays open while the agent renews its lease. After that, its program must not write on beside it."""
     pi, late = stage.pi("pi1"), f"/run/systemd/system/{EXECUTOR}.d"
     waits = '[Service]\\nExecStartPre=sh -c "until test -e /run/go; do sleep 0.1; done"\\n'
     pi.run("sh", "-c", f"mkdir {late}; printf '{waits}' >{late}/late.conf; systemctl daemon-reload")
     pi.run("systemctl", "kill", "--signal=KILL", "--kill-whom=main", EXECUTOR)
+    killed_s = time.time()
+    stage.until(lambda: lines(stage, "pi1")[-1] > killed_s + 6, "it writes for longer than a lease")
+    pi.run("systemctl", "kill", "--signal=STOP", "--kill-whom=main", "picluster.service")
     stage.until(lambda: "closed diary: its lease has ended" in pi.run("journalctl", f"--unit={REPLICATOR}"), "it closes")
     stage.until(lambda: pi.run("systemctl", "show", "--value", "-pMainPID", "diary").strip() == "0", "its program has ended")
     stage.until(lambda: refuses_writes(stage, "pi1"), "a stray write fails")

@@ -20,6 +20,7 @@ class PausingHouse(House):
 
     def __init__(self):
         self.calls = []
+        self.pauses = []
         super().__init__(replace(DIARY, copy_s=3_600))
         live = self.start("pi1")
         self.until_current("pi1", "pi2")
@@ -38,6 +39,7 @@ class PausingHouse(House):
             may_pause=lambda _volume: True,
             is_frozen=lambda _volume: self.frozen,
             is_unbroken=lambda _volume, _end_ns: self.unbroken,
+            report_pause=lambda holder: self.pauses.append((node.name, holder)),
             has_booted=self.has_booted,
         )
 
@@ -145,3 +147,8 @@ def test_a_new_replicator_never_unmounts_under_a_program(house, frozen):
     house.boot("pi1")
     house.replicators["pi1"].resume("diary")
     assert house.disks["pi1"].mounted is bool(house.running) is frozen
+
+
+def test_the_agents_of_all_other_nodes_hear_of_a_pause(house):
+    house.lose_lease(frozen=True)
+    until(lambda: sorted(house.pauses) == [("pi2", "pi1"), ("pi3", "pi1")])

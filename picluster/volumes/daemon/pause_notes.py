@@ -1,0 +1,38 @@
+"""Tells the other nodes that services are paused here, so that they wait for this node instead of taking over.
+
+The agent cannot say that if it has crashed or hangs, and the executor has no network. A node without power or without its
+network tells nothing, so nobody waits for it. A note that is lost or late costs a restart, and no safety.
+"""
+
+from __future__ import annotations
+
+import threading
+from contextlib import suppress
+
+from picluster.core.units import NS_PER_S
+from picluster.errors import VolumeError
+from picluster.volumes.daemon.node import LocalNode
+from picluster.volumes.rules.messages import NotePause
+
+SAME_PAUSE_NS = NS_PER_S // 2
+"""The leases of all addresses end together, and one note counts for all of them."""
+
+
+class PauseNotes:
+    def __init__(self, node: LocalNode) -> None:
+        self._node = node
+        self._again_ns = 0
+
+    def tell_all(self, volume: str) -> None:
+        """The lease of this volume is late. Returns at once."""
+        node = self._node
+        if node.now_ns() < self._again_ns or node.failed_since_ns(volume) is not None:
+            return
+        self._again_ns = node.now_ns() + SAME_PAUSE_NS
+        peers = {*node.voters(), *(name for known in node.volumes().values() for name in known.nodes)}
+        for peer in peers - {node.name}:
+            threading.Thread(target=self._tell, args=(peer, volume), daemon=True).start()
+
+    def _tell(self, peer: str, volume: str) -> None:
+        with suppress(VolumeError):
+            self._node.call(peer, NotePause(volume, self._node.name))
