@@ -30,6 +30,7 @@ COVERED = {
     "cluster/test_doctor": "monitoring/doctor",
     "cluster/test_drill": "power monitoring/history",
     "cluster/test_history": "monitoring/history",
+    "cluster/test_memory": "services/system services/rules",
     "cluster/test_notifications": "notifications core/conditions",
     "cluster/test_planned_work": "services/install agent/hosting power",
     "cluster/test_real_ntfy": "notifications/system",
