@@ -233,7 +233,7 @@ class Replicator:
             self._note(volume)
             self._lost.discard(name)
         except VolumeWaitsError as waits:
-            if name not in self._checked:
+            if name not in self._checked and not self._is_paused(name):
                 self._node.write_note(name, note_text(reason(Code.DATA_WAITS, waits)))
             return  # a voter that cannot be asked proves nothing
         except (VolumeError, OSError) as failed:
@@ -274,9 +274,11 @@ class Replicator:
 
     def _close_unless_paused(self, volume: Volume) -> None:
         """Its services have no lease. Raises VolumeError."""
-        node = self._node
-        if not (node.users(volume.name) and node.is_frozen(volume.name)):
-            node.close_by_force(volume, self._way(volume).close)
+        if not self._is_paused(volume.name):
+            self._node.close_by_force(volume, self._way(volume).close)
+
+    def _is_paused(self, name: str) -> bool:
+        return bool(self._node.users(name)) and self._node.is_frozen(name)
 
     def _note(self, volume: Volume) -> None:
         way = self._way(volume)

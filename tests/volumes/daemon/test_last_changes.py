@@ -152,3 +152,12 @@ def test_a_new_replicator_never_unmounts_under_a_program(house, frozen):
 def test_the_agents_of_all_other_nodes_hear_of_a_pause(house):
     house.lose_lease(frozen=True)
     until(lambda: sorted(house.pauses) == [("pi2", "pi1"), ("pi3", "pi1")])
+
+
+def test_a_replicator_that_starts_in_a_pause_does_not_doubt_the_copy_in_use(house):
+    house.frozen = True
+    house.holder = ""
+    house.up.clear()
+    house.boot("pi1")
+    house.replicators["pi1"].look("diary")
+    assert house.notes["pi1"] == ""
