@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from functools import partial
 
 from picluster import __version__
 from picluster.agent import requests
 from picluster.agent.daemon import Agent
+from picluster.agent.reloads import Reloads
 from picluster.core.conditions.cluster import health_of
 from picluster.core.model.events import Event, EventKind, Logged, Severity
 from picluster.core.model.serialization import Plain, plain
@@ -19,10 +20,11 @@ LONGEST_UPDATING_S = 60
 
 
 class Control:
-    def __init__(self, agent: Agent, callers: Callers, reload: Callable[[], None]) -> None:
+    def __init__(self, agent: Agent, callers: Callers, reloads: Reloads) -> None:
         self.callers = callers
         self._agent = agent
-        self._reload = reload
+        self.reloads = reloads
+        self._is_answered_later = False
         self._listening: set[int] = set()
         self._following_services: set[int] = set()
         agent.listeners.append(lambda logged: self._spread(self._listening, _event_line(logged)))
@@ -31,7 +33,10 @@ class Control:
     def serve(self, readable: Collection[int]) -> None:
         """Answer the requests at these descriptors, and send all queued lines."""
         for caller, line in self.callers.requests(readable):
-            self.callers.say(caller, answer_to(line, requests.KINDS, partial(self._handle, caller)))
+            self._is_answered_later = False
+            answer = answer_to(line, requests.KINDS, partial(self._handle, caller))
+            if not self._is_answered_later:
+                self.callers.say(caller, answer)
         self.callers.flush()
 
     def _handle(self, caller: int, request: Request) -> Answer | None:
@@ -56,10 +61,14 @@ class Control:
             case requests.Identify(seconds):
                 agent.identify(seconds)
             case requests.Reload():
-                self._reload()
+                self.reloads.ask(partial(self._answer_reload, caller))
+                self._is_answered_later = True
             case _:
                 self._pass_on(request)
         return None
+
+    def _answer_reload(self, caller: int, refusal: str) -> None:
+        self.callers.say(caller, as_line({"ok": False, "error": refusal} if refusal else {"ok": True}))
 
     def _pass_on(self, request: Request) -> None:
         """An order for services, or the report of another program."""

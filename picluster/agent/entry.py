@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import gc
 import secrets
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from random import SystemRandom
 from typing import TYPE_CHECKING
@@ -19,6 +20,7 @@ from picluster.agent.log_handler import EventLogHandler
 from picluster.agent.loop import run
 from picluster.agent.messenger import Identity
 from picluster.agent.observation.entry import open_beacon, open_datagrams
+from picluster.agent.reloads import Reloads
 from picluster.agent.system.control import ControlSocket
 from picluster.agent.system.executor_socket import AgentEnd
 from picluster.agent.system.service_processes import ServiceProcesses
@@ -60,7 +62,8 @@ def run_agent(path: Path, *, urgent: bool = False) -> None:
         agent = Agent(settings, ports, identity, SystemRandom(), journal.log)
         last.callback(agent.close)
         agent.listeners.append(lambda logged: supervisor.status(logged.event.text))
-        reload = reloader(agent, path)
+        reloads = Reloads(partial(read_configuration, path), agent.reconfigure)
+        reload = partial(reloads.ask, partial(report_refusal, agent))
         agent.start()
         for gap in refused:
             agent.emit(Event(EventKind.NOT_COVERED, Severity.WARNING, gap))
@@ -70,7 +73,7 @@ def run_agent(path: Path, *, urgent: bool = False) -> None:
         gc.collect()
         gc.freeze()
         supervisor.ready()
-        run(agent, Control(agent, callers, reload), signals, lambda: reload_or_report(agent, reload), supervisor.alive)
+        run(agent, Control(agent, callers, reloads), signals, reload, supervisor.alive)
         supervisor.stopping()
 
 
@@ -86,7 +89,7 @@ def clean_up(path: Path) -> None:
         keeper.clean_slate(settings.inventory.configuration.addresses)
         open_clients(settings).close()
         if settings.mode is Mode.KERNEL and not ServiceProcesses().any():
-            gate = make_service_gate()
+            gate = load_service_gate()()
             gate.remove()
             gate.close()
 
@@ -109,7 +112,7 @@ def open_ports(settings: AgentConfiguration, identity: Identity, last: ExitStack
     last.callback(beacon.close)
     keeper = open_keeper(settings, clock)
     last.callback(keeper.close)  # before the beacon, which takes half a second
-    executor = AgentEnd(settings.run_dir, make_gate=make_service_gate if settings.mode is Mode.KERNEL else None)
+    executor = AgentEnd(settings.run_dir, make_gate=load_service_gate() if settings.mode is Mode.KERNEL else None)
     last.callback(executor.close)
     clients = open_clients(settings)
     last.callback(clients.close)
@@ -124,10 +127,11 @@ def open_clients(settings: AgentConfiguration) -> TcpClients:
     return KernelClients()
 
 
-def make_service_gate() -> ServiceGate:
+def load_service_gate() -> type[ServiceGate]:
+    """At the start, since the first takeover must not wait for the card."""
     from picluster.agent.system.service_gate import ServiceGate  # noqa: PLC0415  Linux alone has netlink
 
-    return ServiceGate()
+    return ServiceGate
 
 
 def open_keeper(settings: AgentConfiguration, clock: Clock) -> AddressKeeper:
@@ -154,17 +158,8 @@ def check_board(settings: AgentConfiguration, serial_file: Path = SERIAL_FILE) -
         )
 
 
-def reloader(agent: Agent, path: Path) -> Callable[[], None]:
-    def reload() -> None:
-        agent.reconfigure(read_configuration(path))
-
-    return reload
-
-
-def reload_or_report(agent: Agent, reload: Callable[[], None]) -> None:
-    """Reload after SIGHUP. No caller waits for an answer, so an error is reported as an event."""
-    try:
-        reload()
-    except PiclusterError as error:
-        text = f"the new configuration was refused, and the old one stays in use: {error}"
+def report_refusal(agent: Agent, refusal: str) -> None:
+    """After SIGHUP no caller waits for an answer, so it becomes an event."""
+    if refusal:
+        text = f"the new configuration was refused, and the old one stays in use: {refusal}"
         agent.emit(Event(EventKind.RECONFIGURED, Severity.BAD, text))

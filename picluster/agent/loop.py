@@ -15,6 +15,7 @@ from picluster.core.ports import Orders
 from picluster.core.signal_orders import Order
 
 LONGEST_WAIT_S = 1.0
+RELOADING_WAIT_S = 0.01
 PARTING_NS = 1_000_000_000
 """How long a stopping agent continues, so that it can repeat its releases; then it ends in any case."""
 
@@ -27,11 +28,13 @@ def run(agent: Agent, control: Control, orders: Orders, reload: Callable[[], Non
     always = (*ports.datagrams.filenos(), ports.beacon.fileno(), ports.executor.fileno(), signals)
     give_up_ns: int | None = None
     while not agent.finished and (give_up_ns is None or clock.now_ns() < give_up_ns):
+        control.reloads.turn()
+        is_reloading = control.reloads.is_awaited
         now_ns = clock.now_ns()
         due_ns = max(agent.deadline_ns, now_ns)  # a deadline in the past counts as due now, and not as late
-        wait_s = min((due_ns - now_ns) / 1e9, LONGEST_WAIT_S)
+        wait_s = min((due_ns - now_ns) / 1e9, RELOADING_WAIT_S if is_reloading else LONGEST_WAIT_S)
         # The descriptors of the keeper change with the addresses that it holds, and those of callers at any time.
-        calling = callers.filenos()
+        calling = () if is_reloading else callers.filenos()
         readable, _, _ = select.select((*always, *ports.keeper.filenos(), *calling), callers.waiting(), (), wait_s)
         agent.condition.note_turn(clock.now_ns(), due_ns)
         agent.turn(readable)

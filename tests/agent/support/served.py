@@ -11,13 +11,14 @@ from pathlib import Path
 from typing import Any
 
 from picluster.agent.control import Control
+from picluster.agent.reloads import Reloads
 from picluster.agent.system.control import (
     SOCKET_NAME,
     ControlSocket,
 )
 from picluster.core.model.events import Event, EventKind, Severity
 from tests.agent.support.workbench import Bench
-from tests.patience import PATIENCE_S
+from tests.patience import PATIENCE_S, until
 
 
 class ServedAgent:
@@ -28,7 +29,9 @@ class ServedAgent:
         self.run_dir = run_dir
         self.reload: Callable[[], object] = dict
         self.socket = ControlSocket(run_dir)
-        self.control = Control(self.bench.agent, self.socket, self._reload)
+        self.control = Control(
+            self.bench.agent, self.socket, Reloads(lambda: self.bench.agent.settings, lambda _: self.reload())
+        )
         self.calls: list[socket.socket] = []
 
     def call(self) -> socket.socket:
@@ -39,13 +42,15 @@ class ServedAgent:
         self.turn()
         return connection
 
-    def _reload(self) -> None:
-        self.reload()
-
     def turn(self) -> None:
         """What the agent's loop does about its callers."""
         readable, _, _ = select.select(self.socket.filenos(), [], [], 0)
         self.control.serve(readable)
+        reloads = self.control.reloads
+        reloads.turn()
+        if reloads.is_awaited:
+            until(lambda: bool(self.socket.waiting()), "the answer", meanwhile=reloads.turn)
+            self.socket.flush()
 
     def asked(self, request: object, connection: socket.socket | None = None) -> dict[str, Any]:
         caller = connection or self.call()

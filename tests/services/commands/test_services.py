@@ -12,6 +12,7 @@ import pytest
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.control import Control
+from picluster.agent.reloads import Reloads
 from picluster.agent.system.control import ControlSocket
 from picluster.cli.main import main
 from picluster.core.model.executor_messages import Restart
@@ -38,7 +39,7 @@ class Node:
         self.bench = Bench(more=HOME).holding()
         self.run_dir = run_dir
         self._socket = ControlSocket(run_dir)
-        self._control = Control(self.bench.agent, self._socket, dict)
+        self._control = Control(self.bench.agent, self._socket, Reloads(dict, dict))
 
     def type(self, *words, verb="services"):
         """The exit code of `picluster services …`, while the agent goes on."""
