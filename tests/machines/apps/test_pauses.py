@@ -99,7 +99,8 @@ def outlives_its_agent(album):
 def moves_with_all_data_if_its_agent_stays_away(album):
     holder = album.write("autumn")
     album.shell(holder, "systemctl kill --signal=KILL --kill-whom=main picluster; systemctl stop picluster")
-    album.stage.until(lambda: album.owner.holder("album") != holder, "the takeover", 90.0)
+    [other] = {"pi1", "pi2"} - {holder}
+    album.stage.until(lambda: " /srv/album " in album.shell(other, "cat /proc/mounts"), "the takeover", 90.0)
     album.owner.until_served(album="autumn")
     album.shell(holder, "systemctl start picluster")
 
