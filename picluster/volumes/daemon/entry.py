@@ -20,6 +20,7 @@ from picluster.core.model.containers import Volume, copies_note, mirror_number
 from picluster.core.model.events import LAST_SECONDS
 from picluster.core.model.executor_messages import SendData
 from picluster.core.model.volume_notes import closing_note
+from picluster.core.portable.line_writer import LineWriter
 from picluster.core.requests import Answer, Request
 from picluster.core.system import board_reset
 from picluster.core.system.clock import BootClock
@@ -80,7 +81,8 @@ def run_replicator(path: Path) -> None:
     for old in (*RUN_DIR.glob(f"{copies_note('*')}.note"), *RUN_DIR.glob(f"{closing_note('*')}.note")):
         old.unlink()
     reports, ended = Reports(place), threading.Event()
-    node = node_of(place, key, reports)
+    journal = LineWriter()  # the threads that watch leases must not wait for it
+    node = replace(node_of(place, key, reports), log=journal.write)
     mine = [volume for volume in node.volumes().values() if node.name in volume.nodes]
     stalls = {volume.name: Stall(StorageProbe(volume, PLACE), node.now_ns) for volume in mine}
     node = replace(node, failed_since_ns=lambda name: stalls[name].failed_since_ns, has_booted=has_booted)
@@ -112,6 +114,7 @@ def run_replicator(path: Path) -> None:
     for job in looks:
         job.join(LOOK_S)  # or it would mount its volume again
     replicator.end()
+    journal.close()
 
 
 def hand_over(agent: ExecutorEnd, handovers: Handovers) -> None:

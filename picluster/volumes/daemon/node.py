@@ -149,6 +149,6 @@ class LocalNode:
         """The one way to close a volume whose services have not stopped. They are killed first: the executor may be late,
         or have paused them, and with a renewal they would write beside the volume. Raises VolumeError."""
         for service in self.users(volume.name):
-            self.log(f"kills {service}: the lease of its volume {volume.name} has ended")
             self.kill(service)
+            self.log(f"kills {service}: the lease of its volume {volume.name} has ended")
         unmount(volume)
