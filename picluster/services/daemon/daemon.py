@@ -142,6 +142,8 @@ class Executor:
         self._tasks = {task.name: replace(task, may_pause=task.name in pausable) for task in found}
         """Every service that may not run twice, by name."""
         life_ends_ns = {task.name: life_end_ns for task, life_end_ns in found.items()}
+        self._inherited = {name for name, end_ns in life_ends_ns.items() if end_ns}
+        """The services with a permit of an earlier executor, until their first renewal."""
         frozen = [name for name in self._tasks if world.freezer and world.freezer.is_frozen(name)]
         self._lifecycle = Tenancies(life_ends_ns, world.queue(), frozen)
         self._kills: dict[str, tuple[KillCause, int]] = {}
@@ -240,6 +242,7 @@ class Executor:
                 known = self._lifecycle.wanted_with(request.address)
                 for task in (task for task in request.tasks if task.name not in known and not task.stopped):
                     self._forget_failures(task.name)
+                self._adopt(request.tasks)
                 return self._lifecycle.hold(request.address, request.until_ns, request.tasks, request.alone_since_ns)
             case Extend():
                 return self._lifecycle.extend(request.address, request.until_ns)
@@ -256,6 +259,20 @@ class Executor:
                 return self._restart(request.service)
             case SendData():
                 return ()  # it is for the replicator
+
+    def _adopt(self, tasks: Collection[Task]) -> None:
+        """Follow the containers that an earlier executor has started, also those that have ended since."""
+        for task in tasks:
+            if task.name in self._inherited:
+                self._inherited.remove(task.name)
+                if not task.stopped and (note := self._world.permits.read_start(task.name)) is not None:
+                    self._end_notes[task.name] = note
+
+    def _note_start(self, task: Task, note: str | None) -> None:
+        try:
+            self._world.permits.note_start(task.name, note)
+        except OSError as error:
+            self._world.emit(f"cannot record the start of {task.name}: {error}")
 
     def _maintain(self, *, on: bool) -> None:
         if on != self._maintenance:
@@ -446,12 +463,14 @@ class Executor:
                 case Start(task=task):
                     world.emit(f"starts {task.name} ({task.unit})")
                     self._end_notes[task.name] = world.own_note(end_note(task.name))
+                    self._note_start(task, self._end_notes[task.name])
                     world.systemd.start(task.unit)
                     self._started.add(task.name)
                     self._kills.pop(task.name, None)
                 case Stop(task=task):
                     self._restarts.pop(task.name, None)
                     self._end_notes.pop(task.name, None)
+                    self._note_start(task, None)
                     self._started.discard(task.name)
                     world.emit(f"stops {task.name} ({task.unit})")
                     world.systemd.stop(task.unit)
@@ -499,6 +518,8 @@ class Executor:
                 self._world.end_wait(volume)
 
     def _permit(self, permit: Permit) -> None:
+        if not permit.life_end_ns:
+            self._note_start(self._tasks[permit.service], None)
         try:
             self._world.permits.write(permit, self._tasks[permit.service])
         except OSError as error:
@@ -508,6 +529,8 @@ class Executor:
         unexplained = [task for task in tasks if views[task.name].state == "failed" and not self._learn_reason(task)]
         if unexplained and now_ns < self._told_ns + 2 * STATUS_NS:
             return  # systemd's answer causes the next turn
+        if not self._told_ns and any(view.alive and view.state == UNKNOWN for view in views.values()):
+            return  # an earlier executor has started it, and it would seem to start again
         is_fresh, waits = now_ns < self._told_ns + STATUS_NS, self._lifecycle.waits()
         kept = {report.service: report for report in self._told if is_fresh and report.service in self._steady}
 

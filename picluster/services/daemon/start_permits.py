@@ -6,6 +6,9 @@ Each service has a file of its name below /run, with one line:
 
 UNTIL is what systemd's start condition compares with /proc/uptime (`picluster.core.model.services.start_condition`), in
 hundredths of a second; LIFE-END is in nanoseconds, for the next run of the executor.
+
+A container that was started under the present lease also has a file `.NAME.started`, with the note of its ending before
+that start. So the next executor knows whether it has done its work.
 """
 
 from __future__ import annotations
@@ -35,6 +38,19 @@ class Permits:
         fresh = self._directory / f".{task.name}"
         fresh.write_text(f"{line}\n", encoding="utf-8")
         fresh.replace(self._directory / task.name)
+
+    def note_start(self, service: str, end_note: str | None) -> None:
+        """None: it was stopped. Raises OSError."""
+        file = self._directory / f".{service}.started"
+        if end_note is None:
+            file.unlink(missing_ok=True)
+        else:
+            file.write_text(end_note, encoding="utf-8")
+
+    def read_start(self, service: str) -> str | None:
+        with suppress(OSError):
+            return (self._directory / f".{service}.started").read_text(encoding="utf-8")
+        return None
 
     def read(self) -> Iterator[tuple[Task, int]]:
         """Every service recorded in this boot, and when it is to be killed."""

@@ -448,7 +448,9 @@ class Tenancies:
         """A failure is reported for a while (`FORGET_NS`), so that the address does not return here at once."""
         if self.pauses.is_ending(task.name):
             return ServiceState.STOPPING
-        if self._maintenance and held_address is not None and not held_address.leaving and not view.resting:
+        is_inherited = held_address is None and view.alive and now_ns < self._life_ends_ns.get(task.name, 0)
+        is_maintained = self._maintenance and held_address is not None and not held_address.leaving and not view.resting
+        if is_inherited or is_maintained:
             return STATES.get(view.state, ServiceState.STARTING)
         if task.stopped or (task.restart and (held_address is None or held_address.leaving)):
             self._failed_ns.pop(task.name, None)

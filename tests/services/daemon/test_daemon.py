@@ -479,3 +479,35 @@ def test_a_start_that_unfinished_data_blocks_shows_its_cause_and_is_no_crash(boa
     board.starts_end_in("active")
     assert board.holds(HOME, 2) == 1
     assert board.report() == (ServiceState.RUNNING, "")
+
+
+@pytest.mark.parametrize(("has_left", "starts"), [(False, 0), (True, 1)])
+def test_a_new_executor_does_not_repeat_work_that_was_done_under_this_lease(board, has_left, starts):
+    job = replace(HOME, restart="no")
+    assert board.holds(job, 2) == 1
+    board.systemd.states.clear()
+    board.details["own note"] = "invocation 0"
+    assert board.holds(job, 2) == 0
+    if has_left:
+        board.leaves(job)
+    restarted(board, away_s=1)
+    board.hears(Guard((job,)))
+    assert board.holds(job, 2) == starts
+
+
+def test_a_new_executor_does_not_report_a_running_service_as_starting(board):
+    board.holds(HOME, 1)
+    board.world.processes.pids = lambda _name: frozenset({7})
+    board.systemd.states[HOME.unit] = ""
+    restarted(board, away_s=1)
+    board.said.clear()
+    board.hears(Guard((HOME,)))
+    board.holds(HOME, 2)
+    assert board.said == []
+
+
+def test_a_new_executor_does_not_report_a_running_service_as_stopping_before_its_first_renewal(board):
+    board.holds(HOME, 1)
+    restarted(board, away_s=1)
+    board.hears(Guard((HOME,)))
+    assert board.told() == {"home": ServiceState.RUNNING}
