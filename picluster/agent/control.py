@@ -75,7 +75,8 @@ class Control:
         agent, now_ns = self._agent, self._agent.ports.clock.now_ns()
         match request:
             case requests.StopService(service) | requests.StartService(service):
-                agent.services.order(service, stopped=isinstance(request, requests.StopService))
+                lasting = isinstance(request, requests.StopService) and request.lasting
+                agent.services.order(service, stopped=isinstance(request, requests.StopService), lasting=lasting)
             case requests.RestartService(service):
                 agent.services.restart(service)
             case requests.Maintenance(switch, nodes):

@@ -23,8 +23,10 @@ from picluster.agent.observation.entry import open_beacon, open_datagrams
 from picluster.agent.reloads import Reloads
 from picluster.agent.system.control import ControlSocket
 from picluster.agent.system.executor_socket import AgentEnd
+from picluster.agent.system.order_file import OrderFile
 from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.core.model.events import Event, EventKind, Severity
+from picluster.core.model.services import ORDERS_DIR, ORDERS_FILE_NAME
 from picluster.core.portable.host import LINUX, NAME
 from picluster.core.ports import AddressKeeper, Clock, TcpClients
 from picluster.core.system.clock import BootClock
@@ -36,6 +38,7 @@ from picluster.failover.system.boot_state import FileBootRecord
 if TYPE_CHECKING:
     from picluster.agent.system.service_gate import ServiceGate
 
+INSTALLED = Path("/etc/picluster")
 SERIAL_FILE = Path("/proc/device-tree/serial-number")
 
 
@@ -116,7 +119,16 @@ def open_ports(settings: AgentConfiguration, identity: Identity, last: ExitStack
     last.callback(executor.close)
     clients = open_clients(settings)
     last.callback(clients.close)
-    return Ports(clock, datagrams, beacon, keeper, boot, executor, clients)
+    orders = OrderFile(orders_path(settings), settings.inventory.cluster)
+    last.callback(orders.close)
+    return Ports(clock, datagrams, beacon, keeper, boot, executor, clients, orders)
+
+
+def orders_path(settings: AgentConfiguration) -> Path:
+    """An agent that is not installed, such as one of the demo, keeps its orders beside its configuration."""
+    if settings.directory == INSTALLED:
+        return Path(ORDERS_DIR, ORDERS_FILE_NAME)
+    return settings.directory / f"{settings.node.name}.{ORDERS_FILE_NAME}"
 
 
 def open_clients(settings: AgentConfiguration) -> TcpClients:

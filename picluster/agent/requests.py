@@ -60,6 +60,8 @@ class StopService(Request, do="stop-service"):
     """On all nodes, until it is started again."""
 
     service: str
+    lasting: bool = False
+    """Also after all nodes were off. Without it, a command that a power cut interrupts leaves no service stopped."""
 
 
 class StartService(Request, do="start-service"):

@@ -243,6 +243,19 @@ class BootRecord(Protocol):
         ...
 
 
+class OrderCard(Protocol):
+    """The orders for services that a node remembers across boots. Nothing here waits for the card."""
+
+    stored: frozenset[ServiceOrder]
+    """What would be read after a power cut."""
+    problem: str
+    """Why the last attempt to write failed; empty if it did not."""
+
+    def store(self, orders: Iterable[ServiceOrder]) -> None:
+        """Begin to replace the stored orders. A failed attempt is repeated."""
+        ...
+
+
 class Executor(Protocol):
     """The executor, as the agent sees it: the separate process that starts and stops the services of this node that may not
     run twice."""

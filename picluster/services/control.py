@@ -37,13 +37,14 @@ def places(service: ServiceView) -> tuple[str, ...]:
     return service.runs_on or tuple(tried)
 
 
-def change(agents: Agents, verb: str, name: str) -> ServiceView:
+def change(agents: Agents, verb: str, name: str, *, lasting: bool = False) -> ServiceView:
     """`stop`, `start` or `restart` the service, and wait until that is done; returns its state then. Several nodes restart
-    it one after the other, each when it answers again on the one before. Raises ControlError if an agent refuses."""
+    it one after the other, each when it answers again on the one before. Raises ControlError if an agent refuses.
+    Only a `lasting` stop still counts after all nodes were off."""
     snapshot = agents.snapshot()
     view, request = view_of(snapshot, name), REQUESTS[verb](name)
     if verb == "stop":
-        agents.ask(None, request)
+        agents.ask(None, StopService(name, lasting))
         return _wait(agents, name, lambda now: now.stopped and not any(report.state in ALIVE for report in now.nodes))
     failed = [report.node for report in view.nodes if report.state is ServiceState.FAILED]
     if verb == "start":

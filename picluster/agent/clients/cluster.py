@@ -111,11 +111,13 @@ class Cluster(Agents):
         return outcome.value
 
     def _best_informant(self) -> str:
-        """The agent that knows most services, since those of 0.1.0 know none; then the one with most living voters."""
+        """The agent that knows most services, since those of 0.1.0 know none; then the one with most living voters;
+        then one that stores orders."""
         seen = {name: status.cluster for name, status in self.statuses().items()}
         if not seen:
             raise ControlError(f"no agent answers: {'; '.join(f'{name}: {why}' for name, why in self.silent.items())}")
-        return max(seen, key=lambda name: (len(seen[name].services), len(seen[name].quorum.alive)))
+        storing = {name for name, snapshot in seen.items() if any(node.order_storage for node in snapshot.nodes)}
+        return max(seen, key=lambda name: (len(seen[name].services), len(seen[name].quorum.alive), name in storing))
 
     def try_snapshot(self, node: str) -> ClusterSnapshot | None:
         with suppress(ControlError):

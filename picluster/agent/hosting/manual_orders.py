@@ -7,6 +7,7 @@ up with the same orders: a node that was off receives those it missed as soon as
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
+from dataclasses import replace
 
 from picluster.core.model.services import ServiceOrder
 
@@ -27,18 +28,26 @@ class Orders:
         order = self._latest.get(service)
         return service in self.held or (order is not None and order.stopped)
 
-    def give(self, service: str, *, stopped: bool) -> None:
+    def latest(self, service: str) -> ServiceOrder | None:
+        return self._latest.get(service)
+
+    def give(self, service: str, *, stopped: bool, lasting: bool = False) -> None:
         """Record a new order, which replaces all earlier ones for this service."""
         before = self._latest.get(service)
-        self._latest[service] = ServiceOrder(service, before.number + 1 if before else 1, stopped)
+        self.learn([ServiceOrder(service, before.number + 1 if before else 1, stopped, stopped and lasting)])
 
     def learn(self, told: Iterable[ServiceOrder]) -> list[ServiceOrder]:
         """Take over the orders that are newer than the known ones, and return them. Of two with the same number, as after a
-        network partition, a stop counts more."""
+        network partition, a stop counts more, and a lasting one most. A stop that directly follows a lasting one lasts."""
         new = []
         for order in told:
             before = self._latest.get(order.service)
-            if before is None or (order.number, order.stopped) > (before.number, before.stopped):
-                self._latest[order.service] = order
-                new.append(order)
+            if before is None or _weight(order) > _weight(before):
+                goes_on = before is not None and before.lasting and order.stopped and order.number == before.number + 1
+                self._latest[order.service] = replace(order, lasting=True) if goes_on else order
+                new.append(self._latest[order.service])
         return new
+
+
+def _weight(order: ServiceOrder) -> tuple[int, bool, bool]:
+    return order.number, order.stopped, order.lasting

@@ -11,10 +11,11 @@ import tomllib
 from collections.abc import Iterator
 
 from picluster.agent.install import companion, sudo_rules
+from picluster.core.model.services import ORDERS_DIR
 from picluster.features import parts
 from picluster.provision.needs import AgentFiles, Needs
 from picluster.provision.node_context import NodeContext
-from picluster.provision.resources import Absent, Link, Resource, TextFile, ours
+from picluster.provision.resources import Absent, Directory, Link, Resource, TextFile, ours
 from picluster.provision.restarts import Service
 from picluster.provision.settings import Members, OldSoftware, Software, User
 
@@ -44,6 +45,7 @@ def resources(context: NodeContext) -> Iterator[Resource]:
     yield from _operator(context)
     yield from (software, Link(PART, f"/usr/local/bin/{PROGRAM}", f"{HOME}/bin/{PROGRAM}"))
     yield from sudo_rules.resources(context, PART, HOME)
+    yield Directory(PART, ORDERS_DIR, 0o755, f"{USER}:{USER}")
     yield from (agent_toml, inventory, key, service)
     restart_for = (software, described, service, agent_toml)
     stale, restart_only = _stale(context), _left_behind(context)

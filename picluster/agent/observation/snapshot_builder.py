@@ -18,7 +18,7 @@ from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.core.model.membership import PeerView
 from picluster.core.model.messages import Cause, DataReport, DataReports, Heartbeat, Held, Services
-from picluster.core.model.services import CheckKind, Run, Service, ServiceReport, ServiceState
+from picluster.core.model.services import CheckKind, Run, Service, ServiceOrder, ServiceReport, ServiceState
 from picluster.core.model.snapshot import (
     ClusterSnapshot,
     EventView,
@@ -218,6 +218,7 @@ class _Looker:
                 report.service for report in testimony.services.reports if there and report.state.is_trouble
             ),
             free_memory_mb=testimony.data.free_memory_mb if there else None,
+            order_storage=testimony.services.order_storage if there else None,
         )
 
     def floating(self, floating: FloatingAddress) -> FloatingView:
@@ -279,6 +280,7 @@ class _Looker:
         view = ServiceView(
             *place, tuple(in_order), stopped, service.sites, app=service.app, is_side_part=service.name in self.side_parts
         )
+        view = replace(view, order_stored_on=self._stored_on(orders.latest(service.name)))
         by_node = self._data_reports(service.name)
         used_mb = (report.memory_mb for node, report in by_node.items() if node in view.runs_on)
         data, link = (
@@ -289,6 +291,16 @@ class _Looker:
         data = data and replace(data, written_mb_a_day=max(written_mb, default=0) or None)
         view = replace(view, data=data, link=link, memory_mb=max(filter(None, used_mb), default=None))
         return self._with_rehearsals(view, service, said) if service.is_rehearsed or service.app else view
+
+    def _stored_on(self, order: ServiceOrder | None) -> tuple[str, ...]:
+        if order is None or (order.stopped and not order.lasting):
+            return ()
+        reports = ((name, self.testimonies[name].services) for name in self.names if name in self.testimonies)
+        return tuple(
+            name
+            for name, told in reports
+            if told.order_storage and order in told.orders and order.service not in told.order_storage.pending
+        )
 
     def _with_rehearsals(self, view: ServiceView, service: Service, said: Mapping[str, ServiceReport]) -> ServiceView:
         # Nodes with 0.5.0 send the app's lines, which may have secrets.

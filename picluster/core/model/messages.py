@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from picluster.core.conditions.notes import is_lossy, unable_in
 from picluster.core.model.inventory import Role
-from picluster.core.model.services import MaintenanceOrder, Rehearsal, ServiceOrder, ServiceReport
+from picluster.core.model.services import MaintenanceOrder, OrderStorage, Rehearsal, ServiceOrder, ServiceReport
 from picluster.core.model.vitals import Vitals
 
 
@@ -179,6 +179,8 @@ class Services:
     """The orders that users gave for services, as far as the sender knows them."""
     maintenance: tuple[MaintenanceOrder, ...] = ()
     """Which nodes are in maintenance, as far as the sender knows."""
+    order_storage: OrderStorage | None = None
+    """None: the sender does not store orders, as before 0.6.0."""
 
 
 @dataclass(frozen=True, slots=True)

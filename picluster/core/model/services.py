@@ -280,6 +280,19 @@ class ServiceOrder:
     service: str
     number: int
     stopped: bool
+    lasting: bool = False
+    """Whether a stop still counts after all nodes were off. That of a command for its own work, such as a restore, does not.
+    Agents before 0.6.0 pass an order on without this."""
+
+
+@dataclass(frozen=True, slots=True)
+class OrderStorage:
+    """How far a node has its orders on its card."""
+
+    pending: tuple[str, ...] = ()
+    """The services whose latest order is not there yet."""
+    problem: str = ""
+    """Why the last attempt to write failed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -320,6 +333,8 @@ the clock of /proc/uptime in hundredths of a second."""
 ORDERS_FILE_NAME = "service-orders"
 """In the agent's run directory: the ID of the boot, then a line `NUMBER stopped|started NAME` for each service that a user
 stopped or started."""
+ORDERS_DIR = "/var/lib/picluster-orders"
+"""It has a file of the same name, with the orders that count after a boot."""
 
 
 def start_condition(service: str) -> str:

@@ -12,7 +12,7 @@ from picluster.core.conditions.notes import Noted, reasons_in
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Role
-from picluster.core.model.services import Rehearsal, Run, ServiceState
+from picluster.core.model.services import OrderStorage, Rehearsal, Run, ServiceState
 from picluster.core.model.timing import Timing
 from picluster.core.model.vitals import Vitals
 
@@ -91,6 +91,8 @@ class NodeView:
     unwell_services: tuple[str, ...] = ()
     """The services that should run there, and have failed or do not pass their check."""
     free_memory_mb: int | None = None
+    order_storage: OrderStorage | None = None
+    """None: it does not report that it stores orders."""
 
     @property
     def reasons(self) -> tuple[Reason, ...]:
@@ -211,6 +213,8 @@ class ServiceView:
     rehearsals: tuple[Rehearsal, ...] = ()
     """The last one of each node, if that was of the version which the node has."""
     rehearsing_on: tuple[str, ...] = ()
+    order_stored_on: tuple[str, ...] = ()
+    """The nodes whose cards have the latest order to stop or start it."""
 
     @property
     def running_reasons(self) -> tuple[Reason, ...]:

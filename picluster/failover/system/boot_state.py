@@ -1,7 +1,7 @@
 """Files that survive restarts of a node's agent within one boot: the longest terms that it granted as a voter, and orders of
 users: standby, maintenance and stopped services.
 
-Five files in the run directory:
+Six files in the run directory:
 
     longest-term    BOOT-ID TERM, the longest of all; agents of 0.1.0 only know this file
     terms           BOOT-ID, then a line `TERM ADDRESS` for each address with its own longer lease, and one without an
@@ -9,6 +9,8 @@ Five files in the run directory:
                     older agent, which does not write this file, has granted since.
     standby         BOOT-ID
     service-orders  BOOT-ID, then a line `NUMBER stopped|started NAME` for each service that a user stopped or started
+    brief-stops     BOOT-ID, then those of these lines whose stop ends when all nodes are off. Agents before 0.6.0 do not
+                    write it, so their stops last after an upgrade.
     maintenance     BOOT-ID, then a line `NUMBER on|off SECOND NAME` for each node that a user put in maintenance or took
                     out of it, with the second of this boot; without a name for all nodes
 
@@ -21,6 +23,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -35,8 +38,10 @@ BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 FILE_NAME = "longest-term"
 TERMS_FILE_NAME = "terms"
 STANDBY_FILE_NAME = "standby"
+BRIEF_STOPS_FILE_NAME = "brief-stops"
 MAINTENANCE_FILE_NAME = "maintenance"
 LONGEST_US = LONGEST_LEASE_MS * 1_000
+ORDER = re.compile(r"[0-9]{1,9} (stopped|started) [!-~]{1,63}")
 TERM = re.compile(r"[0-9]{1,9}\n?")
 
 
@@ -49,6 +54,7 @@ class FileBootRecord:
         self._terms_file = run_dir / TERMS_FILE_NAME
         self._standby_file = run_dir / STANDBY_FILE_NAME
         self._orders_file = run_dir / ORDERS_FILE_NAME
+        self._brief_stops_file = run_dir / BRIEF_STOPS_FILE_NAME
         self._maintenance_file = run_dir / MAINTENANCE_FILE_NAME
         self._clock = clock
         self._boot_id = this_boot() if boot_id is None else boot_id
@@ -94,18 +100,23 @@ class FileBootRecord:
 
     def service_orders(self) -> tuple[ServiceOrder, ...]:
         """An unreadable file is ignored, since the other nodes know the orders as well."""
-        try:
-            boot_id, *lines = self._orders_file.read_text(encoding="utf-8").splitlines()
-            words = [line.split() for line in lines]
-            orders = tuple(ServiceOrder(service, int(number), what == "stopped") for number, what, service in words)
-        except (OSError, ValueError):
-            return ()
-        return orders if boot_id == self._boot_id else ()
+        brief = self._read_orders(self._brief_stops_file)
+        orders = self._read_orders(self._orders_file)
+        return tuple(replace(order, lasting=False) if order in brief else order for order in orders)
 
     def remember_service_orders(self, orders: Iterable[ServiceOrder]) -> None:
         """Raises OSError if they cannot be written."""
-        lines = [f"{order.number} {'stopped' if order.stopped else 'started'} {order.service}" for order in orders]
-        _replace(self._orders_file, "\n".join([self._boot_id, *lines, ""]))
+        known = tuple(orders)
+        brief = (order for order in known if order.stopped and not order.lasting)
+        _replace(self._brief_stops_file, "\n".join([self._boot_id, *order_lines(brief), ""]))
+        _replace(self._orders_file, "\n".join([self._boot_id, *order_lines(known), ""]))
+
+    def _read_orders(self, file: Path) -> tuple[ServiceOrder, ...]:
+        try:
+            boot_id, *lines = file.read_text(encoding="utf-8").splitlines()
+            return read_orders(lines) if boot_id == self._boot_id else ()
+        except (OSError, ValueError):
+            return ()
 
     def maintenance(self) -> tuple[MaintenanceOrder, ...]:
         """An unreadable file is ignored, as above."""
@@ -156,6 +167,22 @@ class FileBootRecord:
             return cautious
         whole = boot_id == self._boot_id and "" in terms_us and max(terms_us.values()) == self._longest_us
         return terms_us if whole else cautious
+
+
+def order_lines(orders: Iterable[ServiceOrder]) -> list[str]:
+    """`NUMBER stopped|started NAME` for each."""
+    return [f"{order.number} {'stopped' if order.stopped else 'started'} {order.service}" for order in orders]
+
+
+def read_orders(lines: Iterable[str]) -> tuple[ServiceOrder, ...]:
+    """The inverse of `order_lines`, with all stops as lasting ones. Raises ValueError."""
+    orders = []
+    for line in lines:
+        if not ORDER.fullmatch(line):
+            raise ValueError(f"{line[:40]!r} is no order")
+        number, what, service = line.split()
+        orders.append(ServiceOrder(service, int(number), stopped=what == "stopped", lasting=what == "stopped"))
+    return tuple(orders)
 
 
 def _replace(file: Path, text: str) -> None:

@@ -155,9 +155,9 @@ def write_files(root: Path, name: str, inventory: Path, key: Path) -> None:
     shutil.copy(key, place / "cluster.key")
     user = _user_of(root)
     shutil.chown(place / "cluster.key", user, user)
-    history = root / "var/lib/picluster-history"
-    history.mkdir(parents=True, exist_ok=True)
-    shutil.chown(history, user, user)
+    for folder in (root / "var/lib/picluster-history", root / "var/lib/picluster-orders"):
+        folder.mkdir(parents=True, exist_ok=True)
+        shutil.chown(folder, user, user)
 
 
 def let_network_manager_run(root: Path, addresses: Collection[str]) -> None:

@@ -50,7 +50,7 @@ from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import add_inventory_option
 from picluster.inventory.files import read_inventory
 from picluster.inventory.value_reader import suggestion
-from picluster.services.commands.start_stop import change_all, finish_all
+from picluster.services.commands.start_stop import carry_out_order
 
 if TYPE_CHECKING:
     from picluster.agent.clients.agents import Agents
@@ -385,5 +385,5 @@ def act_on(cluster: Agents, inventory: Inventory | None, arguments: argparse.Nam
         if arguments.dry_run:
             show_lines(f"this would {arguments.do} {', '.join(names)}")
         else:
-            code = max(code, finish_all(change_all(cluster, arguments.do, names), arguments.do, word))
+            code = max(code, carry_out_order(cluster, arguments.do, names, word))
     return code

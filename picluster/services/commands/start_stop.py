@@ -17,23 +17,42 @@ from picluster.core.texts.services import describe_place
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import services_named
 from picluster.inventory.value_reader import suggestion
+from picluster.services.order_storage import Stored, await_storage
 
 if TYPE_CHECKING:
     from picluster.agent.clients.agents import Agents
 
 
-def change_all(cluster: Agents, do: str, names: Sequence[str]) -> list[ServiceView]:
+def change_all(cluster: Agents, do: str, names: Sequence[str], *, lasting: bool = False) -> list[ServiceView]:
     """`names` are in the order of their start. It ends with one that does not start, since others may wait for that."""
     from picluster.services.control import change  # noqa: PLC0415  as above
 
     for name in names if do != "restart" and len(names) > 1 else ():  # the executor keeps their order
-        cluster.ask(None, StartService(name) if do == "start" else StopService(name))
+        cluster.ask(None, StartService(name) if do == "start" else StopService(name, lasting))
     views = []
     for name in reversed(names) if do == "stop" else names:
-        views.append(change(cluster, do, name))
+        views.append(change(cluster, do, name, lasting=lasting))
         if do != "stop" and not views[-1].runs_on and not views[-1].is_side_part:
             break
     return views
+
+
+def carry_out_order(cluster: Agents, do: str, names: Sequence[str], name: str) -> int:
+    """The owner's own `stop`, `start` or `restart` of what they called `name`; returns the exit code."""
+    views = change_all(cluster, do, names, lasting=True)
+    stored = Stored() if do == "restart" else await_storage(cluster, names)
+    if stored.is_safe:
+        code = finish_all(views, do, name)
+    else:
+        code = int(stored.has_failed or not all(_is_done(view, do) for view in views))
+        show_lines(*(f"{'✗' if code else '!'} {shown} {describe_place(view)}" for shown, view in entries_of(views)))
+    for warning in stored.warnings:
+        show_lines(f"! {warning}")
+    return code
+
+
+def _is_done(service: ServiceView, do: str) -> bool:
+    return service.stopped if do == "stop" else bool(service.runs_on)
 
 
 def known(inventory: Inventory, name: str, path: Path) -> tuple[Service, ...]:
@@ -51,7 +70,7 @@ def finish_all(views: Sequence[ServiceView], do: str, name: str = "") -> int:
 
 def finish(service: ServiceView, do: str, name: str = "") -> int:
     """Tell how it is now. `name` is what the user called it, or its app."""
-    done = service.stopped if do == "stop" else bool(service.runs_on)
+    done = _is_done(service, do)
     if do == "restart" and service.run is Run.EVERYWHERE:  # it ends at the first node where the service does not come back
         done = done and not any(report.state.is_trouble for report in service.nodes)
     more = f", until picluster services start {name or service.name}" if do == "stop" else ""

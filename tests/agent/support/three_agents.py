@@ -74,8 +74,11 @@ class ThreeAgents:
                 continue
             self.agents[NAME_AT[to]].ports.datagrams.waiting.append((HOMES[name], data))
 
+    def _ports(self, _name):
+        return Ports(self.clock, Datagrams([]), Beacon(), Keeper([]), Boot([], self.clock), Executor(), NoClients())
+
     def _started(self, name, inventory, incarnation=0):
-        ports = Ports(self.clock, Datagrams([]), Beacon(), Keeper([]), Boot([], self.clock), Executor(), NoClients())
+        ports = self._ports(name)
         identity = Identity(name, Role.MEMBER, incarnation or 1001 + NAMES.index(name))
         agent = Agent(_settings(name, inventory), ports, identity, self.chance, self._log)
         agent.start()

@@ -69,15 +69,15 @@ def test_a_service_is_listed_stopped_and_started(node, capsys):
     assert node.type() == 0
     assert "✓ home  runs on pi1 for " in capsys.readouterr().out
     assert node.type("stop", "home") == 0
-    assert "home stopped by hand, until picluster services start home" in capsys.readouterr().out
-    assert node.bench.boot.orders == (ServiceOrder("home", 1, True),)
+    assert "! home stopped by hand" in capsys.readouterr().out, "no node of the bench has a card"
+    assert node.bench.boot.orders == (ServiceOrder("home", 1, True, lasting=True),)
     assert node.type("--json") == 1
     [told] = json.loads(capsys.readouterr().out)
     assert (told["service"], told["runs"], told["stopped_by_hand"]) == ("home", False, True)
     assert node.type("restart", "home") == 2
     assert "picluster services start home" in capsys.readouterr().err
     assert node.type("start", "home") == 0
-    assert "✓ home runs on pi1" in capsys.readouterr().out
+    assert "! home runs on pi1" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(("link", "line"), [("http://a/", "open it: http://a/"), ("", "its address is 192.168.1.61")])

@@ -16,7 +16,12 @@ from picluster.provision.remote.manifest import Entry, synced
 from picluster.provision.remote.step_context import Work
 from picluster.provision.remote.steps.files import beside, note, put_file, put_link, set_about
 
-WHOLLY_OURS = ("/var/lib/picluster-history", "/var/cache/picluster-backup", "/var/lib/picluster-rehearsals")
+WHOLLY_OURS = (
+    "/var/lib/picluster-history",
+    "/var/cache/picluster-backup",
+    "/var/lib/picluster-rehearsals",
+    "/var/lib/picluster-orders",
+)
 """Directories that are removed with their content."""
 
 

@@ -34,6 +34,7 @@ from picluster.services.moves.commands.move_in import FORGET, old_project
 from picluster.services.moves.commands.transfer import Transfer
 from picluster.services.moves.folders import paired_folders, parts_with_data, unfit_data
 from picluster.services.moves.system.docker_host import DockerHost
+from picluster.services.order_storage import await_storage
 
 WATCH_S = 5.0
 PUT = """mkdir -p "$1" && cd "$1" && new=$(mktemp -d) && tar -x --no-same-owner -p -f - -C "$new" || exit
@@ -86,6 +87,7 @@ class _Export:
         running = [one.name for one in services_named(inventory, name) if not view_of(snapshot, one.name).stopped]
         try:
             self._give_data(cluster, running)
+            self._keep_stopped(cluster)
             self._start()
         except (PiclusterError, KeyboardInterrupt) as error:
             if self._may_run:
@@ -93,6 +95,16 @@ class _Export:
             change_all(cluster, "start", running)
             raise PiclusterError(f"{name} stays on the Pis: {str(error) or 'it was interrupted'}") from error
         return self._suffix
+
+    def _keep_stopped(self, cluster: Cluster) -> None:
+        """From now on a power cut must not start it on the Pis, or it would run twice."""
+        names = [service.name for service in services_named(self._session.inventory, self._app.name)]
+        change_all(cluster, "stop", names, lasting=True)
+        stored = await_storage(cluster, names)
+        for warning in stored.warnings:
+            show_lines(f"! {warning}")
+        if stored.has_failed:
+            raise PiclusterError("after a power cut it could run in both places")
 
     def _start(self) -> None:
         self._host.output(FORGET, self._project)

@@ -1,0 +1,86 @@
+"""Keeps the orders for services on the card. A thread writes, since a card can pause for longer than a lease lasts.
+
+The file has the cluster's name, then the lines of `picluster.failover.system.boot_state.order_lines`.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import threading
+from collections.abc import Iterable
+from pathlib import Path
+
+from picluster.core.model.services import ServiceOrder
+from picluster.core.portable.descriptors import sync_directory
+from picluster.failover.system.boot_state import order_lines, read_orders
+
+RETRY_S = 5.0
+CLOSING_S = 1.0
+_LOG = logging.getLogger(__name__)
+
+
+class OrderFile:
+    """A `picluster.core.ports.OrderCard`. The threads share only attributes that are replaced as a whole."""
+
+    def __init__(self, path: Path, cluster: str, retry_s: float = RETRY_S) -> None:
+        self._path = path
+        self._cluster = cluster
+        self._retry_s = retry_s
+        self.stored = self._read()
+        self.problem = ""
+        self._wanted = self.stored
+        self._is_closed = False
+        self._changed = threading.Event()
+        self._thread = threading.Thread(target=self._keep_writing, name="orders", daemon=True)
+        self._thread.start()
+
+    def store(self, orders: Iterable[ServiceOrder]) -> None:
+        self._wanted = frozenset(orders)
+        self.problem = ""  # the card may have been mended since the last attempt
+        self._changed.set()
+
+    def close(self) -> None:
+        """Waits only briefly: the next agent finds the orders in the run directory, and stores them."""
+        self._is_closed = True
+        self._changed.set()
+        self._thread.join(CLOSING_S)
+
+    def _read(self) -> frozenset[ServiceOrder]:
+        try:
+            cluster, *lines = self._path.read_text(encoding="utf-8").splitlines()
+            orders = frozenset(read_orders(lines))
+        except FileNotFoundError:
+            return frozenset()
+        except (OSError, ValueError) as error:
+            _LOG.warning("%s cannot be read, so only other nodes know which services were stopped: %s", self._path, error)
+            return frozenset()
+        return orders if cluster == self._cluster else frozenset()
+
+    def _keep_writing(self) -> None:
+        is_last = False
+        while not is_last:
+            self._changed.wait(self._retry_s if self.problem else None)
+            self._changed.clear()
+            is_last = self._is_closed
+            wanted = self._wanted
+            try:
+                if wanted != self.stored:
+                    self._write(wanted)
+            except OSError as error:
+                if not self.problem:
+                    _LOG.warning("the orders for services cannot be stored in %s: %s", self._path, error.strerror)
+                self.problem = error.strerror or str(error)
+            else:
+                self.stored = wanted
+                self.problem = ""
+
+    def _write(self, orders: Iterable[ServiceOrder]) -> None:
+        """After a power cut there is the old or the new file (man 2 fsync, man 2 rename)."""
+        fresh = self._path.with_suffix(".new")
+        with fresh.open("w", encoding="utf-8") as file:
+            file.write("\n".join([self._cluster, *sorted(order_lines(orders)), ""]))
+            file.flush()
+            os.fsync(file.fileno())
+        fresh.replace(self._path)
+        sync_directory(self._path.parent)
