@@ -53,6 +53,8 @@ from picluster.services.install.service_resources import (
     folders_drop_in_path,
     folders_drop_in_text,
     listed,
+    orders_drop_in_path,
+    orders_drop_in_text,
     unit_entry,
 )
 from picluster.services.install.slurm_limits import is_unavailable
@@ -94,6 +96,9 @@ def conditions(context: NodeContext) -> Iterator[Resource]:
     for service in _able(context):
         if service.run is Run.ONCE:
             yield _drop_in(context, service)
+        if _is_started_by_systemd(service):
+            text = orders_drop_in_text(service).encode()
+            yield StartCondition(PART, orders_drop_in_path(service.unit), text, unit=service.unit)
         if folders := _folders(context, service):
             text = folders_drop_in_text(service, folders).encode()
             yield StartCondition(PART, folders_drop_in_path(service.unit), text, unit=service.unit)
@@ -261,10 +266,17 @@ def _expected(context: NodeContext) -> Iterator[Service]:
             yield service
 
 
+def _is_started_by_systemd(service: Service) -> bool:
+    """Other kinds of units take no command as a start condition."""
+    return service.run is Run.EVERYWHERE and service.unit.endswith(".service")
+
+
 def _entries(service: Service) -> Iterator[str]:
     yield unit_entry(service.unit)
     if service.run is Run.ONCE:
         yield file_entry(drop_in_path(service.unit))
+    if _is_started_by_systemd(service):
+        yield file_entry(orders_drop_in_path(service.unit))
     if service.container:
         yield file_entry(unit_path(service))
     yield from (file_entry(_path(service, path)) for path, _ in (*service.files, *service.secrets))

@@ -65,6 +65,20 @@ def folders_drop_in_path(unit: str) -> str:
     return f"/etc/systemd/system/{unit}.d/picluster.folders.conf"
 
 
+def orders_drop_in_text(service: model.Service) -> str:
+    """Keeps systemd from starting a stopped service that runs everywhere, as it would at a boot. The agent's file is newer
+    than that on the card. In maintenance the owner may start the service."""
+    is_stopped = f'grep -qsx "[0-9]* stopped {service.name}" {model.ORDERS_DIR}/{model.ORDERS_FILE_NAME}'
+    is_started = f'grep -qsx "[0-9]* started {service.name}" {ORDERS}'
+    is_maintained = 'grep -qs "^[0-9]* on " /run/picluster/maintenance'
+    return f"{HEADING}[Service]\nExecCondition=+/bin/sh -c '! {is_stopped} || {is_started} || {is_maintained}'\n"
+
+
+def orders_drop_in_path(unit: str) -> str:
+    """It is read before our other drop-ins."""
+    return f"/etc/systemd/system/{unit}.d/picluster-orders.conf"
+
+
 def unit_entry(unit: str) -> str:
     return f"unit {unit}"
 
