@@ -84,7 +84,7 @@ def on_holder(stage, line):
 
 
 @contextmanager
-def released(stage, version, settings=""):
+def released(stage, version, settings="", *, settles=True):
     """The release sets the cluster up, and is the controller's program within the block. Then the cluster is upgraded."""
     program, today = stage.world.directory / version, stage.environment
     program.mkdir()
@@ -100,7 +100,8 @@ def released(stage, version, settings=""):
     stage.environment = today
     run(stage, "upgrade", "--yes")
     run(stage, "up", "--yes")
-    assert {node.version for node in stage.settled().nodes} == {__version__}
+    if settles:
+        assert {node.version for node in stage.settled().nodes} == {__version__}
 
 
 @contextmanager

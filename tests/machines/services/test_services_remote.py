@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
+from tests.machines.provision.test_upgrades import released
 from tests.machines.support.founded import founded
-from tests.machines.support.fresh import FreshStage, holding
+from tests.machines.support.fresh import FreshStage, fresh, holding
 
 SERVICES = """
 [services.ticks]
@@ -87,3 +90,76 @@ def test_a_broken_file_of_a_service_that_runs_everywhere_is_undone_on_the_first_
     stage.until(
         lambda: all("second" in stage.pi(name).run("cat", "/run/pages") for name in stage.names), "all nodes have read it"
     )
+
+
+def cut_all(stage: FreshStage) -> None:
+    for name in list(stage.world.powered):
+        stage.world.cut(name)
+
+
+def has_run(stage: FreshStage, unit: str) -> bool:
+    """On any Pi since its boot, however briefly."""
+    logs = (stage.pi(name).run("journalctl", "--boot", "--unit", unit) for name in stage.world.powered)
+    return any(f"Started {unit}" in log for log in logs)
+
+
+def until_stopped(stage: FreshStage) -> None:
+    """Until the holder has had time to start both services."""
+
+    def is_held_for_long() -> bool:
+        [address] = json.loads(stage.picluster("status", "--json", code=None).text)["cluster"]["addresses"]
+        return (address["held_for_s"] or 0) > 12
+
+    stage.until(is_held_for_long, "the address is held", 120.0)
+    assert stage.picluster("ps", code=1).text.count("stopped by hand") == 2
+
+
+def until_running(stage: FreshStage) -> None:
+    stage.until(lambda: any(active(stage, name, "ticks") for name in stage.names), "ticks runs", 90.0)
+    stage.until(lambda: all(active(stage, name, "pages") for name in stage.names), "pages runs everywhere", 90.0)
+    assert has_run(stage, "ticks")
+
+
+@pytest.mark.rare
+@founded("pi1", "pi2", "pi3", most_s=700.0)
+def test_orders_outlast_power_cuts(stage: FreshStage) -> None:
+    serve(stage)
+    with stage.full("pi2"), stage.full("pi3"):
+        assert "No space left" in stage.picluster("stop", "pages", code=1).text
+    assert "✓ pages" in stage.picluster("stop", "pages").text
+    stage.world.cut("pi1")
+    assert "✓ ticks" in stage.picluster("stop", "ticks").text
+    cut_all(stage)
+    stage.world.plug("pi1")
+    stage.world.plug("pi2")
+    until_stopped(stage)
+    assert not has_run(stage, "ticks"), "although pi1 has missed the order"
+    assert not has_run(stage, "pages")
+
+    stage.picluster("start", "ticks", "pages")
+    cut_all(stage)
+    stage.world.boot_all()
+    until_running(stage)  # although the card of pi3 had both as stopped
+
+    stage.picluster("stop", "ticks", "pages")
+    inventory = stage.desk / "home.toml"
+    inventory.write_text(inventory.read_text().replace(SERVICES, ""))
+    stage.picluster("up", "--yes", most_s=120.0)
+    cut_all(stage)
+    stage.world.boot_all()
+    stage.settled()
+    serve(stage)
+    until_running(stage)
+
+
+@pytest.mark.rare
+@fresh(3, powered=False, prepared=True, most_s=900.0)
+def test_a_stop_of_0_5_0_lasts_after_the_upgrade(stage: FreshStage) -> None:
+    with released(stage, "0.5.0", settles=False):
+        serve(stage)
+        stage.picluster("stop", "ticks", "pages")
+    cut_all(stage)
+    stage.world.boot_all()
+    until_stopped(stage)
+    assert not has_run(stage, "ticks")
+    assert not has_run(stage, "pages")
