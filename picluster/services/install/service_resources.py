@@ -21,7 +21,7 @@ from picluster.provision import steps
 from picluster.provision.facts import Facts, Question, UnitFact
 from picluster.provision.plan import Change
 from picluster.provision.resources import HEADING, Dependency, TextFile
-from picluster.provision.restarts import RUNNING, Service, digest_of, is_due
+from picluster.provision.restarts import AT_BOOT, NOWHERE, RUNNING, Service, digest_of, is_due
 from picluster.provision.steps import Step
 from picluster.services.containers.install import start_limit
 
@@ -157,10 +157,13 @@ class Everywhere(Service):
             yield _listing(told, facts, unit_entry(self.name))
 
     def _noted(self, facts: Facts) -> Iterator[Change]:
-        """Only updates the stamps: the unit will start with the present files."""
+        """Starts nothing: the unit will start with the present files. It is enabled, since a service that was removed while
+        stopped, and is added again, is started by the executor."""
         digests = {name: digest_of(needed) for name, needed in self.dependencies.items()}
-        if any(is_due(facts, name, digest) for name, digest in digests.items()):
-            done = (steps.RefreshUnit(self.name), *(steps.Stamp(name, digest) for name, digest in digests.items()))
+        is_enabled = facts.units.get(self.name, NOWHERE).enabled in AT_BOOT
+        if not is_enabled or any(is_due(facts, name, digest) for name, digest in digests.items()):
+            read = steps.RefreshUnit(self.name) if is_enabled else steps.ChangeUnit(self.name, enabled=True)
+            done = (read, *(steps.Stamp(name, digest) for name, digest in digests.items()))
             change = Change(self.part, self.name.removesuffix(".service"), "has changed, but was stopped by hand", done)
             yield _listing(change, facts, unit_entry(self.name))
 

@@ -279,6 +279,9 @@ def test_what_was_stopped_by_hand_is_not_started() -> None:
         "has changed, but was stopped by hand"
     ]
     assert not [step for step in changed.steps if encoded(step).get("state")]
+    removed = replace(stopped, units={**after.units, "dnsmasq.service": UnitFact("loaded", "disabled", "inactive")})
+    [enabling] = [step for step in map(encoded, planned(removed, NAMES).steps) if step.get("enabled")]
+    assert (enabling["name"], enabling.get("state", "")) == ("dnsmasq.service", "")
     started = a_file("boot\n4 started names\n")
     wanted = replace(stopped, files={**stopped.files, "/run/picluster/service-orders": started})
     assert what(planned(wanted, NAMES)) == ["dnsmasq"]
