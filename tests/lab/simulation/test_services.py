@@ -109,7 +109,7 @@ def test_an_heir_that_is_named_while_requests_end_gets_the_last_copy_too(seed):
 def test_a_service_that_came_later_is_found_out_as_well():
     """Few worlds have such a moment; this one does."""
     found = [
-        World(4, services=True, member_kind=kind, only=PLANNED).run().violations for kind in (Member, DoesNotNoteWhatComes)
+        World(44, services=True, member_kind=kind, only=PLANNED).run().violations for kind in (Member, DoesNotNoteWhatComes)
     ]
     assert [{one.sin for one in violations} for violations in found] == [set(), {Breach.TWO_COPIES}]
 
