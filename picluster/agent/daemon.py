@@ -54,6 +54,7 @@ from picluster.core.ports import (
     GateRestored,
     GatewayAnswered,
     Observation,
+    OrderCard,
     TcpClients,
 )
 from picluster.core.texts.services import describe_refusal
@@ -81,6 +82,7 @@ class Ports:
     boot: BootRecord
     executor: Executor
     clients: TcpClients
+    orders: OrderCard | None = None
 
 
 class Agent:
@@ -113,7 +115,7 @@ class Agent:
         self._quorum = QuorumWatch()
         self._late_renewals = LateRenewals(self._started_ns)
         self._terms = Terms(ports.boot, self.emit)
-        self.services = LocalServices(ports.executor, ports.boot, identity.node, settings.inventory)
+        self.services = LocalServices(ports.executor, ports.boot, identity.node, settings.inventory, card=ports.orders)
         self.data = LocalData()
         self._describe_data = False
         """Whether peers have had a report on data, which an empty one has to replace."""
@@ -251,7 +253,7 @@ class Agent:
         clock = self.ports.clock
         for received in self.messenger.receive(clock.now_ns(), readable):
             if isinstance(received.message, Services):
-                self.services.learn(clock.now_ns(), received.message)
+                self.services.learn(clock.now_ns(), received.message, received.sender)
             elif isinstance(received.message, Connected):
                 self._connections.learn(clock.now_ns(), received.message)
             elif isinstance(received.message, DataReports):

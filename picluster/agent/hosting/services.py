@@ -11,9 +11,9 @@ from dataclasses import replace
 from picluster.agent.hosting.app_moves import AppMoves
 from picluster.agent.hosting.data_handovers import DataHandovers
 from picluster.agent.hosting.executor_requests import Requests
+from picluster.agent.hosting.kept_orders import KeptOrders
 from picluster.agent.hosting.local_rehearsals import LocalRehearsals
 from picluster.agent.hosting.maintenance import Maintenance
-from picluster.agent.hosting.manual_orders import Orders
 from picluster.agent.hosting.paused_services import PausedServices, find_pausable
 from picluster.agent.hosting.readiness import Readiness
 from picluster.core.conditions.reasons import Code, Reason, reason
@@ -23,7 +23,7 @@ from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.executor_messages import DataSent, Drain, Drained, Guard, Leave, Left, Restart, Status, Task
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Run, Service, ServiceReport, ServiceState, drain_unit
-from picluster.core.ports import BootRecord, Executor
+from picluster.core.ports import BootRecord, Executor, OrderCard
 from picluster.core.texts.maintenance import describe_change
 from picluster.failover.leaving import LONGEST_COPY_NS, LONGEST_END_NS
 from picluster.inventory.app_parts import apps_in
@@ -43,7 +43,14 @@ class LocalServices:
     """The services of one node. No method blocks."""
 
     def __init__(
-        self, executor: Executor, boot: BootRecord, node: str, inventory: Inventory, wall_s: Callable[[], float] = time.time
+        self,
+        executor: Executor,
+        boot: BootRecord,
+        node: str,
+        inventory: Inventory,
+        wall_s: Callable[[], float] = time.time,
+        *,
+        card: OrderCard | None = None,
     ) -> None:
         self.news = False
         """Whether something has changed that peers should know; the caller that sends it resets this."""
@@ -53,7 +60,7 @@ class LocalServices:
         self._accompanied = _accompanied(inventory)
         """Addresses that have a service, or had one."""
         self._boot = boot
-        self._orders = Orders(boot.service_orders())
+        self._orders = KeptOrders(boot, card, node, inventory)
         self._maintenance = Maintenance(boot.maintenance(), boot.uptime_ns())
         self.maintained = self._maintenance.of(node)
         """Whether this node is in maintenance: picluster starts, stops and moves nothing here, but continues to monitor."""
@@ -131,6 +138,7 @@ class LocalServices:
 
     def remind(self, now_ns: int) -> None:
         """Repeat the requests to the executor at intervals: it may have restarted, or have missed a datagram."""
+        self.news |= self._orders.has_storage_changed()
         if now_ns < self._remind_ns:
             return
         self._remind_ns = now_ns + REMIND_NS
@@ -152,6 +160,9 @@ class LocalServices:
         if address not in self._accompanied:
             return
         self.news = self.news or is_new
+        is_informed = self._orders.allow_starts(self._inventory.configuration.voters)
+        if not is_informed and not any(self._executor.runs(task.name) for task in self._once_with(address)):
+            return  # they may have been stopped while this node was off
         request = self._requests.held(address, until_ns, maintenance=self.maintained, alone_since_ns=alone_since_ns)
         if request is not None:
             self._executor.ask(request)
@@ -248,7 +259,7 @@ class LocalServices:
 
     # ── orders of users ─────────────────────────────────────────────────────────────────────────────────────────────
 
-    def order(self, service: str, *, stopped: bool) -> None:
+    def order(self, service: str, *, stopped: bool, lasting: bool = False) -> None:
         """Stop the service on all nodes, or let it start again. ValueError where no service has that name, and where the
         order cannot be recorded."""
         names = [service.name for service in self._inventory.services]
@@ -257,14 +268,15 @@ class LocalServices:
         self._refuse_in_maintenance(service)
         if service in self._orders.held and not stopped:
             raise ValueError(f"{service} waits for its data from Docker; bring that: picluster up")
-        self._orders.give(service, stopped=stopped)
-        self._follow([service])
+        self._orders.give(service, stopped=stopped, lasting=lasting)
         try:
-            self._boot.remember_service_orders(self._orders)
+            self._orders.record()
         except OSError as error:
             raise ValueError(
                 f"done, but it may be lost when the agent restarts, since it cannot be recorded: {error}"
             ) from error
+        finally:
+            self._follow([service])  # after the record, which the unit's start condition reads
 
     def maintains(self, node: str) -> bool:
         """Whether that node is in maintenance, as far as this node knows."""
@@ -290,7 +302,7 @@ class LocalServices:
     def learn_memory(self, told: messages.DataReports) -> None:
         self._used_mb |= {report.service: report.memory_mb for report in told.reports if report.memory_mb}
 
-    def learn(self, now_ns: int, told: messages.Services) -> None:
+    def learn(self, now_ns: int, told: messages.Services, sender: str = "") -> None:
         """Take over newer orders from a peer, and what it knows of apps."""
         reports = {report.service: report for report in told.reports}
         for moves in self._moves.values():
@@ -299,10 +311,8 @@ class LocalServices:
             self._follow_maintenance()
             with suppress(OSError):  # the peer has it recorded as well
                 self._boot.remember_maintenance(self._maintenance.orders(now_ns))
-        if new := self._orders.learn(told.orders):
+        if new := self._orders.hear(sender, told.orders):
             self._follow([order.service for order in new])
-            with suppress(OSError):  # the same
-                self._boot.remember_service_orders(self._orders)
 
     def restart(self, service: str) -> None:
         """Restart the service on this node. ValueError where it cannot run here."""
@@ -319,6 +329,7 @@ class LocalServices:
 
     def _ask_to_restart(self, service: str) -> bool:
         """An executor that has just started, or has an older inventory, would ignore a service that it does not know."""
+        self._orders.note_start(service)
         return self._executor.ask(Guard(self._guarded(), self.maintained)) and self._executor.ask(Restart(service))
 
     def _refuse_in_maintenance(self, service: str) -> None:
@@ -419,7 +430,9 @@ class LocalServices:
         """The report for peers."""
         maintenance = self._maintenance.orders(now_ns)
         reports = tuple(replace(report, start_ms=self._start_ms.get(report.service)) for report in self.reports(now_ns))
-        return messages.Services(reports, tuple(self.unable(now_ns)), tuple(self._orders), maintenance)
+        return messages.Services(
+            reports, tuple(self.unable(now_ns)), tuple(self._orders), maintenance, self._orders.storage()
+        )
 
     def unable(self, now_ns: int) -> dict[str, str]:
         """The addresses that other nodes should take instead, and why. In maintenance, held addresses stay, and no others
@@ -531,6 +544,8 @@ class LocalServices:
         ]
         self._reports = reports
         resumed = self._paused.follow(now_ns, reports)
+        if ended := self._orders.stopped_too_late(now_ns, reports):
+            self._follow(ended)
         self._runs = {
             report.service: self._runs.get(report.service) or Readiness(now_ns - report.for_s * 1_000_000_000, now_ns)
             for report in reports
