@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from picluster.core.conditions.reasons import Code, reason
 from picluster.core.model.containers import Volume
 from picluster.errors import DataElsewhereError, DataLostError, VolumeError, VolumeWaitsError
@@ -16,8 +18,10 @@ class CopyChecks:
     """A card is only exchanged while the replicator is down. So a copy is compared with the others after its start, and a
     takeover does not wait for the node that has just died."""
 
-    def __init__(self, node: LocalNode) -> None:
+    def __init__(self, node: LocalNode, on_seen_open: Callable[[Volume], None] = lambda _volume: None) -> None:
+        """`on_seen_open` is called when another node tells that it uses the volume."""
         self._node = node
+        self._on_seen_open = on_seen_open
         self._compared: dict[str, bool] = {}
         """The volumes whose copy has passed a comparison, and whether all nodes took part."""
         self._identities: dict[str, str] = {}
@@ -45,6 +49,8 @@ class CopyChecks:
         is_struck = name not in record.current and is_urgent and bool(own.reached)
         if (found and not is_struck) or (not found and not is_compared):
             others = {other: self._ask(other, volume, record) for other in others}
+            if any(holding and holding.is_open for holding in others.values()) and not is_urgent:
+                self._on_seen_open(volume)
             own = self.holding(volume)  # a snapshot may have arrived meanwhile
             found = refusal(name, record, own, others)
             self._compared[volume.name] = None not in others.values()

@@ -30,6 +30,7 @@ from picluster.errors import ControlError, VolumeError
 from picluster.volumes import requests
 from picluster.volumes.daemon.daemon import LOOK_S, Replicator
 from picluster.volumes.daemon.handovers import Handovers
+from picluster.volumes.daemon.last_changes import SILENCE_S
 from picluster.volumes.daemon.mirror_comparison import MirrorComparison
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.daemon.scrub import CheckParts, DamageChecks, Data
@@ -56,7 +57,12 @@ from picluster.volumes.system.write_rate import WriteRate, written_bytes
 KEY = "volumes.pem"
 """Beside the agent's configuration."""
 VOTE_S = 5.0
-PATIENCE_S = {messages.ReadRecord: VOTE_S, messages.WriteRecord: VOTE_S, messages.TakeSnapshot: TRANSFER_S}
+PATIENCE_S = {
+    messages.ReadRecord: VOTE_S,
+    messages.WriteRecord: VOTE_S,
+    messages.TakeSnapshot: TRANSFER_S,
+    messages.SendLastChanges: SILENCE_S,
+}
 """How long answers may take, where that is not `ANSWER_S`."""
 LAST_WORDS = (messages.NotePause, messages.NoteLastChanges, messages.ListSnapshots, messages.TakeSnapshot)
 """The requests of a writer without a lease."""
@@ -212,13 +218,13 @@ def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
         answer_s = PATIENCE_S.get(type(request), ANSWER_S)
         # A lease may have ended because the agent stands still. All other requests ask it where the node is now.
         is_last_word = isinstance(request, LAST_WORDS) and lease_ns(request.volume) <= clock.now_ns()
-        endpoint = (places.last_known.get(node) if is_last_word else None) or places.of(node)
+        endpoint = places.last_known(node) if is_last_word else places.of(node)
         try:
             answer = call(endpoint, key, messages.encode(request), pieces, answer_s)
         except VolumeError:
-            places.last_known.pop(node, None)
+            places.note_call(node, endpoint, has_answered=False)
             raise
-        places.last_known[node] = endpoint
+        places.note_call(node, endpoint, has_answered=True)
         return messages.read_answer(request, answer)
 
     def lease_ns(volume: str) -> int:
@@ -309,8 +315,20 @@ class Endpoints:
 
     def __init__(self, place: Place) -> None:
         self._place = place
-        self.last_known: dict[str, tuple[str, int]] = {}
-        """By node, where it has answered the last request."""
+        self._last_calls: dict[str, tuple[tuple[str, int], bool]] = {}
+
+    def note_call(self, node: str, endpoint: tuple[str, int], *, has_answered: bool) -> None:
+        self._last_calls[node] = (endpoint, has_answered)
+
+    def last_known(self, node: str) -> tuple[str, int]:
+        """As `of`, but the agent is asked only if the last call has failed, and need not answer. Raises VolumeError."""
+        if node not in self._last_calls:
+            return self.of(node)
+        endpoint, has_answered = self._last_calls[node]
+        if not has_answered:
+            with suppress(VolumeError):
+                return self.of(node)
+        return endpoint
 
     def of(self, node: str) -> tuple[str, int]:
         """The address and port of its replicator. Raises VolumeError."""

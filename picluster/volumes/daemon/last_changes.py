@@ -11,7 +11,7 @@ briefly, since it may only boot more slowly.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
 
 from picluster.core.model.containers import Volume
@@ -20,12 +20,14 @@ from picluster.core.units import NS_PER_S
 from picluster.errors import VolumeError, VolumeWaitsError
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.lineage import is_same
-from picluster.volumes.rules.messages import ListSnapshots, NoteLastChanges, SendLastChanges, TakeSnapshot
+from picluster.volumes.rules.messages import ListSnapshots, NoteLastChanges, ReadRecord, SendLastChanges, TakeSnapshot
 from picluster.volumes.rules.record import Record
 
 NOTED_S = 10
 """How long a writer's note counts. It repeats it at each look, which silent nodes may delay."""
 MOST_ATTEMPTS = 3
+SILENCE_S = 25
+"""A writer that was asked, and sends nothing for so long, is given up. A worn card pauses for less."""
 
 
 class LastChanges:
@@ -36,7 +38,9 @@ class LastChanges:
         self._noted_ns: dict[tuple[str, str], int] = {}
         """By volume and writer, when that last told that it has lost its lease."""
         self._settled: set[str] = set()
-        """Volumes that were received or opened since this process has started."""
+        """Volumes that were received, opened or seen in use since this process has started."""
+        self._arrived_ns: dict[str, int | None] = {}
+        """By volume whose writer was asked, when the last piece has arrived."""
         self._majority_ns: dict[str, int] = {}
         """By volume, when its record could first be read."""
 
@@ -47,6 +51,10 @@ class LastChanges:
             with suppress(VolumeError):  # it is told again at the next look
                 self._node.call(peer, NoteLastChanges(volume.name, self._node.name))
 
+    def was_written_here(self, volume: Volume) -> bool:
+        """Whether the newest data of this node is a service's, and no received snapshot. Raises VolumeError."""
+        return self._node.files.position(volume) not in ("", *self._node.files.snapshots(volume))
+
     def send(self, volume: Volume, heir: str) -> None:
         """No service writes here any more. Sends nothing unless the data here continues the heir's newest snapshot, which
         an old or new card does not. Raises VolumeError or OSError."""
@@ -54,8 +62,8 @@ class LastChanges:
         there = node.call(heir, ListSnapshots(volume.name))
         names = node.files.snapshots(volume)
         lineage = node.files.lineage(volume)
-        was_written_here = node.files.position(volume) not in ("", *names)
-        if not (was_written_here and there.reached in names and is_same(there.lineage.identity, lineage.identity)):
+        is_continued = there.reached in names and is_same(there.lineage.identity, lineage.identity)
+        if not is_continued or not self.was_written_here(volume):
             return
         turn = node.files.turn(volume)
         name = node.files.snapshot(volume, turn)
@@ -71,37 +79,58 @@ class LastChanges:
 
     def settle(self, volume: Volume) -> None:
         self._settled.add(volume.name)
+        self._arrived_ns.pop(volume.name, None)
+
+    def follow(self, volume: Volume, pieces: Iterable[bytes]) -> Iterator[bytes]:
+        """The same pieces of a snapshot."""
+        for piece in pieces:
+            if volume.name in self._arrived_ns:
+                self._arrived_ns[volume.name] = self._node.now_ns()
+            yield piece
 
     def note_majority(self, volume: Volume) -> None:
         self._majority_ns.setdefault(volume.name, self._node.now_ns())
 
     def may_exist(self, volume: Volume) -> bool:
         """Whether `fetch` may have anything to do. This needs no record."""
-        return self._is_new_boot(volume) or any(self._is_noted(volume, writer) for writer in volume.nodes)
+        is_noted = any(self._is_noted(volume, writer) for writer in volume.nodes)
+        return is_noted or self._is_new_boot(volume) or volume.name in self._arrived_ns
 
     def fetch(self, volume: Volume, record: Record) -> None:
-        """This node has the lease. Raises VolumeWaitsError while the writer may still be booting."""
+        """This node has the lease. Raises VolumeWaitsError while the writer may still be booting, or still sends."""
         node = self._node
         writer = record.writer
         if writer == node.name or writer not in volume.nodes or node.name not in record.current:
             return
+        self._wait_if_arriving(volume, writer)
+        if self._arrived_ns.get(volume.name) is not None:
+            return  # that transfer has broken off, and so may every other one
         if not self._is_new_boot(volume) and not self._is_noted(volume, writer):
             return
+        end_ns = node.now_ns() + SILENCE_S * NS_PER_S
         for _ in range(MOST_ATTEMPTS):
-            if not self._answers(volume, writer):
+            if node.now_ns() >= end_ns or not self._answers(volume, writer):
                 return
+            self._arrived_ns[volume.name] = None
             try:
                 node.call(writer, SendLastChanges(volume.name, node.name))
             except VolumeError as error:
                 node.log(f"{volume.name}: {writer} has not sent its last changes: {error}")
+                self._wait_if_arriving(volume, writer)
             else:
                 return
+
+    def _wait_if_arriving(self, volume: Volume, writer: str) -> None:
+        """Raises VolumeWaitsError."""
+        arrived_ns = self._arrived_ns.get(volume.name)
+        if arrived_ns is not None and self._node.now_ns() < arrived_ns + SILENCE_S * NS_PER_S:
+            raise VolumeWaitsError(f"waits for the last changes of {writer}")
 
     def _answers(self, volume: Volume, writer: str) -> bool:
         """Raises VolumeWaitsError."""
         self.note_majority(volume)
         try:
-            self._node.call(writer, ListSnapshots(volume.name))
+            self._node.call(writer, ReadRecord(volume.name))  # which waits for no volume
         except VolumeError as error:
             is_early = self._node.now_ns() < self._majority_ns[volume.name] + LAST_WRITER_WAIT_S * NS_PER_S
             if is_early and self._is_new_boot(volume):

@@ -54,8 +54,8 @@ class SnapshotCopies:
         self._receiving: dict[str, threading.Lock] = defaultdict(threading.Lock)
         self._senders: dict[str, Sender] = {}
         """By volume, the sender of its last turn here, which may have ended."""
-        self._checks = CopyChecks(node)
         self._last_changes = LastChanges(node)
+        self._checks = CopyChecks(node, self._last_changes.settle)
         self._pause_notes = PauseNotes(node)
         self._received_ns: dict[str, int] = {}
         """By volume, when another node last confirmed that the copy here is current."""
@@ -149,9 +149,12 @@ class SnapshotCopies:
 
     def _announce_last_changes(self, volume: Volume) -> None:
         node = self._node
-        sender = self._senders.get(volume.name)
-        if sender is not None and node.now_ns() >= node.lease_ns(volume.name) and node.failed_since_ns(volume.name) is None:
+        if node.now_ns() < node.lease_ns(volume.name) or node.failed_since_ns(volume.name) is not None:
+            return
+        if (sender := self._senders.get(volume.name)) is not None:
             self._last_changes.announce(volume, sender.incomplete())
+        elif self._last_changes.was_written_here(volume):  # before this process began
+            self._last_changes.announce(volume, (peer for peer in volume.nodes if peer != node.name))
 
     def send_to(self, volume: Volume, heir: str, report: Callable[[str], None]) -> None:
         """Before a planned move. Returns when that node lacks little of a volume that is open, or nothing of one that is
@@ -177,13 +180,15 @@ class SnapshotCopies:
         """Raises VolumeError."""
         with self._locks[volume.name]:
             self._node.files.prepare(volume)
-            return self._checks.holding(volume)
+            return replace(self._checks.holding(volume), is_open=self.is_open(volume))
 
     def answer(self, volume: Volume, request: NoteLastChanges | SendLastChanges) -> Noted:
         """Raises VolumeError or OSError."""
         if isinstance(request, NoteLastChanges):
             self._last_changes.hear(request)
             return Noted()
+        if self._node.failed_since_ns(volume.name) is not None:
+            raise VolumeError(f"the storage of {volume.name} has failed on {self._node.name}")
         with self._receiving[volume.name], self._locks[volume.name]:
             if self._node.now_ns() < self._node.lease_ns(volume.name):
                 raise VolumeError(f"{self._node.name} has the lease of {volume.name} again")
@@ -212,10 +217,10 @@ class SnapshotCopies:
                     # The sender has deleted them, and may have used their space.
                     files.delete(volume, obsolete(files.snapshots(volume), [request.parent]))
             if isinstance(request, TakeSnapshot):
-                files.receive(volume, request.name, pieces)
+                files.receive(volume, request.name, self._last_changes.follow(volume, pieces))
                 with lock:
                     self._yield_to(volume, request.turn)  # this node may have taken over meanwhile
-                    self._retire_own_data(volume, request.parent, own_turn)
+                    self._retire_own_data(volume, request, own_turn)
             have = files.snapshots(volume)
             if request.name in have:
                 if request.lineage.identity:
@@ -259,10 +264,13 @@ class SnapshotCopies:
             raise VolumeError(f"{self._node.name} has newer data of {volume.name}")
         self._close_by_force(volume, self._senders.pop(volume.name, None))
 
-    def _retire_own_data(self, volume: Volume, parent: str, turn: int) -> None:
-        """Another node has continued from this snapshot. What a service wrote here beyond it is kept for a week.
+    def _retire_own_data(self, volume: Volume, request: TakeSnapshot, turn: int) -> None:
+        """Another node has continued. What a service wrote here beyond that node's beginning is kept for a week.
         `turn` is the one in which it last wrote."""
         files = self._node.files
+        # The parent may have reached that node only after it had begun with an older snapshot.
+        is_continued = not request.lineage.ancestors or request.lineage.includes(request.parent, request.name)
+        parent = request.parent if is_continued else ""
         if files.has_more_than(volume, parent):
             own = files.snapshots(volume)[:-1]  # the newest has just arrived
             is_usual = turn == turn_of(parent) and is_nearly_all(parent, own)

@@ -48,6 +48,8 @@ class Holding:
     position: str = ""
     """Empty: it has no data."""
     lineage: Lineage = Lineage()
+    is_open: bool = False
+    """Whether a service uses it there. Replicators of 0.5.0 do not tell."""
 
     @property
     def reached(self) -> str:

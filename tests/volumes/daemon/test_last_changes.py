@@ -119,9 +119,8 @@ def test_a_late_request_does_not_end_a_writer_that_has_its_lease(house):
 
 def test_a_takeover_after_a_power_cut_does_not_ask_the_dead(house):
     house.cut("pi1")
-    house.calls.clear()
-    house.start("pi2")
-    assert not {("pi1", messages.ListSnapshots), ("pi1", messages.SendLastChanges)} & set(house.calls)
+    house.replicators["pi2"]._copies._last_changes.fetch = lambda *_: pytest.fail("that would take seconds")
+    assert house.start("pi2") == []
 
 
 @pytest.mark.parametrize(("writer", "lines"), [("boots late", ["last"]), ("stays dark", []), ("has a new card", [])])
@@ -161,3 +160,51 @@ def test_a_replicator_that_starts_in_a_pause_does_not_doubt_the_copy_in_use(hous
     house.boot("pi1")
     house.replicators["pi1"].look("diary")
     assert house.notes["pi1"] == ""
+
+
+def test_changes_that_arrive_after_the_successor_has_started_are_set_aside(house):
+    diary = house.volumes["diary"]
+    house.up.discard("pi1")
+    house.start("pi2")
+    late = house.disks["pi1"].snapshot(diary, 1)
+    house.disks["pi2"].delete = lambda *_: None
+    house.disks["pi2"].copies[late] = ["last"]
+    house.up.add("pi1")
+    until(lambda: house.disks["pi1"].live is None)
+    assert house.disks["pi1"].kept == [["last"]]
+
+
+def test_the_successor_waits_while_slow_changes_keep_arriving(house):
+    diary = house.volumes["diary"]
+    copies = house.replicators["pi2"]._copies
+
+    def send_slowly(*_):
+        house.later_ns += 30 * 10**9
+        list(copies._last_changes.follow(diary, [b"a piece"]))
+        raise VolumeError("timed out")
+
+    house.lose_lease(frozen=True)
+    house.disks["pi1"].send = send_slowly
+    house.holder = "pi2"
+    for _ in range(2):
+        with pytest.raises(VolumeWaitsError, match="waits for the last changes of pi1"):
+            copies.open(diary)
+    house.later_ns += 30 * 10**9
+    assert house.start("pi2") == []
+
+
+def test_a_writer_whose_replicator_has_restarted_still_offers_its_last_changes(house):
+    house.boot("pi1")
+    house.frozen = True
+    house.holder = ""
+    house.replicators["pi1"].look("diary")
+    assert house.start("pi2") == ["last"]
+
+
+def test_a_successor_that_has_seen_the_writer_at_work_since_its_boot_does_not_wait(house):
+    house.has_booted = True
+    house.boot("pi2")
+    house.replicators["pi2"].look("diary")
+    house.cut("pi1")
+    house.holder = "pi2"
+    assert house.replicators["pi2"]._copies.open(house.volumes["diary"]).startswith("turn 2")
