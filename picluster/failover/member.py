@@ -291,7 +291,7 @@ class Member:
         self._expire(now_ns)
         candidacy = self._candidacies.get(address)
         if candidacy and candidacy.last.name == node and not candidacy.holder_wait.until_ns:
-            candidacy.excuse_holder("its services are only paused there")
+            candidacy.excuse_holder("it lives and has paused apps")
         return self._flush()
 
     def power_is_off(self, now_ns: int, node: str, *, silent: bool) -> list[Effect]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 from picluster.core.model.executor_messages import Extend, Hold, Leave, Request, Task
 
@@ -47,9 +48,11 @@ class Requests:
             return None
         return self._leave(hold)
 
-    def end_pause(self, address: str) -> Leave | None:
-        """Another node holds the address. None if that is out of date, since this one does."""
-        return None if address in self._told else self._leave(Hold(address, 0, tuple(self._tasks_of(address))))
+    def end_pause(self, address: str, *, is_taken: bool = True) -> Leave | None:
+        """Kill the paused services of the address. None if this node holds it again."""
+        if address in self._told:
+            return None
+        return replace(self._leave(Hold(address, 0, tuple(self._tasks_of(address)))), is_taken=is_taken)
 
     def answered(self, address: str, number: int) -> bool:
         """Whether this is the expected answer."""

@@ -129,7 +129,12 @@ class LocalServices:
         return now_ns < self._parting_until_ns
 
     def use_inventory(self, inventory: Inventory) -> None:
-        """Use a new inventory."""
+        """Use a new inventory. A paused service must not go on by the lease of another address."""
+        addresses = {service.name: service.address for service in inventory.services}
+        for service in self._here():
+            is_moved = service.name in self._paused.since_ns and addresses.get(service.name) != service.address
+            if is_moved and (request := self._requests.end_pause(service.address or "", is_taken=False)):
+                self._executor.ask(request)
         self._inventory, self._remind_ns, self._parting = inventory, 0, frozenset()
         self._accompanied |= _accompanied(inventory)
         self._follow_apps()

@@ -107,6 +107,8 @@ class Leave:
     number: int
     until_ns: int
     tasks: tuple[Task, ...]
+    is_taken: bool = False
+    """Whether another node holds the address already."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -205,7 +205,7 @@ class Executor:
         views = self._look()
         now_ns = world.now_ns()
         self._carry_out(self._lifecycle.follow_leases(world.leases()))  # after the clock: this process may have stood still
-        guarded = [task for task in self._tasks.values() if task.once]
+        guarded = [task for task in self._tasks.values() if task.once or task.name in self._lifecycle.pauses]
         effects = self._lifecycle.tick(now_ns, guarded, views)
         self._carry_out(effects)
         for started in (effect.task for effect in effects if isinstance(effect, Start)):
@@ -248,7 +248,9 @@ class Executor:
                 return self._lifecycle.extend(request.address, request.until_ns)
             case Leave():
                 self._guard(request.tasks)
-                return self._lifecycle.leave(request.address, request.number, request.until_ns, request.tasks)
+                return self._lifecycle.leave(
+                    request.address, request.number, request.until_ns, request.tasks, is_taken=request.is_taken
+                )
             case Drain():
                 self._world.emit(f"lets the requests to {request.address} end")
                 self._world.systemd.stop(request.unit)

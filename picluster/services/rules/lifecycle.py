@@ -219,6 +219,7 @@ class Tenancies:
         self.pauses = Pauses()
         for service in frozen:
             self.pauses.begin(service)
+            self.pauses[service].was_frozen = True
         self._queue = queue or StartQueue()
         self._addresses: dict[str, _HeldAddress] = {}
         self._life_ends_ns = dict(life_ends_ns or {})
@@ -300,8 +301,8 @@ class Tenancies:
     def follow_leases(self, leases: Mapping[str, ServiceLease]) -> list[Effect]:
         """By the agent's record, services live on whose renewals this executor has missed. That starts and thaws none."""
         for held_address in self._addresses.values():
-            names = [task.name for task in held_address.tasks]
-            if not any(name in self.pauses for name in names):
+            if not any(task.name in self.pauses for task in held_address.tasks):
+                names = [task.name for task in held_address.tasks if not task.stopped]  # a removed one is not renewed
                 end_ns = self._life_end_ns(held_address)
                 ends_ns = (leases[name].prolong(end_ns) if name in leases else end_ns for name in names)
                 held_address.until_ns = min(ends_ns, default=end_ns) + self.kill_ns
@@ -331,13 +332,15 @@ class Tenancies:
         held_address.until_ns = max(held_address.until_ns, until_ns)
         return [self._permit(task, 0, self._life_end_ns(held_address)) for task in held_address.tasks]
 
-    def leave(self, address: str, number: int, until_ns: int, tasks: Iterable[Task]) -> list[Effect]:
+    def leave(
+        self, address: str, number: int, until_ns: int, tasks: Iterable[Task], *, is_taken: bool = False
+    ) -> list[Effect]:
         """Stop the services of the address, in order and before the lease ends; then answer `Left`. The services are
         arguments, because an executor that has just started may not know the address, while its services run."""
         held_address = self._addresses.setdefault(address, _HeldAddress(in_order(tasks), until_ns))
         held_address.leaving = number
         for task in held_address.tasks:
-            self.pauses.end(task.name, KillCause.STOPPED if until_ns else KillCause.SUCCESSOR)
+            self.pauses.end(task.name, KillCause.SUCCESSOR if is_taken else KillCause.STOPPED)
         return [self._permit(task, 0, self._life_end_ns(held_address)) for task in held_address.tasks]
 
     def restart(self, service: str, now_ns: int) -> list[Effect]:
@@ -485,7 +488,7 @@ class Tenancies:
             pause = self.pauses[task.name]
             held_address = self._held_services().get(task.name)
             pause.was_frozen = pause.was_frozen or view.frozen
-            if pause.cause is None and pause.was_frozen and not view.frozen and task.volumes:
+            if pause.cause is None and pause.was_frozen and not view.frozen:
                 pause.cause = (
                     KillCause.SUCCESSOR
                 )  # the replicator has killed and thawed it, for the node that wants its volume

@@ -14,7 +14,7 @@ from picluster.core.model.services import Run, Service, ServiceReport, ServiceSt
 from picluster.core.ports import LinkChanged
 from picluster.notifications.rules.notifier import is_incident
 from tests.agent.hosting.test_services import requests
-from tests.agent.support.workbench import SECOND, Bench
+from tests.agent.support.workbench import SECOND, TWO_ADDRESSES, Bench, inventory
 
 HOME = '[services.home]\nimage = "example.org/home:1"\naddress = "web"\ncheck = { tcp = 80 }\nports = ["80:80"]\n'
 DATA = Volume("data", "/srv/data", ("pi1", "pi2"), copy_s=10)
@@ -98,7 +98,7 @@ def test_a_successor_ends_it_and_the_kill_does_not_blame_the_app():
     pi2 = bench.puppets["pi2"]
     pi2.state = replace(pi2.state, holds=(Held("web", 10**6, 1, "pi1", Cause.SILENCE, 0),))
     bench.run(200)
-    assert requests(bench, Leave)[-1].until_ns == 0
+    assert requests(bench, Leave)[-1].is_taken
     bench.executor.say(ServiceReport("home", ServiceState.STOPPED, reasons=(reason(Code.LEASE_KILL, "pi2 has it"),)))
     bench.run(3_000)
     [event] = bench.told(EventKind.SERVICE_KILLED)
@@ -138,3 +138,9 @@ def test_the_phone_hears_of_a_kill_that_no_move_explains(has_moved):
     bench.step()
     told = [event.text for event in bench.told(EventKind.SERVICE_UP) if is_incident(event.kind, event.reason)]
     assert told == ([] if has_moved else ["home runs again. It was killed by picluster, since it was late"])
+
+
+def test_a_paused_service_that_gets_another_address_is_ended():
+    bench = pause(lose_link)
+    bench.agent.services.use_inventory(inventory(more=TWO_ADDRESSES + HOME.replace('"web"', '"dns"')))
+    assert [task.name for leave in requests(bench, Leave) for task in leave.tasks] == ["home"]

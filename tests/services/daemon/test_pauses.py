@@ -8,7 +8,7 @@ from picluster.core.model.executor_messages import Guard, Hold, Leave, ServiceLe
 from picluster.core.model.services import ServiceState
 from picluster.services.daemon.daemon import Executor
 from picluster.services.rules.pauses import KillCause
-from tests.services.daemon.test_daemon import WITH_DATA, Board, S, restarted
+from tests.services.daemon.test_daemon import NAMES, WITH_DATA, Board, S, restarted
 
 APP = replace(WITH_DATA, may_pause=True, restart="always")
 
@@ -77,9 +77,10 @@ def renew_without_proof(board):
 
 
 ENDS = {
-    "a successor": (lambda board: board.hears(Leave("home", 1, 0, (APP,))), KillCause.SUCCESSOR),
+    "a successor": (lambda board: board.hears(Leave("home", 1, 0, (APP,), is_taken=True)), KillCause.SUCCESSOR),
     "no proof": (renew_without_proof, KillCause.UNPROVEN),
     "stopped by hand": (lambda board: board.hears(Guard((replace(APP, stopped=True),))), KillCause.STOPPED),
+    "runs everywhere": (lambda board: board.hears(Guard((replace(APP, once=False, may_pause=False),))), KillCause.STOPPED),
     "removed": (lambda board: board.hears(Guard(())), KillCause.STOPPED),
     "another address": (lambda board: board.renew(address="other"), KillCause.STOPPED),
     "an agent of 0.5.0": (lambda board: board.hears(Hold("home", board.now_ns + 3 * S, (WITH_DATA,))), KillCause.STOPPED),
@@ -111,3 +112,22 @@ def test_a_new_executor_follows_the_lease_that_the_agent_has_recorded(board, alo
     board.leases["home"] = ServiceLease(board.now_ns + 3 * S, board.now_ns - alone_for_s * S, may_pause=True)
     board.hears()
     assert board.done == done
+
+
+def test_a_new_executor_gives_a_service_that_the_replicator_has_killed_its_time_to_end(board):
+    board.wait(10)
+    restarted(board)
+    board.frozen = False
+    board.world.processes.kill = board.done.append
+    board.wait(0)
+    board.wait(5)  # a reset of the board fails the test
+    board.hears(Guard((APP,)))
+    assert KillCause.SUCCESSOR.value in board.report()[1]
+
+
+def test_a_removed_neighbour_does_not_keep_it_from_following_the_record(board):
+    board.hears(Hold("home", board.now_ns + 3 * S, (APP, replace(NAMES, once=True))))
+    board.renew()
+    board.leases["home"] = ServiceLease(board.now_ns + 8 * S, 1, may_pause=True)
+    board.wait(5)
+    assert board.done == []
