@@ -13,7 +13,6 @@ from tests.ordinary_days.plan import Event
 
 DELAY_S = 30
 STARTING_DELAY_S = 120
-SILENT_AGENT_S = 2
 LATE_RETURN_S = 25
 HUNG_CARD_S = 25
 OLDEST_LOSS_S = 2 * KEEP_S
@@ -22,7 +21,7 @@ LIMITS = (
     f"**Clients may wait longer,** since the Pis first agree on who runs an app: up to {DELAY_S} s more than with Docker, "
     f"and {STARTING_DELAY_S} s more if the app has to start.",
     "**A Pi that looks dead is treated as dead.** Its apps start once on their successor, and may lose the last changes, "
-    f"as `keep` allows. That can happen if its agent stands still for over {SILENT_AGENT_S} s, if its card pauses for "
+    "as `keep` allows. That can happen if its card pauses for "
     f"{HUNG_CARD_S} s, or if it gets its link or its power back over {LATE_RETURN_S} s after the others.",
 )
 
@@ -30,8 +29,6 @@ LIMITS = (
 def looks_dead(event: Event) -> bool:
     """Whether the other Pis cannot tell it from the death of the Pi that it hits."""
     match event.kind:
-        case "standstill":
-            return event.daemon == "agent" and event.seconds > SILENT_AGENT_S
         case "card":
             return event.seconds >= HUNG_CARD_S
         case "switch" | "power":
