@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from tests.ordinary_days.apps import KEEP_S
 from tests.ordinary_days.outcome import Outcome, Seen
@@ -23,6 +24,8 @@ LIMITS = (
     "**A Pi that looks dead is treated as dead.** Its apps start once on their successor, and may lose the last changes, "
     "as `keep` allows. That can happen if its card pauses for "
     f"{HUNG_CARD_S} s, or if it gets its link or its power back over {LATE_RETURN_S} s after the others.",
+    "**`systemctl restart picluster` moves the apps of that Pi,** as a restart of Docker's daemon restarts them. They stop "
+    "in good order, start once, and lose nothing.",
 )
 
 
@@ -40,7 +43,10 @@ def judge(event: Event, cluster: Outcome, twin: Outcome) -> list[str]:
     findings = []
     for name, seen in cluster.containers.items():
         may_move = looks_dead(event) and name in cluster.hit
-        findings += [f"{name}: {text}" for text in _compare(seen, twin.containers[name], may_move=may_move)]
+        allowed = twin.containers[name]
+        if (event.kind, event.daemon) == ("restart", "agent") and name in cluster.hit:
+            allowed = replace(allowed, starts=max(1, allowed.starts))
+        findings += [f"{name}: {text}" for text in _compare(seen, allowed, may_move=may_move)]
     return [*findings, *dict.fromkeys(cluster.complaints)]
 
 
