@@ -23,7 +23,7 @@ class Part:
         self.__dict__.update(attributes, _name=name, _calls=calls, _answers=answers)
 
     def __getattr__(self, method):
-        def call(*_):
+        def call(*_, **_options):
             self._calls.append(name := f"{self._name}.{method}")
             if isinstance(answer := self._answers.get(name, ()), Exception):
                 raise answer
