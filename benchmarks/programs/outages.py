@@ -50,7 +50,7 @@ def warm_start_s(home: Home, program: Program) -> float:
     for _ in range(RESTARTS):
         holder = _ready(home, program)[0]
         home.run(pause(SETTLED_S))
-        home.stage.pi(holder).run("systemctl", "stop", program.unit)  # the executor starts it again
+        home.stage.pi(holder).run("systemctl", "restart", program.unit)  # three stops would count as a failure
         times_s.append(_first_answer_s(home, program) - _started_s(home, holder, program))
     return statistics.median(times_s)
 
