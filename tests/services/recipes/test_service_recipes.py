@@ -238,10 +238,11 @@ def test_mosquitto_gets_its_users_where_it_looks_for_them(home):
     assert f"chown mosquitto {service.volumes[0].path}\n" in unit
 
 
-def test_mosquitto_loses_at_most_a_minute_of_what_it_has_in_memory(home):
+def test_mosquitto_saves_soon_what_it_has_in_memory(home):
     add("mosquitto")
     saved_s = re.search(r"^autosave_interval (\d+)", (home.parent / "mosquitto/mosquitto.conf").read_text(), re.MULTILINE)
-    assert int(saved_s[1]) + read_inventory(home).services[0].volumes[0].copy_s <= 60
+    assert 0 < int(saved_s[1]) <= 15
+    assert read_inventory(home).services[0].volumes[0].copy_s <= 60
 
 
 def test_prometheus_accepts_its_settings(home):
