@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from picluster.core.model.events import Severity
-from picluster.core.model.snapshot import BackupState, DataView
+from picluster.core.model.snapshot import BackupState, DataView, ServiceView
 from picluster.core.model.volume_space import WARN_PERCENT
 from picluster.core.texts.amounts import duration
 from picluster.core.texts.workloads import Workload
@@ -22,6 +22,14 @@ def describe_copy(workload: Workload) -> Cell:
     if not data.copied:
         return "off", Severity.INFO
     return ("?", Severity.INFO) if data.fill_percent is None else ("none", Severity.WARNING)
+
+
+def describe_copy_age(service: ServiceView) -> str:
+    """Return a line for `picluster ps`, or nothing if no copy of a running service is reported."""
+    data = service.data
+    if data is None or data.copy_age_s is None or not service.runs_on:
+        return ""
+    return "its copy has every write" if data.mirrored else f"its copy is {duration(data.copy_age_s)} old"
 
 
 def describe_fill(workload: Workload) -> Cell:

@@ -34,8 +34,9 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import plain
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import listed
-from picluster.core.texts.app_rows import entries_of
+from picluster.core.texts.app_rows import entries_of, whole_app
 from picluster.core.texts.maintenance import describe_maintenance
+from picluster.core.texts.service_data import describe_copy_age
 from picluster.core.texts.services import (
     describe_failover,
     describe_place,
@@ -287,6 +288,9 @@ def lines_of(snapshot: ClusterSnapshot, only: str | None = None) -> Iterator[str
             continue  # the rest is said once for an app
         if not has_no_majority and (reason := describe_reason(snapshot, service)):
             yield f"{before}{reason}"
+        parts = [view for view in snapshot.services if service.app and view.app == service.app]
+        if copy_age := describe_copy_age(whole_app(service, parts or [service])):
+            yield f"{before}{copy_age}"
         failover = _failover_of(snapshot, service)
         if failovers[failover] < FEW or succession(snapshot, service).successor:
             yield from (f"{before}{line}" for line in failover)
@@ -336,6 +340,7 @@ def words_of(snapshot: ClusterSnapshot, service: ServiceView) -> dict[str, objec
         "reason": describe_reason(snapshot, service),
         "if_it_died": describe_successor(snapshot, service),
         "takeover": takeover_json(succession(snapshot, service)),
+        "copy_age_s": service.data.copy_age_s if service.data else None,
         "nodes": plain(service.nodes),
         "sites": list(service.sites),
     }
