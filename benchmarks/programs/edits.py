@@ -21,7 +21,7 @@ def add_app(home: Home) -> None:
     folder.mkdir()
     (folder / "compose.yml").write_text(COMPOSE)
     _set_variable(home, "first")
-    answers = (f"address={ADDRESS}", "nodes=pi1 pi2", "size=600 MB")
+    answers = (f"address={ADDRESS}", "nodes=pi1 pi2", "size=600 MB", "keep=10 s")
     home.must("services", "add", f"./{APP}", *(f"--set={answer}" for answer in answers))
     with home.inventory.open("a") as text:
         text.write(f"[apps.{APP}.services.miniflux]\nwatch_s = 0\n")

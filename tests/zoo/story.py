@@ -57,7 +57,8 @@ class Story:
 
     def add(self):
         put_files(self.app, self.folder)
-        said = self.owner.asks(f"services add ./{self.name} --set name={self.name} --set address={ADDRESS} --yes", 0)
+        answers = f"--set name={self.name} --set address={ADDRESS} --set keep={KEEP_S}s"
+        said = self.owner.asks(f"services add ./{self.name} {answers} --yes", 0)
         assert f"✓ {self.name} can fail over" in said
         self.inventory.write_text(f'{self.inventory.read_text()}\n[backup]\nto = "pi3"\n')
         assert f"✓ {self.name}: pi2 takes over: tried" in self.owner.asks("up --yes", 0)

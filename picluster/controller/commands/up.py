@@ -29,7 +29,6 @@ from functools import partial
 from pathlib import Path
 
 from picluster import features
-from picluster.agent.clients.cluster import Cluster
 from picluster.agent.commands.own_machine import add_own_machine, own_agreed
 from picluster.backup.commands.over_ssh import relist_backups
 from picluster.backup.install import PAPER_FILES
@@ -47,7 +46,6 @@ from picluster.controller.plan.wait import Arrivals, NodeWaiter, absent_plan, ab
 from picluster.core.console.dialogue import confirmed, show_lines, show_message
 from picluster.core.console.time_arguments import length_s
 from picluster.core.model.inventory import FloatingAddress, Inventory, Role
-from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.system.files import create_file, renew_file
 from picluster.core.system.network.tcp_check import answers
 from picluster.errors import Mistake, PiclusterError
@@ -73,7 +71,6 @@ from picluster.provision.secrets import Secrets
 from picluster.provision.software.agent_wheels import wheels_for
 from picluster.provision.software.unit_files import unit_files
 from picluster.provision.steps import Blob, MakeEnvironment
-from picluster.services.commands.app_sizes import SizeOffers
 from picluster.services.commands.container_images import container_images
 from picluster.services.commands.rollback import new_update_id
 from picluster.services.commands.start_stop import known
@@ -287,7 +284,6 @@ class UpRun:
         self._expects_data = self._options.expects_data or (opened.path.with_suffix(".secrets") / HAD_DATA).exists()
         self._images = container_images(opened.path, self._say)
         self._erasure = Erasure(arguments, opened.path)
-        self._sizes = SizeOffers(arguments, opened.path, self._snapshot)
         self.architectures: dict[str, str] = {}
         """By node, after a round."""
         self._said: set[str] = set()
@@ -335,7 +331,7 @@ class UpRun:
             self._show_warnings()
             if self._arguments.dry_run:
                 return Round(survey.plan)
-            if self._erasure.ask(inventory, survey.facts) or self._sizes.ask(inventory, survey.facts):
+            if self._erasure.ask(inventory, survey.facts):
                 continue
             if not self._agreed(survey):
                 show_message("nothing was done")
@@ -485,13 +481,6 @@ class UpRun:
 
     def _software(self, facts: Mapping[str, Facts]) -> Mapping[str, tuple[Blob, ...]]:
         return wheels_for(facts, self._arguments.wheels, self._say)
-
-    def _snapshot(self) -> ClusterSnapshot:
-        """Asking draws the nodes' progress again, which would hide the next question."""
-        try:
-            return Cluster(self._session.pool, self._session.inventory).snapshot()
-        finally:
-            self._session.watcher.leave()
 
     def _say(self, text: str) -> None:
         if not self._arguments.json:

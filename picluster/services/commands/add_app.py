@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import math
 import os
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -12,6 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
+from typing import cast
 
 from picluster.core.console.dialogue import show_lines
 from picluster.core.model.containers import is_within
@@ -21,43 +21,41 @@ from picluster.core.model.services import Service
 from picluster.core.portable.console import has_keyboard
 from picluster.core.portable.node_files import relative_place
 from picluster.core.system.files import replace_file
-from picluster.core.units import MEGABYTE
 from picluster.errors import Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import apps_of, part_name, services_named
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document
 from picluster.inventory.loader import warnings_of
-from picluster.inventory.survival import describe_survival, free_space_mb, is_reached, program_of, survives
+from picluster.inventory.survival import describe_survival, is_reached, program_of, survives
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.provision.secrets import place_of
 from picluster.services.commands.app_sites import AppSites
-from picluster.services.commands.app_sizes import space_lines
+from picluster.services.commands.app_sizes import propose_mirror_size
 from picluster.services.commands.import_services import imported_before, notes_of, with_imported, words_of
-from picluster.services.compose.apps import KEEP, names_one_of
+from picluster.services.compose.apps import names_one_of
 from picluster.services.compose.differences import Difference
 from picluster.services.compose.draft import Target, joined
 from picluster.services.compose.inventory_text import section_text
 from picluster.services.compose.mounts import DOCKER, REMOVABLE
-from picluster.services.compose.project import ComposeProject, compose_file
+from picluster.services.compose.project import ComposeProject, Folder, compose_file
 from picluster.services.compose.proxy_labels import Route
+from picluster.services.compose.saving_warnings import warn_of_late_saving
 from picluster.services.compose.stack import Imported, proposed_name
 from picluster.services.containers.image import Reference, read_exposed_ports
 from picluster.services.containers.inventory import full_reference
 from picluster.services.recipes.commands.answers import collect_answers, given_answers, may_ask
+from picluster.services.recipes.commands.usual_keep import choose_keep, describe_keep, find_ssd_nodes
 from picluster.services.recipes.question import FREE_ADDRESS, NODES, RecipeQuestion, members
-from picluster.services.recipes.recipe import ServiceRecipe
+from picluster.services.recipes.recipe import SSD_KEEP_S, ServiceRecipe
 from picluster.services.system.image_registry import ImageRegistry, layer_directory
 from picluster.services.system.registry_logins import Logins
+from picluster.volumes.inventory import EVERY_WRITE
 
-GIGABYTE = 1_000 * MEGABYTE
-FOR_FILES_GB, LEAST_GB, ROOM = 4, 1, 3
-"""The volume gets so many times its data: for snapshots, for the data from before an update, and for growth."""
 MEDIA = re.compile(
     r"(?<![a-z])(?:nas|nfs|smb|cifs|shares?|media|movies|films|tv|series|shows|videos?|music|(?:audio|e)?books|downloads)(?![a-z])",
     re.IGNORECASE,
 )
-USERS_FILES = re.compile(r"upload|photo|librar|document|files|sync|cloud|record", re.IGNORECASE)
 OWN_DATA = re.compile(r"docker|appdata|config|database|postgres|mysql|mariadb|mongo|redis|/db\b", re.IGNORECASE)
 SETTINGS = ("address", "nodes", "name", "size", "keep", "shares", "site", "port")
 PROXIES = ("caddy", "nginx-proxy-manager", "npmplus", "swag", "nginx", "haproxy")
@@ -76,6 +74,9 @@ class Known:
     exposed: Mapping[str, Sequence[int]] = field(default_factory=dict)
     guarded: Callable[[Sequence[Route]], tuple[Route, ...]] = tuple
     nodes: Sequence[str] = ()
+    ssd_nodes: frozenset[str] = frozenset()
+    read_file: Callable[[str, str], str] | None = None
+    """Returns the text that a service of the file has at a path in its container."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,13 +90,17 @@ class Added:
     imported: Imported
     data_bytes: int | None
     notes: Sequence[str]
+    is_keep_chosen: bool = False
+    """Whether `keep` follows from the storage of its nodes, and not from the owner's word."""
 
 
 def add_app(arguments: argparse.Namespace) -> int:
     project = ComposeProject(compose_file(Path(arguments.service)))
     path = find_inventory(arguments.inventory)
     document, asks = read_document(path), may_ask(arguments)
-    added = added_app(project, document.text, path, answers_of(arguments), Known(), asks=asks)
+    given = answers_of(arguments)
+    known = Known() if "keep" in given else Known(ssd_nodes=find_ssd_nodes(load(document.text, str(path)), path))
+    added = added_app(project, document.text, path, given, known, asks=asks)
     name, after, services = added.name, added.after, services_named(added.after, added.name)
     old = None if arguments.dry_run else replace_file(path, document.encode(added.text))
     if arguments.json:
@@ -107,9 +112,9 @@ def add_app(arguments: argparse.Namespace) -> int:
         f"{path}  has the app {name} now (as it was before: {old.name})" if old else f"{path}  would get",
         *(f"    {line}" for line in added.sections.splitlines()),
         *notes_of(replace(added.imported, left=_warnings_of(added.text, document.text, str(path)))),
-        *space_lines(load(document.text, str(path)), after)[:-1],
+        *describe_keep(services if added.is_keep_chosen else ()),
         *added.notes,
-        *(_next_steps(name, added.keys, added.data_bytes) if old else ()),
+        *(_next_steps(name, added.data_bytes, has_volume=bool(apps_of(after)[name].volume)) if old else ()),
         describe_survival(after, name, services),
     )
     return 0
@@ -145,9 +150,13 @@ def added_app(
     proposed = {"address": beside} if (beside := _neighbour(inventory, imported)) and "address" not in given else proposed
     keys |= {"address": address} if address else _place(inventory, path, proposed | dict(given), asks=asks)
     data_bytes = known.data_bytes if known.origin else _size_of(project, imported, places)
-    if known.origin or any(volume.folder not in places for volume in imported.volumes):
-        keys.setdefault("nodes", _nodes_of(inventory, address))
-        keys |= {"keep": given.get("keep", KEEP), "size": given.get("size") or _proposed_size(data_bytes, imported)}
+    has_volume = bool(known.origin) or any(volume.folder not in places for volume in imported.volumes)
+    if has_volume or not replaced:  # `up` may find a volume in an image
+        nodes = cast("list[str]", keys.setdefault("nodes", _nodes_of(inventory, address)))
+        keys["keep"] = given.get("keep", _find_earlier_keep(replaced) or choose_keep(nodes, known.ssd_nodes))
+        if given.get("size") or keys["keep"] == EVERY_WRITE:
+            images = (service.image for service in imported.services)
+            keys["size"] = given.get("size") or propose_mirror_size(data_bytes or 0, images)
     more = (("shares", shares), ("volumes", places), ("folders", _folders_apart(imported)), ("main", main))
     keys |= {key: value for key, value in more if value}
     sections = section_text(("apps", name), keys)
@@ -160,10 +169,19 @@ def added_app(
     notes += _describe_replaced(replaced) if replaced else () if known.origin else _describe_twin(inventory, imported)
     if more_sections and not known.origin and "site" not in given:
         notes += _describe_unseen_proxies(imported.routes)
+    notes += warn_of_late_saving(name, project, imported, Folder(path.parent), known.read_file)
     after = load(whole, str(path))
     copied = _seed_notes(services_named(after, name), path, str(keys["compose"]))
     imported = replace(imported, changed=(*imported.changed, *copied))
-    return Added(name, whole, after, sections + more_sections, keys, imported, data_bytes, notes)
+    is_keep_chosen = "keep" not in given and not _find_earlier_keep(replaced)
+    return Added(name, whole, after, sections + more_sections, keys, imported, data_bytes, notes, is_keep_chosen)
+
+
+def _find_earlier_keep(replaced: Mapping[str, Service]) -> str:
+    """An app that replaces imported services promises no less for a new folder than these do for theirs."""
+    volumes = (volume for service in replaced.values() for volume in service.volumes if volume.is_copied)
+    promises_s = [volume.copy_s or SSD_KEEP_S for volume in volumes]
+    return f"{min(promises_s)} s" if promises_s else ""
 
 
 def _describe_unseen_proxies(routes: Sequence[Route]) -> list[str]:
@@ -331,15 +349,6 @@ def _size_of(project: ComposeProject, imported: Imported, elsewhere: Mapping[str
     return None if any(isinstance(error, PermissionError) for error in errors) else total
 
 
-def _proposed_size(data_bytes: int | None, imported: Imported) -> str:
-    """Twenty small apps have to fit on three cards."""
-    has_files = any(MEDIA.search(one.folder) or USERS_FILES.search(one.folder) for one in imported.volumes)
-    data_gb = (
-        max(LEAST_GB, math.ceil(ROOM * data_bytes / GIGABYTE)) if data_bytes else FOR_FILES_GB if has_files else LEAST_GB
-    )
-    return f"{data_gb + math.ceil(free_space_mb(keys.image for keys in imported.services) / 1_000)} GB"
-
-
 def _share_lines(shares: Sequence[str], others: Sequence[str]) -> Iterator[str]:
     if shares:
         yield f"Taken for shares, which each Pi has to mount, and nothing copies or backs up: {', '.join(shares)}"
@@ -349,12 +358,12 @@ def _share_lines(shares: Sequence[str], others: Sequence[str]) -> Iterator[str]:
         yield f'  If one is on a NAS, add it to the key shares, as in shares = ["{others[0]}"]'
 
 
-def _next_steps(name: str, keys: Mapping[str, object], data_bytes: int | None) -> Iterator[str]:
+def _next_steps(name: str, data_bytes: int | None, *, has_volume: bool) -> Iterator[str]:
     yield f"Unlike with Docker, {Difference.OWN_FILES.what}."
     yield "  For all differences, see: picluster docs compose"
     yield "Next:"
     yield "  picluster up     brings it to the Pis, and again after each edit of its Compose file"
-    if "size" in keys:
+    if has_volume:
         if data_bytes == 0:
             yield f"  picluster services copy {name} --from USER@HOST:FOLDER     brings its data from another machine"
         else:

@@ -5,9 +5,11 @@ from __future__ import annotations
 import argparse
 import json
 import os
+from collections.abc import Mapping
 from pathlib import Path
 
 from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import replace_file
 from picluster.inventory import load
 from picluster.inventory.apps import services_named
@@ -15,7 +17,7 @@ from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document
 from picluster.inventory.survival import describe_survival
 from picluster.provision.secrets import place_of
-from picluster.services.commands.app_sizes import reserved_bytes, space_lines
+from picluster.services.commands.app_sizes import reserved_bytes
 from picluster.services.recipes.commands.answers import collect_answers, given_answers, may_ask
 from picluster.services.recipes.commands.catalogue import (
     listed,
@@ -30,8 +32,11 @@ from picluster.services.recipes.commands.files import (
     new_secrets,
     write,
 )
-from picluster.services.recipes.question import PASSWORD, members
+from picluster.services.recipes.commands.usual_keep import choose_keep, describe_keep, find_ssd_nodes
+from picluster.services.recipes.question import NODES, PASSWORD, members
 from picluster.services.recipes.recipe import (
+    USUAL_KEEP,
+    ServiceRecipe,
     refuse_existing,
     with_service,
 )
@@ -56,12 +61,15 @@ def add_service(arguments: argparse.Namespace) -> int:
     refuse_existing(inventory, recipe, str(path))
     secrets = place_of(path)
     answers = collect_answers(recipe, inventory, secrets, given_answers(arguments), asks=may_ask(arguments))
-    filled = recipe.filled({**facts(inventory), **answers}, os.urandom(SALT_BYTES))
+    usual_keep = _find_usual_keep(recipe, answers, inventory, path)
+    filled = recipe.filled({**facts(inventory), USUAL_KEEP: usual_keep, **answers}, os.urandom(SALT_BYTES))
     text = with_service(document.text, str(path), filled)
     after = load(text, str(path))
+    new_services = [service for service in after.services if service.name in (recipe.key, *recipe.companions)]
+    keep_lines = describe_keep(new_services if usual_keep else ())
     if arguments.dry_run:
         print(filled.inventory, *(f"── {name}\n{content}" for name, content in filled.files.items()), sep="\n", end="")
-        for line in space_lines(inventory, after):
+        for line in keep_lines:
             show_message(line)
         return 0
     private = new_secrets(recipe, filled, answers, secrets)
@@ -81,10 +89,18 @@ def add_service(arguments: argparse.Namespace) -> int:
     for question in recipe.questions:
         if question.kind == PASSWORD:
             print(f"{secrets / question.secret}  {question.words[0].lower()}{question.words[1:]}")
-    print(*space_lines(inventory, after), "Next:", "  picluster up     brings it to the Pis", filled.then, sep="\n")
+    print(*keep_lines, "Next:", "  picluster up     brings it to the Pis", filled.then, sep="\n")
     if added := services_named(after, recipe.key):
         show_lines(describe_survival(after, recipe.key, added))
     return 0
+
+
+def _find_usual_keep(recipe: ServiceRecipe, answers: Mapping[str, str], inventory: Inventory, path: Path) -> str:
+    """Return nothing, and ask no node, if the recipe has no place for it."""
+    if f"{{{USUAL_KEEP}}}" not in recipe.inventory:
+        return ""
+    named = " ".join(answers.get(question.name, "") for question in recipe.questions if question.kind == NODES)
+    return choose_keep(named.replace(",", " ").split() or members(inventory), find_ssd_nodes(inventory, path))
 
 
 def _add_apps(arguments: argparse.Namespace) -> int:

@@ -27,7 +27,9 @@ from picluster.services.compose.stack import Imported
 from picluster.services.containers.inventory import IMAGE
 from picluster.volumes.inventory import is_path
 
-KEEP, LEASE_MS = "10 s", 3_000
+KEEP = "10 s"
+"""For an app without that key. Inventories rely on it, whatever `add` writes."""
+LEASE_MS = 3_000
 FIRST_ADDRESS, ADDRESSES = ipaddress.IPv4Address("10.88.144.0"), 111 * 256
 """In Podman's default network, above those of `services import`."""
 VOLUME_KEYS = ("nodes", "keep", "size", "disks", "was")

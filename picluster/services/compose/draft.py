@@ -136,6 +136,8 @@ class Keys:
     """Mounts that may be settings or data: where each is written, its source and its target."""
     others: dict[str, Value] = field(default_factory=dict)
     """`command`, `after`, `check`, and numbers."""
+    plain_command: list[str] = field(default_factory=list, repr=False)
+    """The entry point and the command, before passwords are taken out of them."""
 
 
 class Stack:

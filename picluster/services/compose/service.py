@@ -118,6 +118,7 @@ def _read_command(section: Section, keys: Keys, stack: Stack) -> None:
                 keys.options.append("--entrypoint=")  # not that of the image
         if len(words) == 1 and not section.is_list(key):
             words = _split(section, key, words[0])
+        keys.plain_command += words
         if not all(map(is_argument, words)):
             section.notes.mistake(section.at(key), "it has control characters", "Write a script, and mount that")
         elif words and key == "command":

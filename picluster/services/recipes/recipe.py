@@ -36,9 +36,12 @@ from picluster.services.recipes.answer_forms import FORMS
 from picluster.services.recipes.question import ADDRESSES, KINDS, PASSWORD, RecipeQuestion
 
 RANDOM_KEY = "random_key"
-FACTS = ("members", "http_port", "alerts", RANDOM_KEY)
-"""The nodes that run services, the port of picluster's pages, its alert rules for Prometheus, and a new key, which only
-`[secrets]` may have."""
+USUAL_KEEP = "usual_keep"
+CARD_KEEP_S = 60
+SSD_KEEP_S = 10
+FACTS = ("members", "http_port", "alerts", USUAL_KEEP, RANDOM_KEY)
+"""The nodes that run services, the port of picluster's pages, its alert rules for Prometheus, the `keep` that suits the
+storage of its nodes, and a new key, which only `[secrets]` may have."""
 KEYS = ("title", "inventory", "then", "untested", "earlier", "questions", "files", "programs", "secrets")
 NAME = re.compile(r"\{(\w+)(?::(\w+))?\}")
 FILE = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*(?:/[A-Za-z0-9_][A-Za-z0-9._-]*)*")

@@ -22,8 +22,9 @@ from picluster.services.recipes.question import ADDRESSES, NODES, PASSWORD
 from picluster.services.recipes.recipe import NAME, Filled, ServiceRecipe
 
 READABLE_FORMS = ("", "list", "commas", "semicolons", "quoted", "host")
-OWNERS_KEYS = ("image", "nodes", "size_mb", "size", "path")
-"""A renewal never changes them: images have `services update`, and the others decide where data is."""
+OWNERS_KEYS = ("image", "nodes", "size_mb", "size", "path", "keep")
+"""A renewal never changes them: images have `services update`, and the others decide where data is,
+and how much of it may be lost."""
 
 
 @dataclass(slots=True)

@@ -10,7 +10,7 @@ import pytest
 
 from tests.household import images
 from tests.machines.apps.miniflux import COMPOSE, PASSWORD, PROGRAMS
-from tests.machines.support.fresh import WEB, YES, fresh, new, put_cards_in
+from tests.machines.support.fresh import WEB, fresh, new, put_cards_in
 from tests.machines.support.image_server import serving
 from tests.machines.support.stage import refused
 from tests.own_network import outside
@@ -82,9 +82,11 @@ def grow(stage, pi):
     pi.run("fallocate", f"--length={(used + free) * 85 // 100 - used}", "/srv/news/filler")
     pi.run("sync", "--file-system", "/srv/news")
     stage.until(lambda: "% full" in stage.picluster("services", code=None).text, "the volume is nearly full", 90.0)
-    answers = [(f'Write size = "1.2 GB" in .* {YES}', "y"), (f"Apply .* {YES}", "y")]
-    said = stage.picluster("up", answers=answers, most_s=300.0)
-    assert pi.inside("/var/lib/picluster-volumes/news.btrfs").stat().st_size > 1_100_000_000, said.screen
+    inventory = stage.desk / "home.toml"
+    inventory.write_text(inventory.read_text().replace('size = "600 MB"\n', ""))
+    stage.picluster("up", "--yes", most_s=300.0)
+    image = pi.inside("/var/lib/picluster-volumes/news.btrfs")
+    stage.until(lambda: image.stat().st_size > 900_000_000, "the volume grows without its size", 60.0)
 
 
 @fresh(3, powered=False, prepared=True, most_s=1200.0)
@@ -95,7 +97,7 @@ def test_an_app_is_added_with_its_data_loses_its_pi_is_edited_and_removed(stage)
     folder.mkdir()
     (folder / "compose.yml").write_text(COMPOSE)
     (folder / ".env").write_text(f"DB_PASSWORD={PASSWORD}\nMESSAGE=first\n")
-    answers = (f"address={ADDRESS}", "nodes=pi1 pi2", "size=600 MB")
+    answers = (f"address={ADDRESS}", "nodes=pi1 pi2", "size=600 MB", "keep=10 s")
     said = stage.picluster("services", "add", "./news", *(f"--set={answer}" for answer in answers)).text
     assert "news can fail over, and loses about the last 10 s" in said.splitlines()[-1]
     with inventory.open("a") as text:

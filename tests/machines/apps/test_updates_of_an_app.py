@@ -19,7 +19,7 @@ from tests.own_network import outside
 
 ADDRESS, PROGRAMS = "10.77.0.61", (images.POSTGRESQL, news.NEWS)
 KEEP_S = 10
-"""The default, as the manual promises it."""
+"""What `add` writes on SSDs, and the default of an app."""
 
 
 @pytest.fixture(autouse=True)
@@ -34,7 +34,7 @@ def add_app(home):
     home.begin()
     (home.stage.desk / "news").mkdir()
     (home.stage.desk / "news/compose.yml").write_text(news.COMPOSE)
-    answers = (f"address={ADDRESS}", "nodes=pi1 pi2", "size=600 MB")
+    answers = (f"address={ADDRESS}", "nodes=pi1 pi2", "size=600 MB", f"keep={KEEP_S} s")
     home.must("services", "add", "./news", *(f"--set={answer}" for answer in answers))
     home.inventory.write_text(f'{home.inventory.read_text()}{news.SETTINGS}[backup]\nto = "pi3"\n')
     home.must("up", "--yes")

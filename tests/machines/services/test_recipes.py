@@ -36,7 +36,7 @@ def add(stage, name, address, port, *words):
     other = "" if has_options else 'options = ["--user=0"]\n'
     other += f'check = {{ http = "http://localhost:{port}/variables" }}\n'
     text = re.sub(r"^check = .*\n", other, text, count=1, flags=re.MULTILINE)
-    inventory.write_text(before + found + text.replace('keep = "45 s"', 'size_mb = 150\nkeep = "5 s"'))
+    inventory.write_text(before + found + text.replace('keep = "60 s"', 'size_mb = 150\nkeep = "5 s"'))
 
 
 def shown(stage, address, port, path):
@@ -148,9 +148,7 @@ def test_real_programs_are_added_survive_a_drill_and_go(stage):
     for number, name in enumerate(names, start=71):
         stage.picluster("services", "add", name, "--yes", "--set", f"address=10.77.0.{number}")
     inventory = stage.desk / "home.toml"
-    text = inventory.read_text().replace('keep = "45 s"', 'size_mb = 200\nkeep = "5 s"')
-    text = text.replace('keep = "1 min"', 'size_mb = 200\nkeep = "5 s"')
-    inventory.write_text(text.replace("size_mb = 8_000", "size_mb = 200"))
+    inventory.write_text(inventory.read_text().replace('keep = "60 s"', 'size_mb = 200\nkeep = "5 s"'))
     plugs = Plugs(stage)
     stage.picluster("up", "--yes", most_s=300.0)
     (stage.desk / "photo").write_text("from a laptop")

@@ -52,10 +52,8 @@ def test_who_writes_to_the_shared_folder_only_waits(stage):
     stage.picluster("services", "add", "file-server", "--yes", "--set", f"address={FOLDER}", "--set", "nodes=pi1,pi2")
     inventory = stage.desk / "home.toml"
     text = inventory.read_text()
-    for before, after in (('keep = "10 s"', 'keep = "every write"'), ("size_mb = 8_000", "size_mb = 150")):
-        assert before in text
-        text = text.replace(before, after)
-    inventory.write_text(text)
+    assert 'keep = "60 s"' in text
+    inventory.write_text(text.replace('keep = "60 s"', 'size_mb = 150\nkeep = "every write"'))
     stage.picluster("up", "--yes", most_s=200.0, code=None)
     writer = stage.pi("pi4").inside("/usr/local/bin/writer")
     writer.write_text(WRITER)

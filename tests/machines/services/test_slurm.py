@@ -56,7 +56,7 @@ def test_jobs_survive_the_pi_with_the_controller(stage):
     put_cards_in(stage, *PIS)
     stage.picluster("services", "add", "slurm", "--yes", "--set", "address=10.77.0.81", "--set", "nodes=pi1,pi2")
     inventory, settings = stage.desk / "home.toml", stage.desk / "slurm/slurm.conf"
-    inventory.write_text(inventory.read_text().replace("size_mb = 500", "size_mb = 200"))
+    inventory.write_text(inventory.read_text().replace('keep = "60 s"', 'size_mb = 200\nkeep = "10 s"'))
     # A test need not wait as long as a user who would lose work to a Pi that is only busy.
     settings.write_text(settings.read_text().replace("SlurmdTimeout=20", "SlurmdTimeout=5").replace("expire=20", "expire=5"))
     # The plugin for version 2 of control groups fails where this machine has both versions. The recipe uses neither.

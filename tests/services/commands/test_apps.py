@@ -28,15 +28,15 @@ def last_line(capsys, *words):
     return capsys.readouterr().out.splitlines()[-1]
 
 
-def test_an_app_is_added_sized_by_its_data_and_removed(desk, capsys):
+def test_an_app_is_added_and_removed(desk, capsys):
     with desk.write({"news/data/big": ""}).folder.joinpath("news/data/big").open("wb") as file:
         file.truncate(2_000_000_000)
     assert (
         last_line(capsys, *ADD)
         == last_line(capsys, "check")
-        == "✓ news can fail over, and loses about the last 10 s of its changes."
+        == "✓ news can fail over, and loses about the last 60 s of its changes."
     )
-    assert desk.services()["news-db"].volumes[0].size_mb == 6_000
+    assert "size" not in desk.path.read_text()
     assert main(ADD) == 2
     assert "After an edit of its Compose file, run picluster up" in capsys.readouterr().err
     assert main(["services", "remove", "news/db", "--yes"]) == 2
@@ -100,7 +100,7 @@ def test_add_says_how_a_folder_of_settings_and_its_edits_arrive(desk, capsys):
 def test_a_volume_leaves_the_free_space_that_its_program_demands(desk, capsys):
     desk.write({"news/compose.yml": "services: {news: {image: jellyfin/jellyfin, ports: [80], volumes: ['./data:/d']}}"})
     assert last_line(capsys, *ADD).startswith("✓")
-    desk.write({"home.toml": desk.path.read_text().replace('size = "4 GB"', 'size = "2 GB"')})
+    desk.write({"home.toml": desk.path.read_text().replace("keep =", 'size = "2 GB"\nkeep =')})
     assert "does not start with less than 2.1 GB free. Write a larger size in [apps.news]" in last_line(capsys, "check")
 
 

@@ -45,13 +45,13 @@ def files_of(folder):
 
 
 @pytest.mark.parametrize(("name", "answers"), [("pihole", PIHOLE), ("mosquitto", ("address=192.0.2.7", "nodes=pi3"))])
-def test_a_renewed_service_is_like_a_new_one_and_keeps_its_password(tmp_path, name, answers):
+def test_a_renewed_service_is_like_a_new_one_and_keeps_its_password_and_promise(tmp_path, name, answers):
     old, new = home_in(tmp_path / "old", RELEASED / f"{name}.toml", *answers), home_in(tmp_path / "new", name, *answers)
     before, secrets = files_of(old.parent), files_of(old.with_suffix(".secrets"))
     assert services(old, "renew", "--dry-run") == 0
     assert files_of(old.parent) == before
     assert services(old, "renew") == 0
-    assert tomllib.loads(old.read_text()) == tomllib.loads(new.read_text())
+    assert tomllib.loads(old.read_text()) == tomllib.loads(new.read_text().replace('keep = "60 s"', 'keep = "45 s"'))
     assert files_of(old.with_name(name)) == files_of(new.with_name(name))
     assert secrets.items() <= files_of(old.with_suffix(".secrets")).items()
     assert files_of(old.with_suffix(".secrets")).keys() == files_of(new.with_suffix(".secrets")).keys()

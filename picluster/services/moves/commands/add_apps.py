@@ -35,6 +35,7 @@ from picluster.services.moves.projects import OldProject
 from picluster.services.moves.system.docker_host import THIS_MACHINE, DockerHost
 from picluster.services.moves.system.fetched_folder import FetchedFolder
 from picluster.services.moves.traefik import TraefikSettings, read_traefik
+from picluster.services.recipes.commands.usual_keep import describe_keep, find_ssd_nodes
 
 MEASURE = r"""for path; do
     case $(findmnt --noheadings --output=FSTYPE --target "$path" | tail -n 1) in
@@ -62,6 +63,7 @@ class _Survey:
     host: DockerHost | None = None
     projects: Sequence[OldProject] = ()
     traefiks: Sequence[TraefikSettings] = ()
+    ssd_nodes: frozenset[str] = frozenset()
     memory_mb: dict[str, int] = field(default_factory=dict)
     fetched: dict[str, Path] = field(default_factory=dict)
     _read: dict[str, tuple[ComposeProject, Known]] = field(default_factory=dict)
@@ -78,7 +80,7 @@ class _Survey:
                         else self._of(source, name)
                     )
                 project, known = self._read[name]
-                known = replace(known, nodes=spread(load(text, str(self.path)), self.memory_mb))
+                known = replace(known, nodes=spread(load(text, str(self.path)), self.memory_mb), ssd_nodes=self.ssd_nodes)
                 given = {**answers_of(self.arguments), "name": name} if len(sources) == 1 else {"name": name}
                 added = added_app(project, text, self.path, given, known, asks=False)
             except PiclusterError as error:
@@ -105,6 +107,7 @@ class _Survey:
             {part: f"{BUILT}{joined(name, part)}:built" for part in built if old.container(part)},
             {one.part: one.exposed for one in old.containers},
             partial(with_guards, projects=self.projects, traefiks=self.traefiks),
+            read_file=partial(_read_in_container, self.host, old),
         )
 
     def _files_of(self, old: OldProject, name: str, host: DockerHost) -> ComposeProject:
@@ -128,6 +131,14 @@ class _Survey:
         return project
 
 
+def _read_in_container(host: DockerHost, project: OldProject, part: str, path: str) -> str:
+    """Return nothing if the file cannot be read: the owner is then warned of the program's defaults."""
+    container = project.container(part)
+    with suppress(PiclusterError):
+        return b"".join(host.read_files(container.id, path).values()).decode(errors="replace") if container else ""
+    return ""
+
+
 def add_apps(arguments: argparse.Namespace) -> int:
     path = find_inventory(arguments.inventory)
     document = read_document(path)
@@ -135,6 +146,7 @@ def add_apps(arguments: argparse.Namespace) -> int:
     with ExitStack() as stack:
         stack.callback(lambda: _tidy(survey, [] if arguments.dry_run else [one.name for one in taken]))
         sources = _sources(survey, stack)
+        survey.ssd_nodes = find_ssd_nodes(load(document.text, str(path)), path)
         found = list(survey.of(sources))
         show_lines(*_table(found), *_loose(survey.projects)) if not arguments.json else None
         wanted = _chosen([one.name for one in found if one.added], arguments)
@@ -220,6 +232,7 @@ def _describe_projects(taken: Sequence[_Found], path: Path, arguments: argparse.
     for added in apps:
         yield from ("", *(f"    {line}" for line in added.sections.splitlines()), *notes_of(added.imported), *added.notes)
     yield from ("", f"{path}  {'would get' if arguments.dry_run else 'has'} {', '.join(one.name for one in taken)}")
+    yield from describe_keep(part for app in apps if app.is_keep_chosen for part in services_named(app.after, app.name))
     if not arguments.dry_run:
         how = "copies their data while they run, asks, and moves them in" if arguments.source else "brings them to the Pis"
         yield from ("Next:", f"  picluster up     {how}")

@@ -14,7 +14,9 @@ from picluster.monitoring.web.settings import Http
 from picluster.services.install.service_files import OWN_SECRETS
 from picluster.services.recipes.question import PASSWORD, members
 from picluster.services.recipes.recipe import (
+    CARD_KEEP_S,
     RANDOM_KEY,
+    USUAL_KEEP,
     Filled,
     ServiceRecipe,
 )
@@ -34,6 +36,7 @@ def facts(inventory: Inventory) -> Mapping[str, str]:
         "members": " ".join(members(inventory)),
         "http_port": str(port),
         "alerts": shipped("rules.yml"),
+        USUAL_KEEP: f"{CARD_KEEP_S} s",
         RANDOM_KEY: os.urandom(KEY_BYTES).hex(),
     }
 
