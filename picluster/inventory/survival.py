@@ -85,7 +85,7 @@ def _lack_of_room(services: Sequence[Service]) -> str:
     for service in services:
         free_mb = free_space_mb([service.container.image]) if service.container else 0
         for volume in service.volumes if free_mb else ():
-            if 0 < volume.size_mb < free_mb + SPARE_MB and not volume.disks:
+            if 0 < volume.size_mb < free_mb + SPARE_MB and not volume.disks and not volume.grows:
                 section = "apps" if volume.name == service.app else "volumes"
                 cause = f"{service.name} does not start with less than {size(free_mb * MEGABYTE)} free"
                 return f"{cause}. Write a larger size in [{section}.{volume.name}]"

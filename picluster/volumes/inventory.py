@@ -35,9 +35,9 @@ def read_volumes(sections: Mapping[str, Table], members: Sequence[str]) -> dict[
         for key in ("size", "size_mb"):
             if key in section and not size_mb:
                 section.warn(key, "it is ignored, since only copied volumes have a size", 'Add keep = "10 s", or delete it')
-        volume = Volume(
-            name, _read_path(name, section), nodes, copy_s, size_mb, mirrored, disks, section.text("was", '"old-name"')
-        )
+        grows = copy_s > 0 and "size" not in section and "size_mb" not in section
+        path = _read_path(name, section)
+        volume = Volume(name, path, nodes, copy_s, size_mb, mirrored, disks, section.text("was", '"old-name"'), grows)
         if volume.was and volume.was in sections:
             section.add("was", f"{quoted(volume.was)} is still a volume", "Delete this key, or that volume")
         if mirrored:

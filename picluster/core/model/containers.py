@@ -20,6 +20,8 @@ IMAGE_FOLDERS = "_images"
 SEEDS = "/var/lib/picluster/seeds"
 READ_ONLY_SEED = "picluster.read-only"
 """A header of the archive of a `Seed`."""
+INITIAL_MB = 300
+"""The least space that a growing volume takes from a card."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +64,14 @@ class Volume:
     """For some nodes the serial number of the disk that has the data; on the others it is in a file on the card."""
     was: str | None = field(default=None, compare=False)
     """The volume whose data it gets when it begins; empty: the owner wants it to begin empty."""
+    grows: bool = False
+    """Whether it takes space from the card as it needs it, since no size is written. Then only nodes with 0.5.0 or earlier
+    use `size_mb`."""
+
+    @property
+    def reserved_mb(self) -> int:
+        """The space that it takes from a card when it is created."""
+        return INITIAL_MB if self.grows else self.size_mb
 
     def disk_on(self, node: str) -> str:
         """The serial number of the disk; empty where the node has none for this volume."""
