@@ -89,6 +89,14 @@ class Control:
                 agent.power_is_off(node, problem)
             case requests.Updating(service, seconds):
                 agent.services.updating(service, now_ns + round(max(0, min(LONGEST_UPDATING_S, seconds)) * 1e9))
+            case _:
+                self._take_report(now_ns, request)
+
+    def _take_report(self, now_ns: int, request: Request) -> None:
+        agent = self._agent
+        match request:
+            case requests.CardWrites(mb_a_day):
+                agent.data.receive_card_writes(now_ns, mb_a_day)
             case requests.VolumeUse():
                 agent.data.receive_volume(now_ns, request)
             case requests.MemoryUse(free_mb, used_mb):

@@ -139,6 +139,10 @@ class MemoryUse(Request, do="memory-use"):
     """Words such as `immich-db=120`."""
 
 
+class CardWrites(Request, do="card-writes"):
+    mb_a_day: int
+
+
 class BackupMade(Request, do="backup-made"):
     service: str
     age_s: int | None = None

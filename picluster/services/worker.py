@@ -146,6 +146,10 @@ def threads(place: Place, watch: AgentClient) -> Iterator[Part]:
         from picluster.services.system.memory_use import report_memory  # noqa: PLC0415  saves memory on a Pi Zero
 
         yield Part("memory", partial(report_memory, once, watch))
+    if any(service.volumes for service in place.inventory.services):
+        from picluster.services.system.card_writes import report_card_writes  # noqa: PLC0415  as above
+
+        yield Part("card writes", partial(report_card_writes, watch))
     if any(service.is_rehearsed for service in place.inventory.services):
         from picluster.services.rehearsals.system.record_file import read_records, this_machine  # noqa: PLC0415  as above
         from picluster.services.rehearsals.worker import Rehearsals  # noqa: PLC0415  as above

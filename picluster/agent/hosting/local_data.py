@@ -15,6 +15,7 @@ VOLUME_KEPT_NS = 15 * NS_PER_S
 """The replicator reports every few seconds while a volume is in use."""
 BACKUP_KEPT_NS = 120 * NS_PER_S
 MEMORY_KEPT_NS = 90 * NS_PER_S
+CARD_KEPT_NS = 180 * NS_PER_S
 MOST = 1 << 31
 
 
@@ -28,6 +29,12 @@ class LocalData:
         """By service: the time of the report, and the ages of the last backup and of a failure since then."""
         self._memory: tuple[int, int | None, dict[str, int]] = 0, None, {}
         """The time of the report, the free MB, and those that each service uses."""
+        self._card_mb_a_day = 0
+        self._card_until_ns = 0
+
+    def receive_card_writes(self, now_ns: int, mb_a_day: int) -> None:
+        self._card_mb_a_day = mb_a_day
+        self._card_until_ns = now_ns + CARD_KEPT_NS
 
     def receive_memory(self, now_ns: int, free_mb: int, used_mb: Iterable[str]) -> None:
         """`used_mb` are words such as `immich-db=120`. Raises ValueError for an invalid one."""
@@ -53,7 +60,8 @@ class LocalData:
             for one in services
         )
         known = tuple(report for report in reports if report != DataReport(report.service))
-        return DataReports(known, free_memory_mb=free_mb)
+        card_mb_a_day = self._card_mb_a_day if now_ns < self._card_until_ns else None
+        return DataReports(known, free_memory_mb=free_mb, card_mb_a_day=card_mb_a_day)
 
     def _written(self, service: Service) -> int:
         return sum(self._written_mb[volume.name] for volume in service.volumes if volume.name in self._volumes)

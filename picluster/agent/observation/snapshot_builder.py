@@ -217,6 +217,7 @@ class _Looker:
             unwell_services=tuple(
                 report.service for report in testimony.services.reports if there and report.state.is_trouble
             ),
+            card_mb_a_day=testimony.data.card_mb_a_day if there else None,
             free_memory_mb=testimony.data.free_memory_mb if there else None,
             order_storage=testimony.services.order_storage if there else None,
         )

@@ -214,6 +214,8 @@ class DataReports:
     rehearsals: tuple[Rehearsal, ...] = ()
     rehearsing: str = ""
     """The subject of the one that is under way."""
+    card_mb_a_day: int | None = None
+    """All that is written to the sender's card."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -93,6 +93,8 @@ class NodeView:
     free_memory_mb: int | None = None
     order_storage: OrderStorage | None = None
     """None: it does not report that it stores orders."""
+    card_mb_a_day: int | None = None
+    """All that is written to its card, by the last day at most. None: not measured yet, or it has no card."""
 
     @property
     def reasons(self) -> tuple[Reason, ...]:
@@ -182,7 +184,7 @@ class DataView:
     absent_repository: str = ""
     """The node that has the only repository, while it is down."""
     written_mb_a_day: int | None = None
-    """To the card of the node that runs it."""
+    """Into its volumes, on the node that runs it. That is a part of the node's `card_mb_a_day`."""
 
 
 @dataclass(frozen=True, slots=True)

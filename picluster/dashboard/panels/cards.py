@@ -18,8 +18,9 @@ from picluster.core.texts.amounts import duration
 from picluster.core.texts.links import AWAY
 from picluster.core.texts.survival import fates
 from picluster.core.texts.workloads import Workload, workloads
+from picluster.core.vitals.card_wear import describe_writes
 from picluster.dashboard.panels import nodes
-from picluster.dashboard.panels.columns import VERDICTS, role
+from picluster.dashboard.panels.columns import VERDICTS, card_style, role
 from picluster.dashboard.panels.node_rows import Entry
 from picluster.dashboard.panels.sparkline import chart
 from picluster.lights.lamp_glyphs import lamp, word_style
@@ -102,6 +103,11 @@ def _readings(entry: Entry, frame: Frame, width: int, size: int) -> Iterator[Row
             yield [*(label if number == len(rows) else [(" " * LABEL_CELLS, PLAIN)]), (graph, QUIET)]
 
 
+def _card_writes(entry: Entry) -> list[Row]:
+    amount = describe_writes(entry.node.card_mb_a_day)
+    return [[(f"card gets {amount}", card_style(entry))]] if amount else []
+
+
 def _details(entry: Entry, width: int) -> list[Row]:
     node = entry.node
     up = "" if node.uptime_s is None else f"up {duration(node.uptime_s)}"
@@ -154,6 +160,7 @@ def _cards(snapshot: ClusterSnapshot, frame: Frame, size: int) -> list[Line]:
                 _running(entry, everything, inner),
                 _fate(fate_of.get(entry.node.name), frame, inner),
                 ([[]] if size else []) + list(_readings(entry, frame, inner, size)),
+                _card_writes(entry),
                 _details(entry, inner) if size else [],
             )
             for entry in group

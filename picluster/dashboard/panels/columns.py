@@ -15,6 +15,7 @@ from picluster.core.model.snapshot import NodeView
 from picluster.core.texts.amounts import duration
 from picluster.core.texts.links import AWAY, LOSSY_PERCENT
 from picluster.core.vitals import Verdict
+from picluster.core.vitals.card_wear import describe_writes, is_heavy
 from picluster.dashboard.panels.links import strip
 from picluster.dashboard.panels.node_rows import Entry
 from picluster.dashboard.panels.sparkline import course
@@ -91,6 +92,10 @@ def _loss_style(entry: Entry) -> Style:
     return WARNING if worst >= LOSSY_PERCENT else PLAIN
 
 
+def card_style(entry: Entry) -> Style:
+    return WARNING if is_heavy(entry.node.card_mb_a_day) else QUIET
+
+
 def _nothing(_node: NodeView) -> str:
     return ""
 
@@ -122,6 +127,7 @@ COLUMNS = (
     _value("load", 4, LOAD, "load"),
     Course("", 7, _nothing, measure=LOAD),
     _value("memory", 10, MEMORY, "memory"),
+    Column("card", 6, lambda node: describe_writes(node.card_mb_a_day), "right", card_style),
     _value("trip", 2, TRIP),
     _value("jitter", 8, JITTER),
     Course("", 9, _nothing, measure=JITTER),

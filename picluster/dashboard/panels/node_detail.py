@@ -11,6 +11,7 @@ from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.texts.amounts import duration
 from picluster.core.texts.links import AWAY, Way, ways
 from picluster.core.units import NS_PER_S
+from picluster.core.vitals.card_wear import describe_writes
 from picluster.dashboard.panels import events
 from picluster.dashboard.panels.columns import VERDICTS
 from picluster.dashboard.panels.node_rows import Entry, roster
@@ -48,6 +49,7 @@ def _who(entry: Entry, frame: Frame) -> Iterator[Line]:
         f"version {node.version}" if node.version else "",
         f"epoch {node.epoch}" if node.epoch is not None else "",
         f"agent up for {duration(node.uptime_s)}" if node.uptime_s is not None else "",
+        f"card gets {describe_writes(node.card_mb_a_day)}" if node.card_mb_a_day is not None else "",
     )
     texts = f" {frame.glyphs.dot} ".join(filter(None, known))
     yield from (frame.row((text, QUIET)) for text in frame.wrap(texts, frame.inner))

@@ -6,17 +6,16 @@ from collections.abc import Iterator
 
 from picluster.core.conditions.cluster import of_kind
 from picluster.core.conditions.condition import Kind
-from picluster.core.conditions.reasons import Code, describe_reasons
+from picluster.core.conditions.reasons import describe_reasons
 from picluster.core.model.readable_sizes import size
 from picluster.core.texts.amounts import listed
 from picluster.core.units import DAY_S, MEGABYTE
-from picluster.monitoring.doctor.evidence import Evidence
+from picluster.core.vitals.card_wear import is_heavy
+from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding, finding_of, good, latest_snapshot, warning
 
 SHORTEST_UPTIME_S = 3_600
 """Sooner after a boot, the installation or an upgrade would be taken for the daily amount."""
-HEAVY_BYTES = 20_000_000_000
-"""A day. That overwrites a card of 32 GB more than 200 times a year."""
 
 
 def space(evidence: Evidence) -> Iterator[Finding]:
@@ -29,22 +28,30 @@ def space(evidence: Evidence) -> Iterator[Finding]:
 
 
 def wear(evidence: Evidence) -> Iterator[Finding]:
-    """The average since the boot."""
+    """The amounts are those that the kernel has counted at the card."""
     for patient in evidence.patients:
-        written, uptime_s = patient.signs.card_written_bytes, patient.facts.uptime_s
-        if written is None or uptime_s < SHORTEST_UPTIME_S:
+        if (mb_a_day := _find_card_writes(evidence, patient)) is None:
             continue
-        daily = written * DAY_S / uptime_s
-        text = f"the card of {patient.node} gets {size(daily)} a day"
+        text = f"the card of {patient.node} gets {size(mb_a_day * MEGABYTE)} a day"
         text += f". Its busiest volumes: {listed(most)}" if (most := _writers(evidence, patient.node)) else ""
-        yield good(text) if daily < HEAVY_BYTES else warning(text, "Give its volumes a longer keep, or a disk")
+        yield warning(text, "Give its volumes a longer keep, or an SSD") if is_heavy(mb_a_day) else good(text)
+
+
+def _find_card_writes(evidence: Evidence, patient: ExaminedNode) -> float | None:
+    """Return the MB a day. The average since the boot is the second choice, since it hides a change for weeks."""
+    snapshot = latest_snapshot(evidence)
+    for node in snapshot.nodes if snapshot else ():
+        if node.name == patient.node and node.card_mb_a_day is not None:
+            return node.card_mb_a_day
+    if patient.signs.card_written_bytes is None or patient.facts.uptime_s < SHORTEST_UPTIME_S:
+        return None
+    return patient.signs.card_written_bytes / MEGABYTE * DAY_S / patient.facts.uptime_s
 
 
 def _writers(evidence: Evidence, node: str) -> list[str]:
-    """Of the apps that it runs or has copies of, each with its amount on the node that runs it."""
+    """Only the apps that it runs are named: a copy costs another amount than the original."""
     seen, amounts = latest_snapshot(evidence), dict[str, int]()
     for view in seen.services if seen else ():
-        has_copy = any(one.node == node and not one.because(Code.DATA_ONLY_ON) for one in view.nodes)
-        if has_copy and view.data and view.data.written_mb_a_day:
+        if node in view.runs_on and view.data and view.data.written_mb_a_day:
             amounts[view.app or view.name] = view.data.written_mb_a_day * MEGABYTE
     return [f"{name} ({size(amounts[name])})" for name in sorted(amounts, key=amounts.__getitem__, reverse=True)[:3]]

@@ -42,6 +42,7 @@ def test_volume_memory_and_backup_reach_the_status(hosting):
     data = after(hosting, do="volume-use", volume="home", fill_percent=40, copy_age_s=3).services[0].data
     assert (data.fill_percent, data.copy_age_s) == (40, 3)
     assert after(hosting, do="memory-use", free_mb=700, used_mb="home=120").nodes[0].free_memory_mb == 700
+    assert after(hosting, do="card-writes", mb_a_day=2_100).nodes[0].card_mb_a_day == 2_100
     assert after(hosting, do="backup-made", service="home", age_s=60).services[0].data.backup is BackupState.FRESH
 
 

@@ -1,0 +1,24 @@
+"""Reports how much is written to this node's card in a day."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from picluster.agent.companion.agent_client import AgentClient
+from picluster.agent.requests import CardWrites
+from picluster.errors import ControlError
+from picluster.volumes.system.write_rate import WriteRate, read_card_bytes
+
+PERIOD_S = 60.0
+LEAST_STEPS = 5
+"""Before an hour has passed, one update would be taken for the daily amount."""
+
+
+def report_card_writes(watch: AgentClient, rate: WriteRate | None = None, period_s: float = PERIOD_S) -> None:
+    """Report until the companion stops."""
+    rate = rate or WriteRate(read_card_bytes)
+    while not watch.ended:
+        if (mb_a_day := rate.mb_a_day(LEAST_STEPS)) is not None:
+            with suppress(ControlError):
+                watch.ask(CardWrites(mb_a_day))
+        watch.rest(period_s)
