@@ -148,6 +148,10 @@ class DiskMissingError(VolumeError):
     """The disk with the data of a volume is not connected."""
 
 
+class VolumeFullError(VolumeError):
+    """A snapshot does not fit into this node's copy of a volume."""
+
+
 class VolumeWaitsError(VolumeError):
     """A volume cannot be opened yet, since it waits for other nodes."""
 

@@ -73,12 +73,16 @@ PODMAN = {
 """Inside of systemd-nspawn: no keyrings and no control groups."""
 LOOPS = "lab-loops.service"
 MAKE_LOOPS = """[Unit]
-Description=loop devices, which udev makes on a Pi
+Description=loop devices, which udev makes on a Pi, with their queues and the counters of btrfs
 DefaultDependencies=no
 Before=sysinit.target
 [Service]
 Type=oneshot
 ExecStart=systemd-tmpfiles --create /etc/lab-loops.conf
+ExecStart=-sh -ec 'mount --mkdir -t sysfs sysfs /run/lab-sys; trap "umount -l /run/lab-sys" EXIT; \\
+    mount --make-private /run/lab-sys; mount --bind /run/lab-sys/devices/virtual/block /sys/devices/virtual/block; \\
+    test -d /sys/fs/btrfs || unshare --mount sh -c "mount -o remount,bind,rw /sys; mkdir /sys/fs/btrfs"; \\
+    mount --bind -o ro /run/lab-sys/fs/btrfs /sys/fs/btrfs'
 [Install]
 WantedBy=sysinit.target
 """

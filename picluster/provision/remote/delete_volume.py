@@ -57,7 +57,7 @@ def delete(node: Node, name: str, serial: str = "", folder: str = "") -> None:
     for file in (place / name, *place.glob(f"{name}.*")):
         if file.is_dir():
             file.rmdir()
-        elif file.suffix in (".first", ".accepted"):
+        elif file.suffix in (".first", ".accepted", ".spool"):
             file.unlink()
     if folder and str(node.at(folder)) not in mounts(node):
         node.commands.run("rm", "--recursive", "--force", "--one-file-system", str(node.at(folder)))

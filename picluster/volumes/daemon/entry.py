@@ -27,6 +27,7 @@ from picluster.core.system.clock import BootClock
 from picluster.core.system.daemon import Daemon, Job, log
 from picluster.core.system.request_socket import RequestSocket
 from picluster.errors import ControlError, VolumeError
+from picluster.provision.remote.edits.copies import list_applied
 from picluster.volumes import requests
 from picluster.volumes.daemon.daemon import LOOK_S, Replicator
 from picluster.volumes.daemon.handovers import Handovers
@@ -119,8 +120,32 @@ def run_replicator(path: Path) -> None:
         listener.close()
     for job in looks:
         job.join(LOOK_S)  # or it would mount its volume again
+    apply_spools(node, mine)
     replicator.end()
     journal.close()
+
+
+def apply_spools(node: LocalNode, volumes: Iterable[Volume]) -> None:
+    """The next replicator may be of 0.5.0, which knows no spool. The volumes share their waits for the card."""
+
+    def apply(volume: Volume) -> None:
+        try:
+            node.files.apply_spool(volume)
+        except VolumeError as error:
+            node.log(f"{volume.name}: {error}")
+
+    threads = [threading.Thread(target=apply, args=(volume,), daemon=True) for volume in volumes if not volume.mirrored]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+
+
+def apply_newest_snapshot(node: LocalNode, volume: Volume) -> str:
+    """Return its name, or an empty one. Raises VolumeError or OSError."""
+    with suppress(VolumeError):  # damage in the base may be the cause, and has to be found
+        node.files.apply_spool(volume)
+    return "".join(list_applied(PLACE / volume.name)[-1:])
 
 
 def hand_over(agent: ExecutorEnd, handovers: Handovers) -> None:
@@ -156,7 +181,7 @@ def tick(storage: Iterable[StorageWatch], reports: Reports, deliver: Job) -> Non
 
 def storage_watch(node: LocalNode, replicator: Replicator, reports: Reports, volume: Volume, stall: Stall) -> StorageWatch:
     name, blocks = volume.name, MirrorFile(partial(node.disks.file, volume))
-    data: Data = StoredFiles(PLACE / name, PLACE / f"{name}.btrfs", lambda: "".join(node.files.snapshots(volume)[-1:]))
+    data: Data = StoredFiles(PLACE / name, PLACE / f"{name}.btrfs", partial(apply_newest_snapshot, node, volume))
     parts = CheckParts(
         MirrorComparison(node, volume, blocks, partial(time.sleep, LOOK_S)) if volume.mirrored else data,
         CheckFile(PLACE / f"{name}.checked"),
@@ -201,7 +226,7 @@ def newest_copies(place: Place, node: LocalNode, name: str) -> Iterator[Path]:
     """Of each volume of that service that is copied to this node's card. Raises OSError."""
     for volume in (volume for service in place.inventory.services if service.name == name for volume in service.volumes):
         if (PLACE / f"{volume.name}.btrfs").exists() and (PLACE / volume.name).is_mount() and not node.users(volume.name):
-            yield from (PLACE / volume.name / snapshot for snapshot in node.files.snapshots(volume)[-1:])
+            yield from (PLACE / volume.name / snapshot for snapshot in list_applied(PLACE / volume.name)[-1:])
 
 
 def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:

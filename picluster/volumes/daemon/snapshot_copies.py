@@ -12,13 +12,15 @@ from __future__ import annotations
 import threading
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from picluster.core.conditions.reasons import Code, reason
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import Space
 from picluster.core.units import NS_PER_S
-from picluster.errors import VolumeError
+from picluster.errors import DataElsewhereError, VolumeError
 from picluster.volumes.daemon.copy_checks import CopyChecks
 from picluster.volumes.daemon.last_changes import LastChanges
 from picluster.volumes.daemon.majority_record import MajorityRecord
@@ -26,7 +28,7 @@ from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.daemon.pause_notes import PauseNotes
 from picluster.volumes.daemon.snapshot_sender import Sender
 from picluster.volumes.daemon.volume_lease import LeaseState
-from picluster.volumes.rules.lineage import Holding, Lineage, is_same
+from picluster.volumes.rules.lineage import PROTOCOL, Holding, Lineage, is_same
 from picluster.volumes.rules.messages import (
     ListSnapshots,
     Noted,
@@ -37,9 +39,12 @@ from picluster.volumes.rules.messages import (
     TakeSnapshot,
 )
 from picluster.volumes.rules.record import Record
+from picluster.volumes.rules.send_streams import unpack_pieces
 from picluster.volumes.rules.snapshots import is_nearly_all, obsolete, sorted_names, turn_of
 
 ROOM_FOR_TWO_PERCENT = 30
+STARTING_S = 20
+"""For so long after its opening a volume has the card without a limit, and reads what is in the page cache."""
 
 
 class SnapshotCopies:
@@ -78,6 +83,7 @@ class SnapshotCopies:
             if self.is_open(volume):
                 return "open already"
             node.files.prepare(volume)
+            self._apply_spool(volume)
             node.check_place(volume)  # only now can the version of its data be read
             before, own = self._check(volume, self._record.read_to_open(volume), is_urgent=True)
             last = self._senders.get(name)
@@ -97,6 +103,15 @@ class SnapshotCopies:
             self._senders[name] = sender
             sender.start(set(complete) & set(before.current), lambda state: self._lease_ended(volume, sender, state))
         return f"turn {writer.turn}, {about}"
+
+    def _apply_spool(self, volume: Volume) -> None:
+        """Raises DataElsewhereError: a service starts from the older base only if a user accepts that."""
+        try:
+            self._node.files.apply_spool(volume)
+        except VolumeError as error:
+            if self._received_ns.pop(volume.name, None) is not None:
+                self._node.log(f"{volume.name}: {error}")
+            raise DataElsewhereError(reason(Code.NEWEST_DATA_LOST, self._node.name, volume.name)) from error
 
     def _check(self, volume: Volume, record: Record, *, is_urgent: bool) -> tuple[Record, Holding]:
         try:
@@ -180,7 +195,8 @@ class SnapshotCopies:
         """Raises VolumeError."""
         with self._locks[volume.name]:
             self._node.files.prepare(volume)
-            return replace(self._checks.holding(volume), is_open=self.is_open(volume))
+            bases = tuple(self._node.files.bases(volume))
+            return replace(self._checks.holding(volume), is_open=self.is_open(volume), bases=bases)
 
     def answer(self, volume: Volume, request: NoteLastChanges | SendLastChanges) -> Noted:
         """Raises VolumeError or OSError."""
@@ -211,13 +227,17 @@ class SnapshotCopies:
                 if not is_same(files.lineage(volume).identity, request.lineage.identity):
                     self._retire_other_data(volume, request.lineage)
                 self._yield_to(volume, request.turn)
+                if not request.may_spool:
+                    with suppress(DataElsewhereError):  # the answer lacks that snapshot, so it is sent again
+                        self._apply_spool(volume)
                 own_turn = files.turn(volume)
                 if isinstance(request, TakeSnapshot):
                     self._keep_abandoned(volume, request)
                     # The sender has deleted them, and may have used their space.
                     files.delete(volume, obsolete(files.snapshots(volume), [request.parent]))
             if isinstance(request, TakeSnapshot):
-                files.receive(volume, request.name, self._last_changes.follow(volume, pieces))
+                stream = self._last_changes.follow(volume, unpack_pieces(pieces) if request.is_packed else pieces)
+                files.receive(volume, request.name, stream, request.parent if request.may_spool else "")
                 with lock:
                     self._yield_to(volume, request.turn)  # this node may have taken over meanwhile
                     self._retire_own_data(volume, request, own_turn)
@@ -228,7 +248,7 @@ class SnapshotCopies:
                 self._received_ns[volume.name] = self._node.now_ns()
                 self._checks.trust(volume)
                 self._last_changes.settle(volume)
-        return Snapshots(tuple(have))
+            return Snapshots(tuple(have), spooled=files.spooled(volume), protocol=PROTOCOL)
 
     def _retire_other_data(self, volume: Volume, lineage: Lineage) -> None:
         """The sender has data of another identity, so equal names of snapshots mean nothing. Raises VolumeError unless the
@@ -273,7 +293,8 @@ class SnapshotCopies:
         parent = request.parent if is_continued else ""
         if files.has_more_than(volume, parent):
             own = files.snapshots(volume)[:-1]  # the newest has just arrived
-            is_usual = turn == turn_of(parent) and is_nearly_all(parent, own)
+            reached = next((name for name in reversed(request.lineage.ancestors) if turn_of(name) == turn), parent)
+            is_usual = turn == turn_of(parent) and is_nearly_all(reached, own)
             (self._node.report_last_seconds if is_usual else self._node.report_kept)(volume.name, files.set_aside(volume))
         else:
             files.drop_live(volume)
@@ -288,6 +309,9 @@ class SnapshotCopies:
         """Empty, since every reason why a service cannot use the copy here is raised as a VolumeError."""
         with self._locks[volume.name]:
             self._node.files.prepare(volume)
+            self._share_card(volume)
+            if self._node.files.has_damaged_spool(volume):
+                self._apply_spool(volume)
         self._node.files.tidy(volume)
         self._announce_last_changes(volume)
         received_ns = self._received_ns.get(volume.name)
@@ -297,6 +321,15 @@ class SnapshotCopies:
             self._last_changes.note_majority(volume)
             self._checks.check(volume, record, is_urgent=False)
         return ""
+
+    def _share_card(self, volume: Volume) -> None:
+        is_open = self.is_open(volume)
+        if is_open and self._node.now_ns() < self._senders[volume.name].opened_ns + STARTING_S * NS_PER_S:
+            return
+        try:
+            self._node.files.limit_card_share(volume, is_open)
+        except VolumeError as error:
+            self._node.log(f"{volume.name}: its large writes may hold up other volumes: {error}")
 
     def state(self, volume: Volume) -> dict[str, Any]:
         """For `picluster volumes`."""
@@ -333,7 +366,10 @@ class SnapshotCopies:
             if self.is_open(volume):
                 raise VolumeError("a service uses this copy already")
             self._node.files.prepare(volume)
-            before, own = self._record.read_to_open(volume), self._checks.holding(volume)
+            before = self._record.read_to_open(volume)
+            if self._node.files.has_damaged_spool(volume):
+                self._node.files.discard_spool(volume)
+            own = self._checks.holding(volume)
             if before.had_data and not own.position:
                 raise VolumeError("this node has no copy of it. See picluster services")
             identity = own.lineage.identity or before.identity
@@ -353,6 +389,8 @@ class SnapshotCopies:
             if self.is_open(volume) or files.has_more_than(volume, ""):
                 raise VolumeError("it waits for the first changes from the new holder")
             self._received_ns.pop(volume.name, None)
+            with suppress(DataElsewhereError):  # then its base is kept
+                self._apply_spool(volume)
             if (names := files.snapshots(volume)) and files.space(volume).percent < ROOM_FOR_TWO_PERCENT:
                 files.keep_snapshot(volume, names[-1])
             files.delete(volume, names)

@@ -1,7 +1,8 @@
 """Sends the changes of a volume that was opened here to the other nodes, and keeps the record of whose copy is current.
 
 Each other node has a thread that works in rounds: take a snapshot, send its difference, delete the old one. One more thread
-writes the record, so that no transfer can delay it. A copy is current
+writes the record, so that no transfer can delay it, and one watches the data for reasons to start a round early
+(`picluster.volumes.rules.schedule`). A copy is current
 
     while the volume is open    if it lacks less than `keep`; it is struck out shortly before it would lack more
     after it was closed         if it has everything, or is still receiving the rest
@@ -15,7 +16,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from picluster.core.model.containers import Volume
@@ -29,6 +30,8 @@ from picluster.volumes.daemon.volume_lease import LeaseState, VolumeLease
 from picluster.volumes.rules.messages import ListSnapshots, OfferSnapshot, TakeSnapshot
 from picluster.volumes.rules.progress import Progress
 from picluster.volumes.rules.record import Writer
+from picluster.volumes.rules.schedule import PromptRounds, RoomWatch, SlowRounds, choose_interval_ns
+from picluster.volumes.rules.send_streams import pack_pieces
 from picluster.volumes.rules.snapshots import is_before, next_name, obsolete, parent_of, sorted_names, turn_of
 
 WATCH_S = 0.5
@@ -47,8 +50,9 @@ NOTE_S = 10
 """How long the executor believes a note that the last changes are being sent. This process may hang or end."""
 LITTLE_BYTES, SHORT_S = 1_000_000, 1
 """After a round that sent less or was shorter, little is left to send."""
-SLOW_ROUND_S = 660
-"""How long a slow round is expected to recur. PostgreSQL writes a checkpoint every 300 s."""
+TEND_S = 1.0
+UNWRITTEN_S = 50
+"""Without a snapshot for so long, as when the other nodes are away, changes are written to the card all the same."""
 NEVER_NS = -(1 << 62)
 
 
@@ -56,10 +60,13 @@ NEVER_NS = -(1 << 62)
 class Copy:
     """What is known of another node's copy."""
 
+    slow_rounds: SlowRounds
     confirmed_ns: int = NEVER_NS
     """It has everything that was written until then."""
     snapshot: str = ""
     """Its newest one; empty until the first round has succeeded."""
+    base: str = ""
+    """Its newest applied one, on which its spool rests; empty if it has no spool."""
     in_transfer: tuple[str, ...] = ()
     """The snapshot that is being sent, and its parent."""
     progress: Progress | None = None
@@ -75,8 +82,6 @@ class Copy:
     failures: int = 0
     took_ns: int = 0
     sent_bytes: int = 0
-    slow_rounds: tuple[tuple[int, int], ...] = ()
-    """When each recent slow round ended, and how long it took."""
 
 
 class Sender:
@@ -86,7 +91,7 @@ class Sender:
         """Raises VolumeError."""
         self.writer = writer
         self._node, self._record, self._volume = node, record, volume
-        self._copies = {peer: Copy() for peer in volume.nodes if peer != node.name}
+        self._copies = {peer: Copy(SlowRounds(volume.copy_s)) for peer in volume.nodes if peer != node.name}
         self._change = threading.Condition()
         self._ended = False
         self.lease = VolumeLease(node, volume.name)
@@ -96,6 +101,18 @@ class Sender:
         self._closed_ns: int | None = None
         self._wanted_ns = NEVER_NS
         """Rounds that started before this do not suffice: somebody waits for a newer one."""
+        self._prompted_ns = NEVER_NS
+        """The same for a change or for room. Nobody waits, so nodes whose rounds fail are not tried earlier."""
+        self.opened_ns = node.now_ns()
+        self._interval_ns = choose_interval_ns(volume.copy_s)
+        self._prompt_rounds = PromptRounds(volume.copy_s, self.opened_ns)
+        self._room = RoomWatch()
+        self._wants_room = False
+        self._flushed_ns = self.opened_ns
+        self._unchanged = ("", NEVER_NS)
+        """A snapshot, and when the data last seemed to be the same. This is only shown to people."""
+        self._spool_base = ""
+        """The copies may spool the latest snapshot as a difference to this one; empty: they apply it."""
         self._snapshots = threading.Lock()
         """Held while snapshots are taken, chosen for a transfer, or deleted."""
         self._latest, self._latest_ns = "", NEVER_NS
@@ -111,6 +128,7 @@ class Sender:
         for peer in self._copies.keys() & set(complete):
             self._copies[peer].confirmed_ns = self._node.now_ns()
         threading.Thread(target=self._watch, args=(on_lease_end,), daemon=True).start()
+        threading.Thread(target=self._tend_while_open, daemon=True).start()
         for peer in self._copies:
             self._rounds[peer] = threading.Thread(target=self._send_rounds, args=(peer,), daemon=True)
             self._rounds[peer].start()
@@ -198,10 +216,15 @@ class Sender:
             "turn": self.writer.turn,
             "identity": self.writer.identity,
             "current": self.writer.current,
-            "copies_s": {peer: (now_ns - copy.confirmed_ns) / NS_PER_S for peer, copy in copies if copy.snapshot},
+            "copies_s": {peer: (now_ns - self._equal_ns(copy)) / NS_PER_S for peer, copy in copies if copy.snapshot},
             "sending": {peer: self._sending(progress) for peer, copy in copies if (progress := copy.progress)},
             "problems": {peer: copy.problem for peer, copy in copies if copy.problem},
         }
+
+    def _equal_ns(self, copy: Copy) -> int:
+        """Return when the copy last had all data."""
+        name, unchanged_ns = self._unchanged
+        return max(copy.confirmed_ns, unchanged_ns) if copy.snapshot == name and not copy.problem else copy.confirmed_ns
 
     def _sending(self, progress: Progress) -> dict[str, Any]:
         left_s = progress.left_s(self._node.now_ns())
@@ -316,6 +339,68 @@ class Sender:
         until = str(self._node.now_ns() + NOTE_S * NS_PER_S) if is_closing else ""
         self._node.write_note(closing_note(self._volume.name), until)
 
+    # ── between rounds ──────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _tend_while_open(self) -> None:
+        problem = ""
+        while True:
+            with self._change:
+                if self._change.wait_for(lambda: self._ended, TEND_S):
+                    return
+            try:
+                if self.is_open and not self._is_late:
+                    self._tend()
+            except (VolumeError, OSError) as error:
+                if str(error) != problem:
+                    problem = str(error)
+                    self._node.log(f"{self._volume.name}: {problem}")
+
+    def _tend(self) -> None:
+        """Raises VolumeError or OSError."""
+        files = self._node.files
+        with self._snapshots:
+            now_ns = self._node.now_ns()
+            if self._latest and files.guess_change(self._volume, self._latest) is False:
+                self._unchanged = (self._latest, now_ns)
+                return
+            regular_ns = min((copy.due_ns for copy in self._copies.values() if not copy.problem), default=now_ns)
+            if self._prompt_rounds.note_change(now_ns, regular_ns):
+                self._prompt_round()
+        space = files.space(self._volume)
+        unwritten_bytes = min(files.unwritten_bytes(self._volume), space.free_bytes)
+        space = replace(space, used_bytes=space.used_bytes + unwritten_bytes, free_bytes=space.free_bytes - unwritten_bytes)
+        if self._copies and self._room.needs_room(now_ns, space):
+            self._make_room()
+        elif now_ns > max(self._latest_ns, self._flushed_ns) + UNWRITTEN_S * NS_PER_S:
+            self._flushed_ns = now_ns
+            files.flush(self._volume)
+
+    def _prompt_round(self) -> None:
+        with self._change:
+            self._prompted_ns = self._node.now_ns()
+            self._change.notify_all()
+
+    def _make_room(self) -> None:
+        """Snapshots hold the space of files that the service has deleted. So the nodes that answer get a new one now, and
+        the others a whole copy later. Raises VolumeError."""
+        with self._snapshots:
+            self._prompt_round()
+            for peer, copy in self._copies.items():
+                if copy.problem and not copy.in_transfer and (copy.snapshot or self._bases):
+                    self._node.log(f"{self._volume.name}: space is short, so {peer} will get a whole copy when it is back")
+                    self._forget_copy(copy)
+                    self._bases = ()
+            self._wants_room = True
+            self._snapshot(self._node.now_ns())
+        self._delete_snapshots()
+
+    def _forget_copy(self, copy: Copy) -> None:
+        with self._change:
+            copy.snapshot = ""
+            copy.base = ""
+            copy.confirmed_ns = NEVER_NS
+            self._change.notify_all()
+
     # ── rounds ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _send_rounds(self, peer: str) -> None:
@@ -334,11 +419,15 @@ class Sender:
     def _wait_for_round(self, copy: Copy) -> bool:
         """False if this sender has ended."""
         with self._change:
-            while not self._ended and copy.started_ns >= self._wanted_ns and self._node.now_ns() < copy.due_ns:
+            while not self._ended and not self._is_due(copy):
                 self._change.wait((copy.due_ns - self._node.now_ns()) / NS_PER_S)
             self._change.wait_for(lambda: self._ended or not self._is_late)
             copy.started_ns = copy.active_ns = self._node.now_ns()
             return not self._ended
+
+    def _is_due(self, copy: Copy) -> bool:
+        is_prompted = copy.started_ns < self._prompted_ns and not copy.problem
+        return is_prompted or copy.started_ns < self._wanted_ns or self._node.now_ns() >= copy.due_ns
 
     def _finish_round(self, copy: Copy, problem: str) -> None:
         now_ns = self._node.now_ns()
@@ -347,30 +436,19 @@ class Sender:
             if problem:
                 longest_s = LONGEST_RETRY_S if copy.sent_bytes > LITTLE_BYTES else SILENT_RETRY_S
                 copy.due_ns = now_ns + min(RETRY_S << min(copy.failures, 10), longest_s) * NS_PER_S
-            else:  # twice within `keep`, and earlier if rounds are slow
-                self._remember_round(copy, now_ns)
-                copy.due_ns = min(self._next_round_ns(copy), self._expiry_ns(copy) - self._lead_ns(copy))
+            else:
+                if copy.finished_round_ns != NEVER_NS and not copy.problem:  # catching up tells nothing of later rounds
+                    copy.slow_rounds.note(now_ns, copy.took_ns)
+                lead_ns = copy.slow_rounds.estimate_lead_ns(copy.took_ns)
+                copy.due_ns = min(self._next_round_ns(copy), self._expiry_ns(copy) - lead_ns)
             copy.problem, copy.failures = problem, copy.failures + 1 if problem else 0
             copy.finished_round_ns, copy.progress, copy.in_transfer = copy.started_ns, None, ()
             self._change.notify_all()
 
-    def _remember_round(self, copy: Copy, now_ns: int) -> None:
-        """A round that catches up tells nothing of later ones, and no schedule helps one that takes all of `keep`."""
-        keep_ns = self._volume.copy_s * NS_PER_S
-        copy.slow_rounds = tuple(slow for slow in copy.slow_rounds if now_ns - slow[0] < SLOW_ROUND_S * NS_PER_S)
-        if copy.finished_round_ns != NEVER_NS and not copy.problem and keep_ns // 4 < copy.took_ns < keep_ns:
-            copy.slow_rounds += ((now_ns, copy.took_ns),)
-
-    def _lead_ns(self, copy: Copy) -> int:
-        """How long the next round may take. A database writes in bursts, so a quick round does not promise another one. Each
-        round wears the cards, so earlier slow ones make them at most twice as frequent."""
-        slowest_ns = max((took_ns for _, took_ns in copy.slow_rounds), default=0)
-        return max(2 * copy.took_ns, min(slowest_ns * 3 // 2, self._volume.copy_s * NS_PER_S * 7 // 10))
-
     def _next_round_ns(self, copy: Copy) -> int:
         """Several copies are sent at the same moments, so that they get the same snapshots. After a takeover, the new holder
         needs one that the other copy has too, or it must send everything."""
-        interval_ns = self._volume.copy_s * NS_PER_S // 2
+        interval_ns = self._interval_ns
         if len(self._copies) == 1:
             return copy.confirmed_ns + interval_ns
         return (copy.started_ns // interval_ns + 1) * interval_ns
@@ -383,19 +461,25 @@ class Sender:
         with self._snapshots:
             name, taken_ns = self._snapshot(copy.started_ns)
             copy.in_transfer = (name,)
-        there = node.call(peer, OfferSnapshot(volume.name, turn, name, lineage=self._lineage)).have
-        if not there or is_before(there[-1], copy.snapshot):  # its card was exchanged, or its copy was damaged
-            with self._change:
-                copy.snapshot, copy.confirmed_ns = "", NEVER_NS
-                self._change.notify_all()
-        if name not in there:
+            base = self._spool_base if copy.base == self._spool_base else ""
+        there = node.call(peer, OfferSnapshot(volume.name, turn, name, lineage=self._lineage, may_spool=bool(base)))
+        if not there.have or is_before(there.have[-1], copy.snapshot):  # its card was exchanged, or its copy was damaged
+            self._forget_copy(copy)
+        if name not in there.have:
             with self._snapshots:
-                parent = parent_of(name, node.files.snapshots(volume), there)
+                parent = parent_of(name, node.files.snapshots(volume), there.applied)
                 copy.in_transfer = (name, parent or "")
+            request = TakeSnapshot(
+                volume.name, turn, name, parent or "", there.protocol > 0, lineage=self._lineage, may_spool=parent == base
+            )
             with closing(node.files.send(volume, name, parent)) as stream:
                 pieces = self._counted(stream, copy, lambda: node.files.size(volume, name, parent))
-                node.call(peer, TakeSnapshot(volume.name, turn, name, parent or "", lineage=self._lineage), pieces)
-        copy.snapshot, copy.confirmed_ns = name, taken_ns
+                there = node.call(peer, request, pack_pieces(pieces) if request.is_packed else pieces)
+        if name not in there.have:
+            raise VolumeError(f"{peer} has not kept the snapshot {name}")
+        copy.base = there.applied[-1] if there.protocol else ""
+        copy.snapshot = name
+        copy.confirmed_ns = taken_ns
 
     def _snapshot(self, started_ns: int) -> tuple[str, int]:
         """The newest snapshot, and until when it has everything. Nodes whose rounds start at about the same time share
@@ -404,11 +488,23 @@ class Sender:
         if self._ended:
             raise VolumeError("it is not open here any more")
         # Not one from before this interval: its age would shorten the time for the next round.
-        interval_ns = self._volume.copy_s * NS_PER_S // 2
+        interval_ns = self._interval_ns
         is_recent = len(self._copies) > 1 and started_ns - self._latest_ns <= min(interval_ns // 4, started_ns % interval_ns)
-        if not is_recent or self._latest_ns < self._wanted_ns:
-            self._latest, self._latest_ns = self._node.files.snapshot(self._volume, self.writer.turn), now_ns
+        is_awaited = self._latest_ns < self._wanted_ns
+        if not is_recent or is_awaited or self._latest_ns < self._prompted_ns:
+            name = self._node.files.snapshot(self._volume, self.writer.turn)
+            self._prompt_rounds.note_snapshot(now_ns, is_new=name != self._latest)
+            self._spool_base = "" if is_awaited or not self.is_open else self._choose_spool_base(name)
+            self._latest = name
+            self._latest_ns = now_ns
         return self._latest, self._latest_ns
+
+    def _choose_spool_base(self, name: str) -> str:
+        """Copies spool only on a base that all of them have, so that each could send the others a difference after a
+        takeover. The first snapshot of a version is applied, since other programs of a node look for its mark."""
+        bases = {copy.base for copy in self._copies.values() if not copy.problem}
+        base = bases.pop() if len(bases) == 1 else ""
+        return base if base and self._node.files.have_same_version(self._volume, name, base) else ""
 
     def _counted(self, stream: Iterator[bytes], copy: Copy, total_bytes: Callable[[], int]) -> Iterator[bytes]:
         """Finding the total takes time, so that is done only for large transfers."""
@@ -424,11 +520,22 @@ class Sender:
         """Those that no difference will rest on."""
         files, volume = self._node.files, self._volume
         with self._snapshots:
-            needed = [name for copy in self._copies.values() for name in (copy.snapshot, *copy.in_transfer)]
-            needed += () if all(copy.snapshot for copy in self._copies.values()) else self._bases
+            copies = self._copies.values()
+            # In this order, since a round that ends meanwhile moves names from the first to the others.
+            needed = {name for copy in copies for name in (*copy.in_transfer, copy.snapshot)}
+            needed.update(() if all(copy.snapshot for copy in copies) else self._bases)
+            bases = {copy.base for copy in copies if copy.base} - needed
+            is_all_copied = all(copy.snapshot == self._latest for copy in copies)
             try:
                 if not self._ended:
-                    files.delete(volume, obsolete(files.snapshots(volume), needed))
+                    present = files.snapshots(volume)
+                    names = obsolete(present, needed | bases)
+                    files.delete(volume, names)
+                    files.note_bases(volume, bases.intersection(present))
+                    if names and self._wants_room:
+                        files.flush(volume)
+                if is_all_copied:
+                    self._wants_room = False
             except (VolumeError, OSError) as error:
                 self._node.log(f"{volume.name}: {error}")
 

@@ -19,6 +19,7 @@ from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.snapshots import is_before, sorted_names, turn_of
 
 MOST_ANCESTORS = 32
+PROTOCOL = 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +51,21 @@ class Holding:
     lineage: Lineage = Lineage()
     is_open: bool = False
     """Whether a service uses it there. Replicators of 0.5.0 do not tell."""
+    spooled: str = ""
+    """The last of its snapshots, if that is only in its spool. The next difference should rest on the one before."""
+    bases: tuple[str, ...] = ()
+    """Those of its snapshots that it keeps only for the spools of other nodes."""
+    protocol: int = 0
+    """From 1 on, it has a spool, and takes packed streams. Replicators of 0.5.0 do not tell."""
+
+    @property
+    def applied(self) -> tuple[str, ...]:
+        return tuple(name for name in self.have if name != self.spooled)
+
+    @property
+    def proving(self) -> tuple[str, ...]:
+        """Its snapshots without the bases, which are older than what the copies have confirmed."""
+        return tuple(name for name in self.have if name not in self.bases)
 
     @property
     def reached(self) -> str:
@@ -96,7 +112,7 @@ def refusal(node: str, record: Record, own: Holding, others: Mapping[str, Holdin
     if node in record.current and _satisfies(own, record):
         # A writer has everything that it has sent, and keeps the snapshot that a current copy has confirmed last.
         proof = slice(-1, None) if record.writer == node else slice(1)
-        ahead = tuple(other for other, holding in good.items() if is_before(own.reached, "".join(holding.have[proof])))
+        ahead = tuple(other for other, holding in good.items() if is_before(own.reached, "".join(holding.proving[proof])))
         return Refusal(Obstacle.ELSEWHERE, ahead) if ahead else None
     holdings = sorted({node: own, **others}.items())
     older = {holding.reached: other for other, holding in holdings if holding and holding.reached}

@@ -80,6 +80,8 @@ class OfferSnapshot(Request[Snapshots]):
     turn: int
     name: str
     lineage: Lineage = field(default=Lineage(), kw_only=True)
+    may_spool: bool = field(default=False, kw_only=True)
+    """Otherwise the receiver first applies its spool. Replicators of 0.5.0 neither say nor read it."""
 
 
 @dataclass(frozen=True)
@@ -88,6 +90,8 @@ class TakeSnapshot(OfferSnapshot):
 
     parent: str = ""
     """The stream is the difference to this snapshot; empty: it is complete."""
+    is_packed: bool = False
+    """Whether its pieces are those of `picluster.volumes.rules.send_streams.pack_pieces`."""
 
 
 @dataclass(frozen=True)

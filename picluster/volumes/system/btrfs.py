@@ -5,9 +5,11 @@
     /var/lib/picluster-volumes/home/
         live         the data, also mounted at the volume's path while a service uses it here
         7-12         a snapshot: the twelfth one of turn 7; `7-12.done` shows that it is complete
+        7-9.base     the copies have confirmed a later snapshot, whose difference to 7-9 is in their spools
         turn         the turn in which `live` was used last
         spare        space that the service cannot take, so that snapshots of a full volume succeed
         kept/        data that this node had beyond the others, or that an update set aside, for a week
+    /var/lib/picluster-volumes/home.spool    the newest snapshot of a waiting copy, until that is applied
 
 A power cut leaves the last state that was synced. So whatever a service or another node relies on is synced before a method
 returns, and data before the name that calls it complete.
@@ -20,6 +22,7 @@ import json
 import os
 import shutil
 import threading
+import time
 from collections import defaultdict
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
@@ -29,16 +32,27 @@ from pathlib import Path
 from picluster.core.model.containers import Volume
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.core.model.volume_space import LEAST_GROWN_MB, Space
-from picluster.core.portable.processes import start
 from picluster.core.system.files import force_names
-from picluster.core.system.programs import COMMAND_S, device_of, find_disk, run, space_of, unmount
+from picluster.core.system.programs import device_of, find_disk, run, space_of, unmount
 from picluster.errors import DiskMissingError, VolumeError
+from picluster.provision.remote.edits.copies import find_newest_data, list_applied, lock_spool
 from picluster.volumes.rules.lineage import Lineage
+from picluster.volumes.rules.send_streams import count_changed_bytes
 from picluster.volumes.rules.snapshots import next_name, sorted_names, turn_of
-from picluster.volumes.system.btrfs_kernel import changed_bytes, transactions
-from picluster.volumes.system.data_versions import STAMPS, keep_before_update
-from picluster.volumes.system.kept_data import BEFORE_UPDATE, KeptData, creation_time
+from picluster.volumes.system.btrfs_kernel import (
+    delete_subvolume,
+    read_unwritten,
+    send_snapshot,
+    sync_file_system,
+    take_snapshot,
+    transactions,
+)
+from picluster.volumes.system.data_versions import STAMPS, keep_before_update, mark_of
+from picluster.volumes.system.kept_data import BEFORE_UPDATE, KeptData
 from picluster.volumes.system.reserved_files import megabytes_of, reserve
+from picluster.volumes.system.transfers.card_share import CardShare
+from picluster.volumes.system.transfers.receiving import receive_stream
+from picluster.volumes.system.transfers.spool import Spool
 from picluster.volumes.system.volume_places import check_no_mirror, shows_part_of
 
 PLACE = Path("/var/lib/picluster-volumes")
@@ -47,14 +61,16 @@ LINEAGE = "user.picluster.lineage"
 MIXED_MB = 1_000
 """Smaller file systems have data and metadata in the same blocks (man 8 mkfs.btrfs, --mixed)."""
 LONGEST_COPY_S = 86_400.0
-PIECE_BYTES = 1 << 18
+SPOOLING_FREE_BYTES = 30_000_000
+"""A copy with less room applies each snapshot at once, so that it confirms none that will not fit."""
 STEADY_CHANGES = 4
 SPARE_MIB, MIB = 8, 1 << 20
 FORMAT = ("--sectorsize=4096", "--nodesize=4096", "--metadata=single", "--nodiscard")
 """A Pi 5 would choose sectors of 16 KiB, which other Pis cannot mount. Each transaction rewrites some nodes of metadata, so
 small nodes, written once, spare the card."""
-ON_CARD = "noatime,nodiscard,nossd,compress=zstd:1"
-"""A discard would give reserved space of the file back to the card."""
+ON_CARD = "noatime,nodiscard,nossd,compress=zstd:1,commit=60"
+"""A discard would give reserved space of the file back to the card. The usual commit after 30 s would come between two
+snapshots, and write as much as one."""
 
 
 class VolumeFiles:
@@ -69,6 +85,8 @@ class VolumeFiles:
         """Snapshots that are being taken or received."""
         self._changes: dict[str, int] = {}
         """By volume, how many snapshots in a row have had news."""
+        self._spools: dict[str, Spool] = {}
+        self._shares: dict[str, CardShare] = {}
 
     def prepare(self, volume: Volume) -> None:
         """Make the file system if there is none, and mount it. A volume that has a file on the card stays there."""
@@ -118,7 +136,7 @@ class VolumeFiles:
 
     def position(self, volume: Volume) -> str:
         """The name of the newest snapshot whose data is here; empty: there is no data. What a service has used counts as the
-        next one, whose mark `.done` a power cut may have taken."""
+        next one."""
         names, turn = self.snapshots(volume), self._live_turn(volume)
         if not turn or not (self._top(volume) / "live").exists() or (names and turn_of(names[-1]) > turn):
             return "".join(names[-1:])
@@ -141,20 +159,52 @@ class VolumeFiles:
             force_names(top)
 
     def snapshots(self, volume: Volume) -> list[str]:
-        """The complete ones, the oldest first."""
-        names = _names(self._top(volume))
-        return sorted_names(name for name in names if f"{name}.done" in names)
+        """Return the complete ones, the oldest first. The last may be spooled; each method that needs it applies it."""
+        applied, spooled = self._spool(volume).list_snapshots()
+        return [*applied, spooled] if spooled else applied
+
+    def spooled(self, volume: Volume) -> str:
+        """Return the name of the snapshot that is only in the spool, or an empty one."""
+        return self._spool(volume).list_snapshots()[1]
+
+    def apply_spool(self, volume: Volume) -> None:
+        self._spool(volume).apply()
+
+    def has_damaged_spool(self, volume: Volume) -> bool:
+        return self._spool(volume).is_damaged()
+
+    def discard_spool(self, volume: Volume) -> None:
+        self._spool(volume).discard()
+
+    def bases(self, volume: Volume) -> list[str]:
+        """Return the snapshots that `note_bases` has named."""
+        return sorted_names(name.removesuffix(".base") for name in _names(self._top(volume)) if name.endswith(".base"))
+
+    def note_bases(self, volume: Volume, names: Iterable[str]) -> None:
+        """These snapshots stay only because spools rest on them. The note is synced with the next snapshot."""
+        for name in set(names) - set(self.bases(volume)):
+            (self._top(volume) / f"{name}.base").touch()
+
+    def copied_at(self, volume: Volume) -> float | None:
+        """Return when the newest data here arrived or got its last snapshot, by the time of day; None if that is unknown."""
+        with suppress(OSError):
+            return find_newest_data(self._top(volume), applies=False).time_s or None
+        return None
 
     # ── the data ────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def open(self, volume: Volume, turn: int) -> str:
         """Mount the newest data of this node at the volume's path; returns which data that is."""
-        top, path, names = self._top(volume), Path(volume.path), self.snapshots(volume)
+        self.apply_spool(volume)
+        top = self._top(volume)
+        path = Path(volume.path)
+        names = list_applied(top)
         live = top / "live"
         if names and turn_of(names[-1]) > self._live_turn(volume):
             self.set_aside(volume)
-            run("btrfs", "subvolume", "snapshot", str(top / names[-1]), str(live))
-            about = f"the copy of {creation_time(top / names[-1]) or 'an unknown time'}"
+            take_snapshot(top / names[-1], live, read_only=False)
+            arrival = time.localtime((top / f"{names[-1]}.done").stat().st_mtime)
+            about = f"the copy of {time.strftime('%Y-%m-%d %H:%M:%S %z', arrival)}"
         elif live.exists():
             about = "its own newest data"
         else:
@@ -186,7 +236,15 @@ class VolumeFiles:
     def release(self, volume: Volume) -> None:
         """Unmount the file system, unless a service uses it."""
         if not self.is_mounted(volume):
+            self._spools.pop(volume.name, None)
+            with suppress(VolumeError):  # it only concerns the next user of the loop device
+                self.limit_card_share(volume, False)
             unmount(self._top(volume))
+
+    def limit_card_share(self, volume: Volume, is_limited: bool) -> None:
+        if volume.name not in self._shares:
+            self._shares.setdefault(volume.name, CardShare(self._top(volume)))
+        self._shares[volume.name].set_limited(is_limited)
 
     def move(self, volume: Volume) -> None:
         """Bring the data from the file on the card to the disk that the inventory names. No service may use it."""
@@ -196,6 +254,8 @@ class VolumeFiles:
         if not file.exists():
             raise VolumeError("it is not on the card")
         self.prepare(volume)
+        self.apply_spool(volume)
+        self.discard_spool(volume)
         turn, names = self.turn(volume), self.snapshots(volume)
         newest = names[-1] if names and turn_of(names[-1]) > self._live_turn(volume) else "live"
         lineage = self.lineage(volume)
@@ -232,8 +292,31 @@ class VolumeFiles:
         live, snapshot = top / "live", transactions(top / name)
         if transactions(live).changed > snapshot.changed:
             return True  # known without a sync, which would write to the card
-        _sync(top)
+        sync_file_system(top)
         return transactions(live).committed > snapshot.committed
+
+    def guess_change(self, volume: Volume, name: str) -> bool | None:
+        """Tell without a write whether the open volume has changed since its snapshot; None if only a sync could tell. No
+        promise rests on the answer."""
+        top = self._top(volume)
+        unwritten = read_unwritten(top)
+        if transactions(top / "live").changed > transactions(top / name).changed:
+            return True
+        if unwritten is not None and not unwritten.size_bytes:
+            return False
+        return True if unwritten is not None and unwritten.is_exact and not volume.disk_on(self._node) else None
+
+    def unwritten_bytes(self, volume: Volume) -> int:
+        """Return how much space the writes in the page cache will take, which `df` does not count yet."""
+        unwritten = read_unwritten(self._top(volume))
+        return unwritten.size_bytes if unwritten else 0
+
+    def flush(self, volume: Volume) -> None:
+        """Write all changes to the card, and have the kernel free the space of deleted snapshots."""
+        sync_file_system(self._top(volume))
+
+    def have_same_version(self, volume: Volume, name: str, other: str) -> bool:
+        return mark_of(self._top(volume) / name) == mark_of(self._top(volume) / other)
 
     def set_aside(self, volume: Volume) -> str:
         """Another node has written since: keep what this one had beyond it for a week. Returns where; empty: nothing."""
@@ -251,6 +334,8 @@ class VolumeFiles:
         kept = top / "kept" / f"copy-{name}-{self.lineage(volume).identity}".rstrip("-")
         if kept.exists():
             return ""
+        if name == self.spooled(volume):
+            self.apply_spool(volume)
         _with_spare(top, lambda: self._kept.keep_copy(top / name, kept))
         return str(kept)
 
@@ -267,9 +352,11 @@ class VolumeFiles:
         and harms no service."""
         top = self._top(volume)
         with suppress(OSError, VolumeError), self._locks[volume.name]:
-            for name in sorted_names(_names(top)):
-                if top / name not in self._unfinished and not (top / f"{name}.done").exists():
-                    self.delete(volume, [name])
+            if _list_incomplete(top):
+                with lock_spool(top):
+                    for name in _list_incomplete(top):
+                        if top / name not in self._unfinished and name not in list_applied(top):
+                            _delete_snapshot(top, name)
         with suppress(OSError, VolumeError):
             self._kept.delete_old(top / "kept")
             for earlier in (top / "kept").glob(f"{BEFORE_UPDATE}*"):
@@ -279,65 +366,78 @@ class VolumeFiles:
     # ── copies ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def snapshot(self, volume: Volume, turn: int) -> str:
-        """The name of a snapshot with the present data. There is a new one only if something has changed; or if something
-        always has lately, since finding that out writes as much to the card as the snapshot does."""
+        """The name of a snapshot with the present data. There is a new one only if something has changed; or if that is
+        likely, since making sure writes as much to the card as the snapshot does."""
         top, names, changes = self._top(volume), self.snapshots(volume), self._changes.pop(volume.name, 0)
         is_continued = bool(names) and turn_of(names[-1]) == turn
-        if is_continued and changes < STEADY_CHANGES and not self.has_more_than(volume, names[-1]):
-            return names[-1]
+        if is_continued:
+            guess = self.guess_change(volume, names[-1])
+            is_changed = changes >= STEADY_CHANGES if guess is None else guess
+            if not is_changed and not self.has_more_than(volume, names[-1]):
+                return names[-1]
         name = next_name(names, turn)
 
         def take() -> None:
             with self._making(volume, name):
-                # The kernel writes the page cache out first, so the snapshot has every write that has returned.
-                run("btrfs", "subvolume", "snapshot", "-r", str(top / "live"), str(top / name), most_s=LONGEST_COPY_S)
+                (top / f"{name}.done").touch()  # first, so that the snapshot's commit has it
+                take_snapshot(top / "live", top / name, read_only=True)
 
         _with_spare(top, take)
         if is_continued and transactions(top / name).changed > transactions(top / names[-1]).changed:
             self._changes[volume.name] = changes + 1
         return name
 
-    def send(self, volume: Volume, name: str, parent: str | None, *options: str) -> Generator[bytes, None, None]:
+    def send(self, volume: Volume, name: str, parent: str | None) -> Generator[bytes, None, None]:
         """The snapshot as a stream, or its difference to the parent."""
         top = self._top(volume)
-        since = ["-p", str(top / parent)] if parent else []
-        command = ["btrfs", "send", "--quiet", *options, *since, str(top / name)]
-        with start(command) as process:
-            assert process.stdout is not None
-            assert process.stderr is not None
-            while piece := process.stdout.read(PIECE_BYTES):
-                yield piece
-            said = process.stderr.read().decode(errors="replace").strip()
-        if process.returncode != 0:
-            raise VolumeError(f"btrfs cannot send {name}: {said}")
+        return send_snapshot(top / name, top / parent if parent else None)
 
     def size(self, volume: Volume, name: str, parent: str | None) -> int:
         """About how many bytes `send` yields."""
-        return changed_bytes(self.send(volume, name, parent, "--no-data"))
-
-    def receive(self, volume: Volume, name: str, pieces: Iterable[bytes]) -> None:
         top = self._top(volume)
+        return count_changed_bytes(send_snapshot(top / name, top / parent if parent else None, with_data=False))
+
+    def receive(self, volume: Volume, name: str, pieces: Iterable[bytes], base: str = "") -> None:
+        """The snapshot is on the card when this returns. With a `base`, which is the stream's parent, it may be spooled. A
+        disk has no spool, since it has to be whole when it is plugged into another Pi."""
+        top = self._top(volume)
+        if base and (self._place / f"{volume.name}.btrfs").exists() and space_of(top).free_bytes > SPOOLING_FREE_BYTES:
+            unspooled = self._spool(volume).store(name, base, pieces)
+            if unspooled is None:
+                return
+            pieces = unspooled
         (top / "spare").unlink(missing_ok=True)  # a copy of a full volume needs it
         with self._making(volume, name):
-            _receive(top, name, pieces)
-            for earlier in self.snapshots(volume)[-1:]:
+            receive_stream(top, name, pieces)
+            for earlier in list_applied(top)[-1:]:
                 with suppress(VolumeError):  # the copy matters more; a rollback says that it lacks the earlier data
                     keep_before_update(top, volume, earlier, name, self._stamps)
-            _sync(top, LONGEST_COPY_S)
+            sync_file_system(top)
+            (top / f"{name}.done").touch()
         force_names(top)
 
     def delete(self, volume: Volume, names: Iterable[str]) -> None:
         top = self._top(volume)
+        doomed = sorted_names(names)
+        if not doomed:
+            return
         with self._locks[volume.name]:
-            for name in names:
-                (top / f"{name}.done").unlink(missing_ok=True)
-                if (top / name).exists():
-                    run("btrfs", "subvolume", "delete", str(top / name))
+            applied, spooled = self._spool(volume).list_snapshots()
+            if spooled and spooled not in doomed and applied[-1] in doomed:
+                self.apply_spool(volume)
+            for name in doomed:
+                _delete_snapshot(top, name)
+            if (spooled or "".join(applied[-1:])) in doomed:
+                sync_file_system(top)  # or a power cut could bring the base back without its spool
+                self.discard_spool(volume)
 
     # ── inside ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _top(self, volume: Volume) -> Path:
         return self._place / volume.name
+
+    def _spool(self, volume: Volume) -> Spool:
+        return self._spools.get(volume.name) or self._spools.setdefault(volume.name, Spool(self._top(volume)))
 
     def _live_turn(self, volume: Volume) -> int:
         with suppress(OSError, ValueError):
@@ -346,17 +446,16 @@ class VolumeFiles:
 
     @contextmanager
     def _making(self, volume: Volume, name: str) -> Iterator[None]:
-        """The snapshot counts as complete after this block, and is deleted if the block fails."""
+        """This block makes the snapshot and its mark. Both are deleted if it fails."""
         top = self._top(volume)
         with self._locks[volume.name]:
-            self.delete(volume, [name])
+            _delete_snapshot(top, name)
             self._unfinished.add(top / name)
         try:
             yield
-            (top / f"{name}.done").touch()
         except BaseException:
             with suppress(VolumeError, OSError):  # `tidy` tries again
-                self.delete(volume, [name])
+                _delete_snapshot(top, name)
             raise
         finally:
             self._unfinished.discard(top / name)
@@ -405,12 +504,26 @@ class VolumeFiles:
             os.chown(part, source.stat().st_uid, source.stat().st_gid)
         if source.is_dir() and with_files:
             run("cp", "--archive", f"{source}/.", str(part), most_s=LONGEST_COPY_S)
-        _sync(part, LONGEST_COPY_S)
+        sync_file_system(part)
         part.rename(target)
 
 
 def _names(directory: Path) -> set[str]:
-    return {path.name for path in directory.iterdir()}
+    return set(os.listdir(directory))  # noqa: PTH208  paths cost several times as much
+
+
+def _list_incomplete(top: Path) -> list[str]:
+    """Return the snapshots that lack their mark, and the marks that lack their snapshot."""
+    names = _names(top)
+    stems = {name.partition(".")[0] for name in names}
+    return sorted_names(stem for stem in stems if not {stem, f"{stem}.done"} <= names)
+
+
+def _delete_snapshot(top: Path, name: str) -> None:
+    for mark in ("done", "base"):
+        (top / f"{name}.{mark}").unlink(missing_ok=True)
+    if (top / name).exists():
+        delete_subvolume(top / name)
 
 
 def _with_spare(top: Path, write: Callable[[], object]) -> None:
@@ -423,7 +536,7 @@ def _with_spare(top: Path, write: Callable[[], object]) -> None:
         if not spare.exists():
             raise
         spare.unlink()
-        _sync(top)
+        sync_file_system(top)
         write()
     finally:
         with suppress(OSError), spare.open("ab") as file:  # as much as there is; the next call takes the rest
@@ -436,26 +549,4 @@ def _note_turn(top: Path, turn: int) -> None:
     beside = top / "turn.new"
     beside.write_text(str(turn), encoding="ascii")
     beside.replace(top / "turn")
-    _sync(top)
-
-
-def _receive(top: Path, name: str, pieces: Iterable[bytes]) -> None:
-    command = ["btrfs", "receive", "--quiet", "--chroot", str(top)]
-    with start(command, fed=True) as process:
-        assert process.stdin is not None
-        try:
-            with suppress(BrokenPipeError):  # it has ended, and says why
-                for piece in pieces:
-                    process.stdin.write(piece)
-        except BaseException:
-            process.kill()
-            raise
-        finally:
-            said = process.communicate()[1].decode(errors="replace").replace(f"Chroot to {top}\n", "").strip()
-    if process.returncode != 0:
-        raise VolumeError(f"btrfs cannot receive {name}: {said}")
-
-
-def _sync(place: Path, most_s: float = COMMAND_S) -> None:
-    """All of the file system."""
-    run("btrfs", "filesystem", "sync", str(place), most_s=most_s)
+    sync_file_system(top)

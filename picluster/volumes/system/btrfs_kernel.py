@@ -1,23 +1,34 @@
-"""Binary formats of btrfs: the information on a subvolume (linux/btrfs.h), and send streams (fs/btrfs/send.h)."""
+"""Asks btrfs by its ioctls (linux/btrfs.h), so that a round of copying starts no process. Functions raise VolumeError."""
 
 from __future__ import annotations
 
+import ctypes
 import fcntl
 import os
 import struct
-from collections.abc import Iterable
+import threading
+from collections.abc import Generator
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from picluster.core.system.small_files import read_small
 from picluster.errors import VolumeError
+from picluster.provision.remote.edits.copies import GET_SUBVOL_INFO, open_descriptor
 
-GET_SUBVOL_INFO, INFO_BYTES = 0x81F8_943C, 504
-INFO = struct.Struct("=280xQ56xQ")
-"""`generation` and `ctransid` of struct btrfs_ioctl_get_subvol_info_args."""
-STREAM_HEADER_BYTES = 17
-COMMAND = struct.Struct("<IH4x")
-ATTRIBUTE = struct.Struct("<HH")
-UPDATE_EXTENT, SIZE = 22, 4
+SYNC = 0x9408
+SNAP_DESTROY = 0x5000_940F
+SNAP_CREATE_V2 = 0x5000_9417
+FS_INFO = 0x8400_941F
+SUBVOL_RDONLY = 2
+SEND_NO_FILE_DATA = 1
+SUBVOLUME_INFO = struct.Struct("=Q272xQ56xQ152x")
+"""`treeid`, `generation` and `ctransid` of struct btrfs_ioctl_get_subvol_info_args."""
+SEND_ARGUMENTS = struct.Struct("=qQQQQ32x")
+"""struct btrfs_ioctl_send_args. On 32-bit ARM the pointer is padded to eight bytes, so the layout is the same."""
+SEND = 0x4048_9426
+PIECE_BYTES = 1 << 18
+_LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 class Transactions(NamedTuple):
@@ -28,40 +39,95 @@ class Transactions(NamedTuple):
     """It may not be committed yet. Writes that are only in the page cache do not count."""
 
 
-def transactions(subvolume: Path) -> Transactions:
-    """Raises VolumeError."""
+class Unwritten(NamedTuple):
+    """What programs have written to a file system that is only in the page cache yet."""
+
+    size_bytes: int
+    is_exact: bool
+    """A small file system has data and metadata in the same blocks, and then counts reservations for both."""
+
+
+def call_ioctl(path: Path, request: int, argument: bytes | int, action: str) -> bytes:
+    """Return the argument as the kernel has left it. `action` completes "cannot be" in an error.
+
+    `fcntl.ioctl` stops all threads of Python during a call whose argument has over 1,024 bytes. A card that is busy would
+    then stop the watch on leases and copies."""
+    memory = ctypes.c_long(argument) if isinstance(argument, int) else ctypes.create_string_buffer(argument, len(argument))
     try:
-        descriptor = os.open(subvolume, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            return Transactions(*INFO.unpack_from(fcntl.ioctl(descriptor, GET_SUBVOL_INFO, bytes(INFO_BYTES))))
-        finally:
-            os.close(descriptor)
+        with open_descriptor(path) as descriptor:
+            result = _LIBC.ioctl(descriptor, ctypes.c_ulong(request), memory)
     except OSError as error:
-        raise VolumeError(f"{subvolume} cannot be read: {error.strerror}") from error
+        raise VolumeError(f"{path} cannot be {action}: {error.strerror}") from error
+    if result < 0:
+        raise VolumeError(f"{path} cannot be {action}: {os.strerror(ctypes.get_errno())}")
+    return bytes(memory)
 
 
-def changed_bytes(stream: Iterable[bytes]) -> int:
-    """How much data a stream of `btrfs send --no-data` has left out."""
-    total, rest, at = 0, b"", STREAM_HEADER_BYTES
-    for piece in stream:
-        rest += piece
-        while at + COMMAND.size <= len(rest):
-            length, command = COMMAND.unpack_from(rest, at)
-            end = at + COMMAND.size + length
-            if end > len(rest):
-                break
-            if command == UPDATE_EXTENT:
-                total += _size_in(rest[at + COMMAND.size : end])
-            at = end
-        rest, at = rest[at:], max(0, at - len(rest))
-    return total
+def transactions(subvolume: Path) -> Transactions:
+    return Transactions(*_read_subvolume(subvolume)[1:])
 
 
-def _size_in(attributes: bytes) -> int:
-    at = 0
-    while at < len(attributes):
-        kind, length = ATTRIBUTE.unpack_from(attributes, at)
-        at += ATTRIBUTE.size + length
-        if kind == SIZE:
-            return int.from_bytes(attributes[at - length : at], "little")
-    return 0
+def sync_file_system(place: Path) -> None:
+    """It writes nothing if nothing has changed."""
+    call_ioctl(place, SYNC, 0, "synced")
+
+
+def take_snapshot(source: Path, target: Path, *, read_only: bool) -> None:
+    """The kernel writes the page cache out first, and commits. So the snapshot has every write that has returned."""
+    try:
+        with open_descriptor(source) as descriptor:
+            argument = struct.pack("=q8xQ32x4040s", descriptor, SUBVOL_RDONLY * read_only, os.fsencode(target.name))
+            call_ioctl(target.parent, SNAP_CREATE_V2, argument, "given a snapshot")
+    except OSError as error:
+        raise VolumeError(f"{source} cannot be read: {error.strerror}") from error
+
+
+def delete_subvolume(subvolume: Path) -> None:
+    argument = struct.pack("=8x4088s", os.fsencode(subvolume.name))
+    call_ioctl(subvolume.parent, SNAP_DESTROY, argument, f"cleared of {subvolume.name}")
+
+
+def send_snapshot(snapshot: Path, parent: Path | None, *, with_data: bool = True) -> Generator[bytes, None, None]:
+    """Yield the stream of `btrfs send`. Closing the generator ends the kernel's work."""
+    parent_id = ctypes.c_uint64(_read_subvolume(parent)[0] if parent else 0)
+    clone_sources = (1, ctypes.addressof(parent_id)) if parent else (0, 0)
+    flags = 0 if with_data else SEND_NO_FILE_DATA
+    errors: list[VolumeError] = []
+    reader, writer = os.pipe()
+
+    def write_stream() -> None:
+        try:
+            call_ioctl(snapshot, SEND, SEND_ARGUMENTS.pack(writer, *clone_sources, parent_id.value, flags), "sent")
+        except VolumeError as error:
+            errors.append(error)
+        finally:
+            os.close(writer)
+
+    with suppress(OSError):  # a small pipe only costs more switches between the threads
+        fcntl.fcntl(writer, fcntl.F_SETPIPE_SZ, PIECE_BYTES)
+    sending = threading.Thread(target=write_stream, daemon=True)
+    sending.start()
+    try:
+        with os.fdopen(reader, "rb") as stream:
+            while piece := stream.read(PIECE_BYTES):
+                yield piece
+    finally:
+        sending.join()
+    if errors:
+        raise errors[0]
+
+
+def read_unwritten(top: Path) -> Unwritten | None:
+    """Return None if the kernel does not tell (man 5 btrfs, "sysfs interface")."""
+    digits = call_ioctl(top, FS_INFO, bytes(1_024), "read")[16:32].hex()
+    folder = f"/sys/fs/btrfs/{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}/allocation"
+    with suppress(FileNotFoundError):
+        return Unwritten(int(read_small(f"{folder}/data/bytes_may_use")), is_exact=True)
+    with suppress(FileNotFoundError):
+        reserved = int(read_small(f"{folder}/mixed/bytes_may_use"))
+        return Unwritten(max(0, reserved - int(read_small(f"{folder}/global_rsv_reserved"))), is_exact=False)
+    return None
+
+
+def _read_subvolume(subvolume: Path) -> tuple[int, ...]:
+    return SUBVOLUME_INFO.unpack(call_ioctl(subvolume, GET_SUBVOL_INFO, bytes(SUBVOLUME_INFO.size), "read"))

@@ -15,9 +15,9 @@ from picluster.core.system.programs import run
 from picluster.core.units import NS_PER_S
 from picluster.errors import DataElsewhereError
 from picluster.provision import versions
+from picluster.provision.remote.edits.copies import find_marked_folder
 from picluster.provision.versions import CONSENT, OFFERED, Version, stamp_name
 from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, admit
-from picluster.volumes.rules.snapshots import sorted_names, turn_of
 from picluster.volumes.system.kept_data import BEFORE_UPDATE
 
 MARK = "trusted.picluster.update"
@@ -43,7 +43,7 @@ def installed_version(service: str, stamps: Path = STAMPS) -> Version:
 def check_version(top: Path, volume: Volume, *, is_open: bool, stamps: Path = STAMPS) -> None:
     """For a copied volume, whose snapshots are in `top`. Raises DataElsewhereError if this node has no version for the
     data."""
-    place = Path(volume.path) if is_open else _newest(top)
+    place = Path(volume.path) if is_open else find_marked_folder(top)
     if code := version_refusal(place, volume.name, _versions(volume, stamps), stamps, marks=is_open):
         raise DataElsewhereError(Reason(code))
 
@@ -98,14 +98,6 @@ def versions_of(is_meant: Callable[[Version], bool], stamps: Path = STAMPS) -> t
         for is_offered in (False, True)
     )
     return installed, offered
-
-
-def _newest(top: Path) -> Path:
-    """What would be opened."""
-    last, turn = "".join(sorted_names(done.stem for done in top.glob("*.done"))[-1:]), "0"
-    with suppress(OSError):
-        turn = (top / "turn").read_text(encoding="ascii")
-    return top / (last if not turn.isdecimal() or turn_of(last) > int(turn) else "live")
 
 
 def _versions(volume: Volume, stamps: Path) -> tuple[Version, Version]:

@@ -34,7 +34,10 @@ KEEPALIVE = (("TCP_KEEPIDLE", 3), ("TCP_KEEPINTVL", 1), ("TCP_KEEPCNT", 8))
 """A node that has died is noticed after 11 s, unless data waits to be sent to it (man 7 tcp)."""
 UNSENT_MS = 60_000
 """How long data may wait to be sent."""
-MOST_CALLERS = 32
+SEND_BUFFER_BYTES = 200_000
+"""It bounds what a large transfer can put into the queues of the link, in which small rounds wait too."""
+MOST_CALLERS = 128
+"""In a takeover, each volume asks at the same moment."""
 
 Answer = dict[str, Any]
 Handle = Callable[[Answer, Iterator[bytes]], Answer]
@@ -56,6 +59,7 @@ def call(
             channel.settimeout(answer_s)
             _keep_alive(channel)
             channel.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNSENT_MS)
+            channel.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
             channel.sendall(json.dumps(request).encode() + b"\n")
             for piece in pieces:
                 channel.sendall(LENGTH.pack(len(piece)) + piece)

@@ -8,7 +8,6 @@ its blocks are compared with those of the other node.
 from __future__ import annotations
 
 import errno
-import fcntl
 import hashlib
 import json
 import os
@@ -21,6 +20,7 @@ from pathlib import Path
 
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.volumes.rules.damage import BLOCK_BYTES, CheckRecord, compared_blocks
+from picluster.volumes.system.btrfs_kernel import call_ioctl
 
 PIECE_BYTES = 1 << 20
 REST_RATIO = 3
@@ -42,10 +42,8 @@ class StoredFiles:
 
     def error_count(self) -> int:
         """How often the kernel has met damage in this file system."""
-        with _opened(self._top, os.O_RDONLY | os.O_DIRECTORY) as descriptor:
-            asked = bytearray(DEV_STATS.pack(1, 5, 0, *[0] * 5).ljust(DEV_STATS_BYTES, b"\0"))
-            fcntl.ioctl(descriptor, GET_DEV_STATS, asked)
-        return sum(DEV_STATS.unpack_from(asked)[3:])
+        question = DEV_STATS.pack(1, 5, 0, *[0] * 5).ljust(DEV_STATS_BYTES, b"\0")
+        return sum(DEV_STATS.unpack_from(call_ioctl(self._top, GET_DEV_STATS, question, "read"))[3:])
 
     def damaged(self, paths: Iterable[str] = (".",)) -> Iterator[str]:
         """The files and folders below these that cannot be read. Each is read in the snapshot that is the newest by then,

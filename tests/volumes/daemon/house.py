@@ -33,11 +33,57 @@ class Disk:
     def __init__(self):
         self.live, self.live_turn, self.kept, self.copies = None, 0, [], {}
         self.mounted, self.used_percent, self.noted = False, 0, Lineage()
+        self.in_spool = ""
+        """The one of `copies` that is not applied."""
+        self.is_rotten = self.is_damaged = False
+        self.records = self.applications = self.whole_copies = 0
+        self.noted_bases = set()
 
     def prepare(self, _volume):
         pass
 
-    grow = release = tidy = prepare
+    grow = release = tidy = flush = prepare
+
+    def limit_card_share(self, _volume, is_limited):
+        self.is_limited = is_limited
+
+    def spooled(self, _volume):
+        return self.in_spool
+
+    def apply_spool(self, volume):
+        if self.in_spool and self.is_rotten:
+            self.discard_spool(volume)
+            self.is_damaged = True
+        if self.is_damaged:
+            raise VolumeError("its record is damaged")
+        self.applications += bool(self.in_spool)
+        self.in_spool = ""
+
+    def has_damaged_spool(self, _volume):
+        return self.is_damaged
+
+    def discard_spool(self, _volume):
+        self.copies.pop(self.in_spool, None)
+        self.in_spool = ""
+        self.is_rotten = self.is_damaged = False
+
+    def bases(self, _volume):
+        return sorted_names(self.noted_bases & set(self.copies))
+
+    def note_bases(self, _volume, names):
+        self.noted_bases |= set(names)
+
+    def copied_at(self, _volume):
+        return None
+
+    def guess_change(self, volume, name):
+        return self.has_more_than(volume, name)
+
+    def unwritten_bytes(self, _volume):
+        return 0
+
+    def have_same_version(self, _volume, name, other):
+        return self.copies[name].count("update") == self.copies[other].count("update")
 
     def size_mb(self, _volume):
         return 150
@@ -69,6 +115,7 @@ class Disk:
         return sorted_names(list(self.copies))
 
     def open(self, volume, turn):
+        self.apply_spool(volume)
         names = self.snapshots(volume)
         if names and turn_of(names[-1]) > self.live_turn:
             self.set_aside(volume)
@@ -104,17 +151,31 @@ class Disk:
 
     def send(self, _volume, name, parent):
         assert parent is None or parent in self.copies
+        self.whole_copies += parent is None
         yield repr(self.copies[name]).encode()
 
     def size(self, _volume, name, _parent):
         return 2 * len(repr(self.copies[name]))
 
-    def receive(self, _volume, name, pieces):
-        self.copies[name] = eval(b"".join(pieces))  # noqa: S307  a list that this test wrote
+    def receive(self, volume, name, pieces, base=""):
+        """Every seventh record would cost more than applying."""
+        data = eval(b"".join(pieces))  # noqa: S307  a list that this test wrote
+        applied = [other for other in self.snapshots(volume) if other != self.in_spool]
+        assert not base or base in applied
+        is_spooled = applied[-1:] == [base] and self.records < 6 and not self.is_damaged
+        self.copies[name] = data
+        self.discard_spool(volume)
+        self.in_spool = name if is_spooled else ""
+        self.records = self.records + 1 if is_spooled else 0
+        self.applications += not is_spooled
 
-    def delete(self, _volume, names):
+    def delete(self, volume, names):
         for name in names:
             self.copies.pop(name, None)
+            self.noted_bases.discard(name)
+        assert not self.in_spool or list(self.copies) != [self.in_spool], "the spool has lost its base"
+        if not self.copies:
+            self.discard_spool(volume)
 
 
 class Disks:

@@ -297,7 +297,7 @@ class World:
         name = self.chance.choice(self.volume.nodes)
         if name in self.up and name not in (self.holder, self.stalled):
             self.disks[name].drop_live(self.volume)
-            self.disks[name].copies.clear()
+            self.disks[name].delete(self.volume, list(self.disks[name].copies))
 
     def accept(self, name=None):
         """A user gives up whatever that node lacks."""

@@ -19,7 +19,7 @@ def held_up(disk):
     """The next transfer to this disk waits at its end; returns the events that it has arrived, and that it may continue."""
     arrived, go_on, receive = threading.Event(), threading.Event(), disk.receive
 
-    def slowly(volume, name, pieces):
+    def slowly(volume, name, pieces, base=""):
         pieces = [*pieces]
         arrived.set()
         assert go_on.wait(2 * PATIENCE_S)

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from picluster.provision.remote.edits import folders
+from picluster.provision.remote.edits.copies import find_newest_data, locate_spool
 from picluster.provision.remote.edits.places import (
     INVENTORY,
     JOURNAL,
@@ -30,7 +31,6 @@ from picluster.provision.remote.edits.places import (
     has_files,
     mounted_for_now,
     mounts,
-    newest_data,
     read,
     within,
     write,
@@ -196,14 +196,14 @@ def opened(node: Node, place: Path, name: str, kind: str) -> Iterator[Path]:
         finally:
             node.commands.run("losetup", "--detach", loop)
     elif top.is_mount() or not file.exists():
-        yield _newest(top)
+        yield _newest(top, locate_spool(top))
     else:
         with mounted_for_now(node, str(file), "loop,noatime,nodiscard") as mounted:
-            yield _newest(mounted)
+            yield _newest(mounted, locate_spool(top))
 
 
-def _newest(top: Path) -> Path:
-    newest = newest_data(top)[0]
+def _newest(top: Path, spool: Path) -> Path:
+    newest = find_newest_data(top, spool).folder
     if not newest.is_dir():
         raise Failure(f"{top} has no data")
     return newest

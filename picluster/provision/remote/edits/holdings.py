@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from picluster.provision.remote.edits import earlier_images, folders
+from picluster.provision.remote.edits.copies import find_newest_data
 from picluster.provision.remote.edits.places import (
     INVENTORY,
     JOURNAL,
@@ -20,7 +21,6 @@ from picluster.provision.remote.edits.places import (
     has_files,
     mounted_for_now,
     mounts,
-    newest_data,
     planned_mounts,
     read,
 )
@@ -82,9 +82,9 @@ def _copies(place: Path) -> dict[str, dict[str, Any]]:
     found: dict[str, dict[str, Any]] = {file.stem: {} for file in place.glob("*.drbd") if _has_file_system(file)}
     for top in place.glob("*/"):
         with suppress(OSError):  # such as a disk that was unplugged
-            if position := newest_data(top)[1]:
-                changed_s = max(file.stat().st_mtime for file in (*top.glob("*.done"), *top.glob("turn")))
-                found[top.name] = {"position": position, "time_s": changed_s}
+            newest = find_newest_data(top, applies=False)
+            if newest.position:
+                found[top.name] = {"position": newest.position, "time_s": newest.time_s}
                 found[top.name]["identity"] = json.loads(os.getxattr(top, LINEAGE))["identity"]
     return found
 

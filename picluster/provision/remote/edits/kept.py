@@ -161,6 +161,8 @@ def _delete(node: Node, path: Path, piece: Piece) -> None:
         raise Failure("an update is under way there, which may need it. Run picluster up first")
     if path.is_file():
         path.unlink()
+        if path.suffix == ".btrfs":
+            path.with_suffix(".spool").unlink(missing_ok=True)
     elif piece.get("is_packed") or piece["place"].startswith(PLACE):
         inner = [str(one) for pattern in ("kept/*", "*") for one in path.glob(pattern) if one.lstat().st_ino == 256]
         node.commands.run("btrfs", "subvolume", "delete", *(inner if piece.get("is_packed") else ()), str(path))

@@ -51,15 +51,6 @@ def within(top: Path, folder: str) -> Path:
     return place
 
 
-def newest_data(top: Path) -> tuple[Path, str]:
-    """What the replicator would open, and its position (`picluster.volumes.system.btrfs`); that is empty without data."""
-    turn = int((top / "turn").read_text(encoding="ascii")) if (top / "turn").exists() else 0
-    last = max((tuple(map(int, done.stem.split("-"))) for done in top.glob("[0-9]*-*[0-9].done")), default=(0, 0))
-    if last[0] > turn:
-        return top / f"{last[0]}-{last[1]}", f"{last[0]}-{last[1]}"
-    return top / "live", f"{turn}-{last[1] + 1 if last[0] == turn else 1}" if turn else ""
-
-
 def mount_table(node: Node) -> dict[str, list[str]]:
     """By mount point, the words of its last line (man 5 proc_pid_mountinfo)."""
     lines = (line.split() for line in node.text("/proc/self/mountinfo").splitlines())

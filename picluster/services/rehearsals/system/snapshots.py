@@ -11,8 +11,9 @@ from picluster.core.model.containers import Volume
 from picluster.core.system.programs import run
 from picluster.errors import VolumeError
 from picluster.inventory.groups import Group
+from picluster.provision.remote.edits.copies import find_newest_data
 from picluster.services.updates.system.files import RUN
-from picluster.volumes.system.btrfs import PLACE, VolumeFiles
+from picluster.volumes.system.btrfs import PLACE
 
 SCRATCH = Path(RUN, "rehearsal")
 
@@ -57,6 +58,4 @@ def snapshots_of(volumes: Sequence[Volume]) -> Iterator[str]:
 
 
 def _newest(volume: Volume) -> str:
-    files = VolumeFiles()
-    name = "" if files.is_mounted(volume) else files.position(volume)
-    return str(PLACE / volume.name / (name if name in files.snapshots(volume) else "live"))
+    return str(find_newest_data(PLACE / volume.name).folder)

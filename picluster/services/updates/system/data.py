@@ -18,9 +18,9 @@ from picluster.core.model.backup import REFILLING
 from picluster.core.system.programs import run, unmount
 from picluster.errors import VolumeError
 from picluster.provision.remote.edits import swap
+from picluster.provision.remote.edits.copies import list_applied
 from picluster.provision.versions import Version
 from picluster.services.updates.record import Phase, Update, UpdateVolume
-from picluster.volumes.rules.snapshots import sorted_names
 from picluster.volumes.system.btrfs import PLACE
 from picluster.volumes.system.data_versions import MARK, mark_of
 from picluster.volumes.system.kept_data import BEFORE_UPDATE, KEPT_S
@@ -50,7 +50,7 @@ class Snapshots:
 
     def has_arrived(self) -> bool:
         """Whether the newest copy on this node has the data of the new version."""
-        names = sorted_names(done.stem for done in self._top.glob("*.done"))
+        names = list_applied(self._top)  # the first snapshot of a version is never spooled
         return bool(names) and self._update.is_named_by(mark_of(self._top / names[-1]))
 
     def kept_as(self, name: str, version: Version | None) -> Path:

@@ -1,0 +1,175 @@
+"""Stores small snapshots in a volume's spool, whose format is in `picluster.provision.remote.edits.copies`.
+
+Applying a stream writes about 400 kB to the card, however little has changed. A record writes one block. Each record is the
+whole difference to the base, so records grow, and at some point applying is cheaper again.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import time
+import zlib
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from itertools import chain
+from pathlib import Path
+
+from picluster.core.system.files import force_names
+from picluster.errors import VolumeError
+from picluster.provision.remote.edits import copies
+from picluster.volumes.rules.send_streams import count_freed_bytes
+from picluster.volumes.rules.snapshots import is_before
+
+APPLYING_BYTES = 400_000
+LONGEST_STREAM_BYTES = 2_000_000
+LARGEST_FILE_BYTES = 4 << 20
+MOST_RECORDS = 360
+MOST_FREED_BYTES = 4_000_000
+"""The base keeps deleted files, on all nodes. So a snapshot that deletes more is applied."""
+STREAM_SHARE = 16
+"""A stream is read and sent again in each round. So its record counts as this part of it, even if it compresses better."""
+GROWTH_BYTES = 1 << 18
+"""The file grows by so many zeros. Overwriting them needs no entry in the journal of the card's file system."""
+RETRY_S = 30
+
+
+@dataclass
+class _Pending:
+    """The snapshot that this node has confirmed last, and the records that have led to it."""
+
+    name: str
+    base: str
+    end: int
+    records: int = 1
+    spent_bytes: int = 0
+    problem: str = ""
+    """Why it could not be applied."""
+    retry_s: float = 0.0
+
+
+class Spool:
+    """The spool of one volume. Other programs may apply it at any time. Methods raise VolumeError."""
+
+    def __init__(self, top: Path) -> None:
+        self._top = top
+        self._file = copies.locate_spool(top)
+        self._pending: _Pending | None = None
+        self._is_loaded = False
+
+    def list_snapshots(self) -> tuple[list[str], str]:
+        """Return the names of the applied snapshots, and that of the spooled one, which is empty if none is usable."""
+        with self._translating():
+            applied, pending = self._look()
+        is_usable = pending is not None and not pending.problem and pending.base == applied[-1]
+        return applied, pending.name if pending is not None and is_usable else ""
+
+    def is_damaged(self) -> bool:
+        """Tell whether a snapshot that this node has confirmed cannot be applied."""
+        with self._translating():
+            applied, pending = self._look()
+        return pending is not None and (bool(pending.problem) or pending.base != applied[-1])
+
+    def store(self, name: str, base: str, pieces: Iterable[bytes]) -> Iterable[bytes] | None:
+        """Put the stream on the card, and return None. If it is better applied, return its pieces instead."""
+        rest = iter(pieces)
+        stream = b""
+        for piece in rest:
+            stream += piece
+            if len(stream) > LONGEST_STREAM_BYTES:
+                return chain([stream], rest)
+        if self.is_damaged() or count_freed_bytes(stream, lambda path: self._measure(base, path)) > MOST_FREED_BYTES:
+            return [stream]
+        with self._translating(), copies.lock_spool(self._top):
+            return None if self._append(name, base, stream) else [stream]
+
+    def apply(self) -> None:
+        """Make a subvolume of the spooled snapshot, if there is one. A failed attempt is not repeated at once."""
+        with self._translating():
+            pending = self._look()[1]
+        if pending is None:
+            return
+        if time.monotonic() >= pending.retry_s:
+            try:
+                copies.apply_spool(self._top, self._file)
+                if self._look()[1] is not pending:
+                    return
+                pending.problem = "its record is damaged"
+            except OSError as error:
+                pending.problem = error.strerror or str(error)
+            pending.retry_s = time.monotonic() + RETRY_S
+        raise VolumeError(f"the snapshot {pending.name} in {self._file} cannot be used: {pending.problem}")
+
+    def discard(self) -> None:
+        with self._translating(), copies.lock_spool(self._top):
+            if self._file.exists():
+                self._file.unlink()
+                force_names(self._file.parent)
+            self._pending = None
+
+    def _look(self) -> tuple[list[str], _Pending | None]:
+        """Return the applied snapshots, and the confirmed one that is not among them. Raises OSError."""
+        if not self._is_loaded and self._top.is_mount():
+            self._load()
+        pending = self._pending
+        applied = copies.list_applied(self._top)
+        is_waiting = pending is not None and bool(applied) and is_before(applied[-1], pending.name)
+        return applied, pending if is_waiting else None
+
+    def _load(self) -> None:
+        with copies.lock_spool(self._top):
+            if not self._is_loaded and (record := copies.read_spool(self._top, self._file)) is not None:
+                with copies.open_descriptor(self._file) as file:
+                    os.fsync(file)  # the process that wrote it may have ended before it could
+                self._pending = _Pending(record.name, copies.list_applied(self._top)[-1], record.end)
+            self._is_loaded = True
+
+    def _append(self, name: str, base: str, stream: bytes) -> bool:
+        """Return whether that was cheaper than applying, and is done. Raises OSError."""
+        applied, pending = self._look()
+        pending = pending or _Pending(base, base, end=0, records=0)
+        if applied[-1:] != [base] or not is_before(pending.name, name):
+            return False
+        record = copies.encode_record(self._top / base, name, time.time(), zlib.compress(stream, 1))
+        cost_bytes = max(len(record), len(stream) // STREAM_SHARE)
+        mean_round_bytes = (pending.spent_bytes + APPLYING_BYTES) / (pending.records + 1)
+        end = pending.end + len(record)
+        if cost_bytes > mean_round_bytes or pending.records >= MOST_RECORDS or end > LARGEST_FILE_BYTES:
+            return False
+        if not pending.records:
+            force_names(self._top)  # the base has to be on the card before the record that made it is overwritten
+        try:
+            self._write(record, pending.end)
+        except OSError as error:
+            if error.errno == errno.ENOSPC:  # the volume has space of its own
+                return False
+            raise
+        self._pending = _Pending(name, base, end, pending.records + 1, pending.spent_bytes + cost_bytes)
+        return True
+
+    def _write(self, record: bytes, offset: int) -> None:
+        with copies.open_descriptor(self._file, os.O_WRONLY | os.O_CREAT) as file:
+            size_bytes = os.fstat(file).st_size
+            if not size_bytes:
+                force_names(self._file.parent)
+            end = offset + len(record)
+            content = record + bytes(-end % GROWTH_BYTES if end > size_bytes else 0)
+            # Block by block, or the kernel would keep larger pages, and write all of one for each later record.
+            for start in range(0, len(content), copies.BLOCK_BYTES):
+                if os.pwrite(file, content[start : start + copies.BLOCK_BYTES], offset + start) < copies.BLOCK_BYTES:
+                    raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+            os.fdatasync(file)
+
+    def _measure(self, base: str, path: bytes) -> int:
+        try:
+            return (self._top / base / os.fsdecode(path)).lstat().st_size
+        except OSError:  # the stream has made this file
+            return 0
+
+    @contextmanager
+    def _translating(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            raise VolumeError(f"{error.filename or self._file} cannot be used: {error.strerror}") from error
