@@ -10,6 +10,7 @@ import pytest
 
 from tests.household import images
 from tests.machines.apps.miniflux import COMPOSE, PASSWORD, PROGRAMS
+from tests.machines.support.copies import run_in_newest_copy
 from tests.machines.support.fresh import WEB, fresh, new, put_cards_in
 from tests.machines.support.image_server import serving
 from tests.machines.support.stage import refused
@@ -67,8 +68,7 @@ def leave_data_on_old_machine(stage):
 
 
 def has_copy_with(pi, word):
-    script = f'for done in /var/lib/picluster-volumes/news/*.done; do grep -rls {word} "${{done%.done}}/db/pg_wal"; done'
-    return bool(pi.run("sh", "-c", script, check=False))
+    return bool(run_in_newest_copy(pi, "news", f"grep -rls {word} db/pg_wal"))
 
 
 def has_fresh_copy(pi, other):

@@ -8,6 +8,7 @@ import subprocess
 import urllib.request
 from contextlib import contextmanager
 
+from tests.machines.support.copies import run_in_newest_copy
 from tests.machines.support.fresh import WEB, YES, card_of, fresh, new, put_cards_in
 from tests.machines.support.image_server import PORT, Images, serving
 
@@ -99,10 +100,10 @@ class Owner:
 
     def writes(self, service, note, *copies):
         self.stage.pi(self.holder(service)).run("sh", "-c", f"echo {note} >/srv/{service}/{NOTES[service]}; sync")
-        script = f'for done in /var/lib/picluster-volumes/{service}/*.done; do cat "${{done%.done}}/{NOTES[service]}"; done'
+        script = f"cat {NOTES[service]}"
         for name in copies:
             pi = self.stage.pi(name)
-            self.stage.until(lambda pi=pi: note in pi.run("sh", "-c", script, check=False), f"{name} has {note}", 60.0)
+            self.stage.until(lambda pi=pi: note in run_in_newest_copy(pi, service, script), f"{name} has {note}", 60.0)
 
     def until_successors_are_ready(self):
         self.stage.settled("diary", "album", nodes=PIS, most_s=120.0)

@@ -9,13 +9,13 @@ import pytest
 from tests.household import clients, images
 from tests.household.home import Home, successor_in
 from tests.machines.services.test_household import ADAPTER, _images, pings  # noqa: F401  a fixture
+from tests.machines.support.copies import run_in_newest_copy
 from tests.machines.support.fresh import fresh, new, put_cards_in
 from tests.machines.support.image_server import serving
 
 ASSISTANT = "10.77.0.62"
 NET_ADMIN = 12
 """Its bit among the capabilities; the next one is NET_RAW."""
-SNAPSHOTS = "/var/lib/picluster-volumes/home-assistant"
 
 
 def report(home, service):
@@ -79,7 +79,6 @@ def test_a_counter_survives_a_takeover_and_a_broken_configuration_is_mended(stag
 
 def saved_counts(pi):
     """In the snapshots that this Pi has received."""
-    names = pi.run("sh", "-c", f"ls {SNAPSHOTS}/*.done", check=False).split()
-    texts = (pi.run("cat", f"{name.removesuffix('.done')}/.storage/core.restore_state", check=False) for name in names)
+    texts = [run_in_newest_copy(pi, "home-assistant", "cat .storage/core.restore_state")]
     states = (entity["state"] for text in texts if text.startswith("{") for entity in json.loads(text)["data"])
     return [state["state"] for state in states if state["entity_id"] == "counter.visits"]

@@ -15,6 +15,7 @@ import pytest
 
 from picluster.lab.booted.machines import CONTROLLER
 from tests.machines.cluster.test_drill import Plugs, finished
+from tests.machines.support.copies import run_in_newest_copy
 from tests.machines.support.drills import check_survived
 from tests.machines.support.fresh import fresh, new, put_cards_in
 from tests.machines.support.image_server import ENDS, PORT, Images, serving
@@ -135,8 +136,7 @@ def shared(stage, address, command):
 def lacks_photo(pi):
     """A power cut may lose what no snapshot has yet."""
     top = "/var/lib/picluster-volumes/file-server"
-    script = f'for done in {top}/*.done; do find "${{done%.done}}" -name photo -size +0; done'
-    return pi.inside(f"{top}.btrfs").exists() and not pi.run("sh", "-c", script, check=False)
+    return pi.inside(f"{top}.btrfs").exists() and not run_in_newest_copy(pi, "file-server", "find -name photo -size +0")
 
 
 @fresh(3, powered=False, most_s=480.0)

@@ -4,10 +4,10 @@ disk, the other one on its card."""
 import json
 import subprocess
 import time
-from contextlib import suppress
 from itertools import pairwise
 
 from tests.loops import loop_device, write_lsblk
+from tests.machines.support.copies import run_in_newest_copy
 from tests.machines.support.fresh import fresh, new, put_cards_in
 from tests.support.real_time import promised
 
@@ -80,10 +80,7 @@ def replace_hung_replicator(stage):
         return stage.pi(name).run("systemctl", "show", "--value", "--property=MainPID", REPLICATOR).strip()
 
     def copied_until():
-        with suppress(FileNotFoundError):  # snapshots come and go
-            done = stage.pi("pi2").inside("/var/lib/picluster-volumes/diary").glob("*.done")
-            return max((float((one.with_suffix("") / "lines").read_text().split()[-1]) for one in done), default=0.0)
-        return 0.0
+        return float(f"0 {run_in_newest_copy(stage.pi('pi2'), 'diary', 'tail -n 1 lines')}".split()[-1])
 
     before, hung = {name: replicator(name) for name in stage.names}, time.time()
     stage.pi("pi1").run("kill", "-STOP", before["pi1"])

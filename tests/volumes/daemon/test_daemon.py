@@ -23,7 +23,7 @@ def held_up(disk):
         pieces = [*pieces]
         arrived.set()
         assert go_on.wait(2 * PATIENCE_S)
-        receive(volume, name, pieces)
+        receive(volume, name, pieces, base)
 
     disk.receive = slowly
     return arrived, go_on
