@@ -23,6 +23,7 @@ from picluster.core.model.executor_messages import Left, ServiceLease, Task
 from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.core.model.timing import STOPPING_MS
 from picluster.core.units import NS_PER_MS
+from picluster.services.rules.crash_loops import LONG_RUN_NS
 from picluster.services.rules.pauses import DYING_NS, KillCause, Pauses
 from picluster.services.rules.start_queue import StartQueue
 
@@ -44,7 +45,7 @@ GRACE_NS = 5_000_000_000
 MORTAL_NS = 900_000_000
 """A process that still exists so long after SIGKILL is blocked in the kernel, such as by a disk that hangs."""
 MOST_STARTS = 3
-"""A service that ends at once without a failure is started so often before that counts as a failure."""
+"""A service that ends at once without a failure is started so often in a row before that counts as a failure."""
 FORGET_NS = 3_600_000_000_000
 """After so long a failure is forgotten."""
 RETRY_NS, LONGEST_RETRY_NS = 12_000_000_000, 300_000_000_000
@@ -195,6 +196,12 @@ class _HeldAddress:
         """Whether it may be active only because systemd stops that other service first."""
         what, asked_ns, _ = self.asked.get(service, (None, 0, 0))
         return what is Stop and now_ns < asked_ns + behind.stop_s * 1_000_000_000 + GRACE_NS
+
+    def forget_starts(self, service: str, view: UnitView, now_ns: int) -> None:
+        """A long run ends the row of starts, as it ends a row of crashes."""
+        what, asked_ns, _ = self.asked.get(service, (None, 0, 0))
+        if what is Start and view.state == "active" and now_ns >= asked_ns + LONG_RUN_NS:
+            self.asked[service] = (Start, asked_ns, 0)
 
     def in_vain(self, service: str, view: UnitView) -> bool:
         """Whether the service was started and does not run, or not for long."""
@@ -596,6 +603,9 @@ def _start(held_address: _HeldAddress, now_ns: int, views: Mapping[str, UnitView
     other node takes it. systemd restarts services in any order: one that is too early would crash, so it is stopped."""
     wanted = [task for task in held_address.tasks if not task.stopped]
     states = {task.name: "active" if (view := views.get(task.name, GONE)).resting else view.state for task in wanted}
+
+    for task in wanted:
+        held_address.forget_starts(task.name, views.get(task.name, GONE), now_ns)
 
     def runs_for(task: Task, name: str) -> bool:
         return states[name] == "active" and not held_address.is_stop_queued(name, task, now_ns)

@@ -319,3 +319,16 @@ def test_an_address_is_left_only_when_the_last_changes_have_been_sent():
     tenancies.leave("home", 1, 4 * S, BOTH)
     assert not tenancies.tick(S, BOTH, views(home=UnitView(sending=True)))
     assert Left("home", 1) in tenancies.tick(2 * S, BOTH, views())
+
+
+@pytest.mark.parametrize(("run_s", "fails"), [(4, True), (60, True), (121, False), (86_400, False)])
+def test_only_short_runs_in_a_row_count_as_a_failure(run_s, fails):
+    """Each run ends without an error, as by `systemctl stop`."""
+    tenancies = held(until_ns=10 * run_s * S)
+    states = set()
+    for number in range(1, 6):
+        now_ns = number * run_s * S
+        tenancies.tick(now_ns - 1, BOTH, views(database=UP))
+        assert Start(DATABASE) in tenancies.tick(now_ns, BOTH, views())
+        states.add(tenancies.reports(now_ns, [DATABASE], views())[0].state)
+    assert (ServiceState.FAILED in states) is fails
