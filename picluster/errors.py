@@ -128,6 +128,10 @@ class FilesVanishedError(BackupError):
     """A version was made, and some files were deleted before they could be read. Its second argument is restic's summary."""
 
 
+class RepositoryFullError(BackupError):
+    """A backup would take the last space of the card or disk that has the repository."""
+
+
 class RepositoryBusyError(BackupError):
     """Another node works on the repository."""
 

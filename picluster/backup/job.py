@@ -34,7 +34,7 @@ from picluster.backup.versions import (
 from picluster.core.model.backup import Backup
 from picluster.core.model.containers import Volume
 from picluster.core.model.services import Run, Service
-from picluster.errors import BackupError, FilesVanishedError, IncompleteVersionError, NoRepositoryError
+from picluster.errors import BackupError, FilesVanishedError, IncompleteVersionError, NoRepositoryError, RepositoryFullError
 
 PAUSE_S = 10
 """A service may be paused for so long; its checks tolerate more."""
@@ -159,7 +159,7 @@ class Job:
                 node.data.check_present(service, node.read_record(service.name).mounts)
                 if node.stamps:
                     node.stamps.check_present(service)
-                result = self._store(service, *(["--force"] if everything else []))
+                result = self._store_or_make_room(service, *(["--force"] if everything else []))
         except BackupError as error:
             result = Result(service.name, node.now_s() - began_s, failure=str(error))
         for part in node.parts(service):
@@ -184,6 +184,23 @@ class Job:
         except NoRepositoryError:
             return False
         return True
+
+    def _store_or_make_room(self, service: Service, *words: str) -> Result:
+        """Old versions usually go after a good backup, which a full repository would never see. Raises BackupError."""
+        try:
+            return self._store(service, *words)
+        except RepositoryFullError as error:
+            if self._node.read_places().get(self.place, PlaceRecord()).damage:
+                raise
+            try:
+                has_deleted = self.forget()
+                if not has_deleted:
+                    self._node.restic.run("prune", "--max-repack-size=0")  # what the interrupted backup has stored
+            except BackupError as other:
+                raise RepositoryFullError(f"{error}. Nothing could be deleted there: {other}") from other
+            if not has_deleted:
+                raise
+        return self._store_or_make_room(service, *words)
 
     def _store(self, service: Service, *words: str, dumps: bool = True) -> Result:
         """`words` are for restic. Raises BackupError."""
@@ -317,8 +334,9 @@ class Job:
             (message for message in found if isinstance(message, dict) and message.get("message_type") == "summary"), {}
         )
 
-    def forget(self) -> None:
-        """Delete old versions: restic chooses them by their dates, and wrong dates are made up for. Raises BackupError."""
+    def forget(self) -> bool:
+        """Delete old versions: restic chooses them by their dates, and wrong dates are made up for. Returns whether there
+        were any. Raises BackupError."""
         restic, lines = self._node.restic, self._lines().values()
         more = max(map(late_count, lines), default=0)
         unwanted = {
@@ -331,6 +349,7 @@ class Job:
         unwanted -= {version_id for line in lines for version_id in protected(line, self._backup.days)}
         if unwanted:
             restic.run("forget", "--prune", *sorted(unwanted))
+        return bool(unwanted)
 
     def host(self, service: Service) -> str:
         return self._node.cluster if service.run is Run.ONCE else self._node.name

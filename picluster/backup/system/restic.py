@@ -7,6 +7,7 @@ import json
 import os
 import re
 import shlex
+import signal
 import stat
 import tarfile
 import tempfile
@@ -21,6 +22,7 @@ from typing import IO, Any
 from picluster.backup.places import CACHE, PASSWORD
 from picluster.backup.repository import ANSWER_S, SFTP, Repository, error_of
 from picluster.backup.system import sparse_files
+from picluster.backup.system.repository_space import SpaceGuard, delete_partial_packs, measure_local_room
 from picluster.core.portable.processes import Process, capture, start
 from picluster.errors import BackupError, FilesVanishedError, IncompleteVersionError, NoRepositoryError, RepositoryBusyError
 
@@ -205,7 +207,12 @@ class Restic:
     ) -> Iterator[IO[bytes]]:
         """Its standard output meanwhile."""
         repository = self._find()
-        command = ["restic", "--json", *repository.options, *(["--no-lock"] if words[0] in READING else ()), *words]
+        # A backup with a time limit has paused its service, and adds only the last changes.
+        guard = SpaceGuard(repository) if words[0] == "backup" and not most_s else None
+        if guard:
+            guard.raise_if_full()
+        options = [*repository.options, self._choose_cache_option(), *(["--no-lock"] if words[0] in READING else ())]
+        command = ["restic", "--json", *options, *words]
         if shown:
             pairs = [path for target, source in shown.items() for path in (source, target)]
             command = ["unshare", "--mount", "--", "sh", "-c", MOVED, "sh", *pairs, "--", *command]
@@ -216,7 +223,7 @@ class Restic:
             raise BackupError(f"this node has no {error.filename}. Run picluster up, which installs it") from error
         errors: list[str] = []
         broken = False
-        with process:
+        with process, guard.watch(lambda: process.send_signal(signal.SIGINT)) if guard else nullcontext():
             assert process.stdout is not None
             listener = threading.Thread(target=self._listen, args=(process, errors), daemon=True)
             listener.start()
@@ -243,7 +250,15 @@ class Restic:
                 raise IncompleteVersionError(f"some files could not be read, and are not in the backup: {lacking}")
             raise FilesVanishedError("some files vanished while they were read")
         if process.returncode != 0 or broken:
+            if guard and guard.is_full:
+                delete_partial_packs(repository)
+                guard.raise_if_full()
             raise error_of(said, repository.place)
+
+    def _choose_cache_option(self) -> str:
+        """A full card gets no cache. Otherwise restic deletes those of repositories that were not used for 30 days."""
+        room_bytes = measure_local_room(self._environment["RESTIC_CACHE_DIR"]) or 0
+        return "--no-cache" if room_bytes < 0 else "--cleanup-cache"
 
     def _listen(self, process: Process, errors: list[str]) -> None:
         """restic 0.17 and later try a silent server for 15 minutes. That is worth it in the middle of the work alone."""

@@ -1,0 +1,73 @@
+"""A backup never takes the last space of the card that has its repository or its cache."""
+
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from picluster.backup.job import Job
+from picluster.backup.versions import TAG
+from picluster.core.model.backup import Backup
+from tests.backup.test_job import Desk
+from tests.loops import small_file_system
+from tests.support.restic_keys import make_repository
+
+pytestmark = [pytest.mark.scenario, pytest.mark.needs("restic", "root")]
+MB = 1_000_000
+
+
+@pytest.fixture
+def desk(tmp_path, card):
+    desk = Desk(tmp_path)
+    make_repository(card / "repository", "word")
+    desk.job = desk.job_at(card / "repository")
+    return desk
+
+
+@pytest.fixture
+def card(tmp_path):
+    """An ext4 of 12 GB, whose reserve is 250 MB."""
+    image = tmp_path / "image"
+    card = tmp_path / "card"
+    card.mkdir()
+    subprocess.run(["mkfs.ext4", "-q", "-m0", "-O", "^has_journal", image, "12G"], check=True, capture_output=True)
+    subprocess.run(["mount", "-o", "loop,nobarrier,noinit_itable", image, card], check=True)
+    yield card
+    subprocess.run(["umount", "--lazy", card], check=True)
+    image.unlink()
+
+
+def leave_free(card, free_bytes):
+    with (card / "filler").open("wb") as filler:
+        os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(card).free - free_bytes)
+
+
+def test_a_backup_that_does_not_fit_ends_and_gives_its_space_back(desk, card):
+    leave_free(card, 255 * MB)
+    (desk.data / "film").write_bytes(os.urandom(300 * MB))
+    failure = desk.job.back_up(desk.service).failure
+    (desk.data / "film").write_text("short")
+    assert "is too full for this backup" in failure
+    assert shutil.disk_usage(card).free > 254 * MB
+    assert desk.job.back_up(desk.service).failure == ""
+
+
+def test_old_versions_give_way_when_the_owner_wants_fewer(desk, card):
+    node = desk.job._node
+    for day in (1, 10, 20):
+        (desk.data / "film").write_bytes(os.urandom(3 * MB))
+        date = f"--time=2020-01-{day:02} 03:00:00"
+        node.restic.run("backup", "--host=cluster", f"--tag={TAG}", "--tag=home", date, str(desk.data))
+    leave_free(card, 249 * MB)
+    assert "is too full" in desk.job.back_up(desk.service).failure
+    assert len(desk.job.versions([desk.service])) == 3
+    assert Job(node, Backup("pi3", days=1, weeks=0, months=0)).back_up(desk.service).failure == ""
+
+
+def test_a_full_card_gets_no_cache(desk):
+    (desk.data / "note").write_text("note")
+    with small_file_system(desk.place / "cache", 10 * MB) as cache:
+        leave_free(cache, 100_000)
+        assert desk.job.back_up(desk.service).failure == ""
+        assert [file.name for file in cache.iterdir()] == ["filler"]
