@@ -19,7 +19,7 @@ from picluster.provision.remote.marks import STANDBY_MARK
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import Talk
 from picluster.provision.remote.step_context import Work
-from picluster.provision.remote.steps.apt import APT_GET, INSTALLING_S, repair, wait_for_lock
+from picluster.provision.remote.steps.apt import APT_GET, INSTALLING_S, KEEP_NO_ARCHIVES, repair, wait_for_lock
 from picluster.provision.remote.steps.dpkg import Packages
 
 UPGRADE = ("--with-new-pkgs", "upgrade")
@@ -103,7 +103,7 @@ def _install(work: Work) -> None:
     repair(work)
     if any(package["boot"] for package in _waiting(work)["packages"]):
         work.node.at(REBOOT_REQUIRED).touch()
-    _apt_get(work, "--option=APT::Keep-Downloaded-Packages=false", *UPGRADE)
+    _apt_get(work, KEEP_NO_ARCHIVES, *UPGRADE)
 
 
 def _waiting(work: Work) -> dict[str, Any]:

@@ -46,6 +46,7 @@ OPTIONS = (
     "Acquire::http::Timeout=30",
     "Acquire::https::Timeout=30",
 )
+KEEP_NO_ARCHIVES = "--option=APT::Keep-Downloaded-Packages=false"
 APT_GET = ("apt-get", "--yes", "--quiet", "--no-install-recommends", *(f"--option={option}" for option in OPTIONS))
 
 
@@ -196,7 +197,7 @@ def _apt_get(work: Work, *words: str) -> None:
         f"--option=DPkg::Pre-Install-Pkgs::=dd of={incoming} oflag=append conv=notrunc,fsync status=none",
         "--option=DPkg::Tools::Options::dd::Version=2",
     )
-    work.node.commands.run(*APT_GET, *recording, *words, emit=work.emit, most_s=INSTALLING_S)
+    work.node.commands.run(*APT_GET, KEEP_NO_ARCHIVES, *recording, *words, emit=work.emit, most_s=INSTALLING_S)
 
 
 def _lists_are_old(work: Work) -> bool:
