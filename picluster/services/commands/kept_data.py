@@ -27,6 +27,7 @@ from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.versions import Version, stamp_name
 from picluster.services.commands.data_swap import swap_data
 from picluster.services.commands.start_stop import known
+from picluster.volumes.install.volume_space import COPIES
 from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, admit
 
 ANSWER_S = 600.0
@@ -179,6 +180,10 @@ def _delete(session: Session, piece: Piece, arguments: argparse.Namespace) -> in
     if not outcome.ok:
         raise ProvisionError(f"{piece.node}: {outcome.failure}")
     show_lines(f"✓ {piece.place} on {piece.node} is deleted")
+    volumes = (volume for service in session.inventory.services for volume in service.volumes)
+    for volume in {volume for volume in volumes if volume.is_copied and not volume.disk_on(piece.node)}:
+        if is_within(piece.place, volume.path) or is_within(piece.place, f"{COPIES}/{volume.name}"):
+            show_lines(f"  It was inside the volume {volume.name}, which keeps that space on the card for its own files")
     return 0
 
 

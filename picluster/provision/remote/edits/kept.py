@@ -42,6 +42,7 @@ UPDATES = "/var/lib/picluster-updates"
 INCOMING, REPLACED, RESTORING = ".incoming", ".replaced-", ".picluster-restoring"
 OWN_MARKER = "swap"
 MEASURE_S = 120.0
+ROOM_SHARE = 0.9
 KINDS = {"before": "before-update", "update": "failed-update", "rolled": "rolled-back"}
 Piece = dict[str, Any]
 
@@ -166,6 +167,8 @@ def _delete(node: Node, path: Path, piece: Piece) -> None:
     elif piece.get("is_packed") or piece["place"].startswith(PLACE):
         inner = [str(one) for pattern in ("kept/*", "*") for one in path.glob(pattern) if one.lstat().st_ino == 256]
         node.commands.run("btrfs", "subvolume", "delete", *(inner if piece.get("is_packed") else ()), str(path))
+        for what in ("filesystem", "subvolume"):  # btrfs frees the space in the background, after its next commit
+            node.commands.run("btrfs", what, "sync", str(path.parent))
     else:
         node.commands.run("rm", "--recursive", "--force", "--one-file-system", str(path), most_s=swap.LONGEST_S)
 
@@ -177,10 +180,21 @@ def _stage(node: Node, path: Path, piece: Piece, request: dict[str, Any]) -> Non
     with ExitStack() as stack:
         if piece.get("is_packed"):
             path = stack.enter_context(opened(node, path.parent, path.stem, path.suffix.lstrip(".") or "btrfs"))
+        if not request["is_copied"]:
+            _check_room(node, path, incoming.parent)
         for number, folder in enumerate(piece["folders"]):
             source, target = within(path, folder if piece.get("has_layout") else ""), incoming / str(number)
             incoming.mkdir(exist_ok=True)
             node.commands.run("cp", "--archive", "--reflink=auto", "-T", str(source), str(target), most_s=swap.LONGEST_S)
+
+
+def _check_room(node: Node, source: Path, folder: Path) -> None:
+    """Raises Failure if a copy would fill the card or disk that has this folder."""
+    needed_bytes = int(node.commands.run("du", "-sk", str(source))[-1].split()[0]) * 1024
+    free_bytes = shutil.disk_usage(folder).free
+    if needed_bytes > ROOM_SHARE * free_bytes:
+        amounts = f"{needed_bytes // 1_000_000} MB, and {free_bytes // 1_000_000} MB are free"
+        raise Failure(f"a copy would fill the disk: it has {amounts}. See what uses the space: picluster doctor")
 
 
 def _open_volume(node: Node, request: dict[str, Any]) -> Path:
