@@ -16,7 +16,7 @@ from picluster.monitoring.doctor.checks import Diagnosis
 from picluster.monitoring.doctor.text import SIGNS
 from picluster.monitoring.history.events import Told, local_time
 
-DAEMONS = ("", "-companion", "-executor", "-volumes", "-notifier", "-certificates", "-backup", "-rehearser")
+DAEMONS = ("", "-companion", "-executor", "-volumes", "-notifier", "-certificates", "-backup", "-rehearser", "-card")
 UNITS = tuple(f"picluster{daemon}.service" for daemon in DAEMONS)
 """By name: a pattern would also match rehearsals, and the slices in which services run."""
 ABOUT_MACHINES = ("boards", "time", "network")

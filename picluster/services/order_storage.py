@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 
 CARD_S = 30.0
 """How long a card may pause."""
+NEXT_ATTEMPT_S = 6.0
+"""Within this time a node tries again. The stop itself may have freed its full card."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +33,13 @@ def await_storage(agents: Agents, services: Collection[str]) -> Stored:
     def is_decided(snapshot: ClusterSnapshot) -> bool:
         return not any(node.order_storage and not node.order_storage.problem for node in _lacking(snapshot, services))
 
-    return judge_storage(agents.wait(is_decided, CARD_S), services)
+    def is_stored(snapshot: ClusterSnapshot) -> bool:
+        return not any(node.order_storage and node.order_storage.problem for node in _lacking(snapshot, services))
+
+    snapshot = agents.wait(is_decided, CARD_S)
+    if not is_stored(snapshot):
+        snapshot = agents.wait(is_stored, NEXT_ATTEMPT_S)
+    return judge_storage(snapshot, services)
 
 
 def judge_storage(snapshot: ClusterSnapshot, services: Collection[str]) -> Stored:

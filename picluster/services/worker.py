@@ -142,6 +142,10 @@ def _here(service: str, node: str, watch: AgentClient) -> ServiceNodeView | None
 
 
 def threads(place: Place, watch: AgentClient) -> Iterator[Part]:
+    if place.inventory.services:
+        from picluster.services.card.worker import watch_card  # noqa: PLC0415  saves memory on a Pi Zero
+
+        yield Part("card", partial(watch_card, watch))
     if once := [service.name for service in place.inventory.services if service.run is Run.ONCE]:
         from picluster.services.system.memory_use import report_memory  # noqa: PLC0415  saves memory on a Pi Zero
 

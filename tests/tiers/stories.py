@@ -16,6 +16,7 @@ FIXED = (
 COVERED = {
     "apps/test_as_under_docker": "services/compose services/containers services/system services/rules",
     "apps/test_data_of_an_app": "controller/edits controller/recovery provision/remote/edits services/commands",
+    "apps/test_full_card": "services/card provision/remote/card",
     "apps/test_life_of_an_app": "services volumes inventory",
     "apps/test_many_apps": "agent/hosting services/daemon services/rules volumes/daemon",
     "apps/test_moving_in": "services/moves",

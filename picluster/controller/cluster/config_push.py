@@ -50,10 +50,10 @@ DELIVERY_S = 90.0
 LIVING_S = 20.0
 """How long an agent may take to load them: milliseconds; a restart takes seconds."""
 CHECK = (
-    'printf %s {text} | (file=$(mktemp) && base64 --decode >"$file" && /opt/picluster/bin/picluster check /dev/stdin'
-    ' <"$file" 2>&1; code=$?; rm -f "$file"; exit $code)'
+    'printf %s {text} | (file=$(mktemp -p /dev/shm || mktemp) && base64 --decode >"$file"'
+    ' && /opt/picluster/bin/picluster check /dev/stdin <"$file" 2>&1; code=$?; rm -f "$file"; exit $code)'
 )
-"""Not from a pipe, since `check` of 0.3.0 reads its file twice."""
+"""Not from a pipe, since `check` of 0.3.0 reads its file twice. The file is in memory, since the card may be full."""
 REFUSED = 2
 """The exit code of `picluster check` for an inventory with mistakes."""
 CHECK_S = 60.0

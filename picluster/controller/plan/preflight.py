@@ -18,8 +18,9 @@ from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
 from picluster.provision.settings import CLOCK_ERROR_S, span
 from picluster.provision.software import wheels
-from picluster.provision.steps import InstallPackages, MakeEnvironment, Write
+from picluster.provision.steps import InstallPackages, LoadImage, MakeEnvironment, Write
 from picluster.services.install import desired_services
+from picluster.services.install.service_resources import LEAVES
 from picluster.volumes.install import volume_space
 
 SYSTEMS = ("debian", "raspbian", "ubuntu")
@@ -44,11 +45,24 @@ def too_full(context: NodeContext, changes: Sequence[Change]) -> str:
     needed += PACKAGE_ROOM_BYTES * any(isinstance(step, InstallPackages) for step in steps)
     sizes = {blob.digest: blob.size for step in steps for blob in step.blobs if blob.digest not in context.facts.blobs}
     needed += TIMES_UNPACKED * sum(sizes.values())
+    if any(isinstance(step, LoadImage) for step in steps):
+        needed += volume_space.spare_bytes(context.facts) // 2  # half, so that a volume which has grown ends no updates
+    if needed <= ROOM_BYTES and _only_removes(changes):
+        return ""  # the node keeps spare space for this
     free = context.facts.free_bytes
     if free >= needed:
         return _too_full_for_volumes(context, needed) if changes else ""
     room = f"{free // MEGABYTE} MB are free, but up to {needed // MEGABYTE} MB are needed"
-    return f"its disk is too full: {room}. Free space there: apt clean; journalctl --vacuum-size=50M; du -x -h -d 2 /"
+    return f"its disk is too full: {room}. See what uses the space: picluster doctor"
+
+
+def _only_removes(changes: Sequence[Change]) -> bool:
+    """Whether a service leaves the node, and none comes or changes."""
+    own = [change for change in changes if change.part == desired_services.PART]
+    steps = [step for change in own for step in change.steps]
+    return any(change.reason == LEAVES for change in own) and not any(
+        isinstance(step, Write) and step.path.startswith(desired_services.UNIT_FILES) for step in steps
+    )
 
 
 def _too_full_for_volumes(context: NodeContext, other_bytes: int) -> str:

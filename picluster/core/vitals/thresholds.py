@@ -110,7 +110,7 @@ DISK = Scale(
     "{} % full",
     Level(90, "little room is left"),
     Level(98, "programs cannot write any more, or soon cannot"),
-    "see what uses the space: du -xh / | sort -h | tail; then: apt clean, journalctl --vacuum-size=50M",
+    "see what uses the space, and how to free it: picluster doctor",
 )
 # JESD84-B51, DEVICE_LIFE_TIME_EST: the device's own estimate, in steps of a tenth.
 WEAR = Scale(

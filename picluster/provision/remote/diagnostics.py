@@ -17,6 +17,7 @@ from typing import Any
 
 from picluster.provision.remote.agent_status import ask_status
 from picluster.provision.remote.arp import answers
+from picluster.provision.remote.card.usage import find_largest_users, is_low_on_space
 from picluster.provision.remote.dhcp import offers
 from picluster.provision.remote.facts import look
 from picluster.provision.remote.node import Node
@@ -46,6 +47,7 @@ SMALLEST_PAGE = 512
 MOST_FILES = 100_000
 MOST_FOUND = 5
 LOOKING_S = 3.0
+COUNTING_S = 6.0
 
 
 def databases(directory: str) -> list[str]:
@@ -113,6 +115,7 @@ def _settings(node: Node, facts: Fact, floating: Collection[str], shared: Collec
         "resolver": node.text(RESOLVED) or node.text("/etc/resolv.conf"),
         "dns_by_ipv6": node.commands.ask("nmcli", "-t", "-e", "no", "-f", "IP6.DNS", "device", "show"),
         "dns_devices": node.commands.ask("nft", "list", "set", "inet", "dns_devices", "asked"),
+        "card_users": find_largest_users(node, COUNTING_S) if is_low_on_space(node) else [],
         "databases": [name for path in shared for name in databases(str(node.at(path)))],
         "fixed": [{"file": file, "address": address} for file, address in _fixed(node, floating)],
         "card_written_bytes": _card_written_bytes(node),

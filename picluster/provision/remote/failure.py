@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 
-SPACE = "there is no space left; free some (df -h, journalctl --vacuum-size=50M, apt-get clean), then run this again"
+SPACE = "there is no space left; free some (picluster doctor shows how), then run this again"
 MENDS = {
     errno.ENOSPC: SPACE,
     errno.EDQUOT: SPACE,

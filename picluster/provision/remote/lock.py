@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
+from picluster.provision.remote.card.spare_file import lend_spare_space
 from picluster.provision.remote.failure import Busy, Failure, unwritable
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import Talk
@@ -58,7 +59,8 @@ def alone(node: Node, request: dict[str, Any]) -> Iterator[None]:
             os.write(descriptor, json.dumps({"who": str(request.get("who", "somebody")), "since": time.time()}).encode())
         fcntl.lockf(descriptor, fcntl.LOCK_EX)  # a second kind of lock, with which the replicator makes no controller busy
         _unprotect_folders(node)
-        yield
+        with lend_spare_space(node):
+            yield
     finally:
         os.close(descriptor)
 

@@ -16,10 +16,13 @@ from picluster.provision.commands.ssh_session import WayIn, open_session
 from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.secrets import Secrets, open_secrets
 from picluster.provision.ssh.openssh import open_ssh_command
+from picluster.services.card.places import DROP_IN, HAS_ROOM, PROGRAMS
 from picluster.services.commands.start_stop import known
 from picluster.services.control import view_of
 
 AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec "$@"; fi; exec sudo "$@"'
+ON_A_FULL_CARD = f'[ ! -e {DROP_IN} ] || {HAS_ROOM} || {{ shift 2; set -- {PROGRAMS}.direct_exec "$@"; }}'
+"""Replaces the words `podman exec`, unless the node has an earlier release."""
 
 
 def run_in_container(arguments: argparse.Namespace) -> int:
@@ -47,7 +50,7 @@ def run_in_container(arguments: argparse.Namespace) -> int:
     command += [service.name, *(arguments.command or ["sh"])]
     program, *options = ssh_words(inventory, open_secrets(path), node)
     terminal = ["-t", "-o", "LogLevel=ERROR"] if at_terminal else []
-    become([program, *terminal, *options, shlex.join(["sh", "-c", AS_ROOT, "-", *command])])
+    become([program, *terminal, *options, shlex.join(["sh", "-c", f"{ON_A_FULL_CARD}; {AS_ROOT}", "-", *command])])
 
 
 def ssh_words(inventory: Inventory, secrets: Secrets, node: Node) -> list[str]:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from picluster.agent.requests import StartService, StopService
+from picluster.core.conditions.reasons import Code
 from picluster.core.console.dialogue import show_lines
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Run, Service
@@ -41,13 +42,16 @@ def carry_out_order(cluster: Agents, do: str, names: Sequence[str], name: str) -
     """The owner's own `stop`, `start` or `restart` of what they called `name`; returns the exit code."""
     views = change_all(cluster, do, names, lasting=True)
     stored = Stored() if do == "restart" else await_storage(cluster, names)
-    if stored.is_safe:
+    full_nodes = dict.fromkeys(report.node for view in views for report in view.nodes if report.because(Code.CARD_FULL))
+    if stored.is_safe and not full_nodes:
         code = finish_all(views, do, name)
     else:
         code = int(stored.has_failed or not all(_is_done(view, do) for view in views))
         show_lines(*(f"{'✗' if code else '!'} {shown} {describe_place(view)}" for shown, view in entries_of(views)))
     for warning in stored.warnings:
         show_lines(f"! {warning}")
+    for node in full_nodes:
+        show_lines(f"! the card of {node} is still full. See what uses the space: picluster doctor")
     return code
 
 

@@ -1,7 +1,11 @@
 """What `picluster up` installs for services: packages, files, units, and the executor."""
 
 from picluster.provision.needs import Needs
+from picluster.services.card.install import card_resources
 from picluster.services.install.executor import resources
 from picluster.services.install.rehearser import rehearser
 
-PART = Needs(resources=rehearser, daemons=lambda context, agent: resources(context, (agent.software, agent.account)))
+PART = Needs(
+    resources=lambda context: (*rehearser(context), *card_resources(context)),
+    daemons=lambda context, agent: resources(context, (agent.software, agent.account)),
+)

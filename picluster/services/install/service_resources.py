@@ -26,6 +26,7 @@ from picluster.provision.steps import Step
 from picluster.services.containers.install import start_limit
 
 LIST = "services"
+LEAVES = "is no longer needed here"
 FOLDER_GATE = "/opt/picluster/bin/python3 -m picluster.volumes.system.folder_gate"
 ORDERS = f"/run/picluster/{model.ORDERS_FILE_NAME}"
 
@@ -228,7 +229,7 @@ class Leftovers:
                 done: tuple[Step, ...] = (steps.ChangeUnit(name, enabled=False, state="stopped"), *images)
             else:
                 done = (steps.Restore(name),)
-            yield Change(self.part, name, "is no longer needed here", (*done, _list(there)))
+            yield Change(self.part, name, LEAVES, (*done, _list(there)))
 
 
 def _stopped_by_hand(facts: Facts) -> frozenset[str]:

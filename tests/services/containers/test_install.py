@@ -12,7 +12,7 @@ from picluster.provision.steps import Blob, LoadImage, MakeDirectory, RefreshUni
 from picluster.services.containers.container_mounts import STARTER, paths_without_volume
 from picluster.services.containers.image import read_health_check
 from picluster.services.containers.install import image_marker, unit_text
-from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S, a_file
+from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S, a_file, apply_steps
 
 IMAGE = "docker.io/library/notes:1"
 NOTES = """
@@ -183,3 +183,26 @@ def test_a_memory_limit_that_the_kernel_ignores_is_named(controllers, warned):
 def test_the_unit_tells_a_backup_which_data_has_no_volume():
     text = unit_text(SERVICE, SERVICE.container, READY.number, ("/my cache", "/data", "/data/db", "/var/lib/db"))
     assert paths_without_volume("notes", text) == ["/my cache", "/var/lib/db"]
+
+
+@pytest.mark.parametrize(("free_mb", "is_refused"), [(200, True), (400, False)])
+def test_an_image_leaves_the_reserve_of_the_card(free_mb, is_refused):
+    plan = planned(facts=replace(BOOKWORM, free_bytes=free_mb * 1_000_000, used_bytes=30_000_000_000))
+    assert ("its disk is too full" in plan.problem) is is_refused
+
+
+@pytest.mark.parametrize(
+    ("sections", "is_refused"),
+    [("", False), (NOTES.replace("Our notes", "Mine"), True), (NOTES.replace("services.notes", "services.other"), True)],
+    ids=["removed", "changed", "replaced"],
+)
+def test_on_a_full_card_a_container_can_only_be_removed(sections, is_refused):
+    facts = apply_steps(BOOKWORM, [step for step in planned().steps if not isinstance(step, LoadImage)])
+    marker = replace(a_file(""), digest=READY.digest)
+    facts = replace(facts, files={**facts.files, image_marker("notes"): marker}, free_bytes=0)
+    cluster = load(INVENTORY + sections, "home.toml")
+    material = replace(MATERIAL, images={IMAGE: READY}, service_files=FILES, service_secrets={"notes": b"sesame\n"})
+    material = replace(material, inventory_text=(INVENTORY + sections + "\n").encode())
+    plan = plan_for(cluster, cluster.node("pi1"), material, facts, now_s=NOW_S)
+    assert ("its disk is too full" in plan.problem) is is_refused
+    assert bool(steps(plan, RemoveImages)) is not is_refused

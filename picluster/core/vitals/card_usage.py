@@ -1,0 +1,56 @@
+"""What uses the space of a card that is nearly full, and the command that frees each part."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from picluster.core.model.readable_sizes import size
+
+AS_ROOT = "picluster run -l {node} --root --"
+SENTENCES = {
+    "container": "The container {name} has written {size} outside its volumes{where}. "
+    "This deletes it: picluster restart {name}",
+    "local-data": "The container {name} keeps {size} without a volume{where}. "
+    "Delete files in /var/lib/picluster-containers/{name}: picluster ssh {node}",
+    "volume": "The volume {name} takes {size}. Give it a disk (disks in the inventory), then: picluster up",
+    "removed-volume": "The removed volume {name} still takes {size}: picluster services remove {name} --delete-data",
+    "images": "Images take {size}. Those of an app go with it: picluster services remove NAME",
+    "kept": "Data that was set aside takes {size}. List it, and add --delete ID: picluster services kept",
+    "backups": "Backups take {size}. To keep fewer from tonight on, lower [backup] days, weeks or months: picluster up",
+    "backup-cache": f"The cache of backups takes {{size}}: {AS_ROOT} "
+    "restic cache --cleanup --max-age=0 --cache-dir=/var/cache/picluster-backup",
+    "packages": f"Downloaded packages take {{size}}: {AS_ROOT} apt-get clean",
+    "journal": f"The journal takes {{size}}: {AS_ROOT} journalctl --vacuum-size=50M",
+    "other": "Other files take {size}{where}. Delete those that you do not need: picluster ssh {node}",
+    "uncounted": f"{{size}} could not be counted, or are in deleted files that are still open: {AS_ROOT} du -xh -t 500M /",
+}
+"""By the kinds of `picluster.provision.remote.card.usage`."""
+
+
+@dataclass(frozen=True, slots=True)
+class CardUser:
+    kind: str
+    bytes: int
+    name: str = ""
+    """Of the container or volume."""
+    folder: str = ""
+    """The one that has most of it, if there is one."""
+
+
+@dataclass(frozen=True, slots=True)
+class CardUsage:
+    users: tuple[CardUser, ...] = ()
+    """The largest first; none while the card has room."""
+    is_counting: bool = False
+    """Whether newer figures are about to come."""
+
+
+def describe_users(users: Iterable[CardUser], node: str) -> str:
+    """A kind of a later release counts as other files."""
+    sentences = []
+    for user in users:
+        template = SENTENCES.get(user.kind, SENTENCES["other"])
+        where = f", mostly in {user.folder}" if user.folder else ""
+        sentences.append(template.format(name=user.name, size=size(user.bytes), where=where, node=node))
+    return ". ".join(sentences)

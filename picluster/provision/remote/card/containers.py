@@ -1,0 +1,59 @@
+"""Finds and removes containers on a full card, where Podman cannot even open its database.
+
+What a container writes outside its volumes is in its *layer*. Each start makes a new container with an empty layer.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from picluster.provision.remote.card.spare_file import lend_spare_space
+from picluster.provision.remote.layers import STORE
+from picluster.provision.remote.node import Node
+
+
+class StoredContainer(NamedTuple):
+    name: str
+    id: str
+    layer: Path
+    configuration: Path
+    """Its config.json (OCI runtime specification)."""
+
+
+def list_containers(node: Node) -> Iterator[StoredContainer]:
+    """Those of our services. Since Podman 4.4, containers with `--rm` are in a list of their own."""
+    store = node.at(STORE)
+    for file in store.glob("overlay-containers/*containers.json"):
+        for entry in json.loads(file.read_bytes()) or ():
+            for name in entry.get("names", ()):
+                if (node.state("images") / name).is_symlink():
+                    layer = store / "overlay" / entry["layer"] / "diff"
+                    yield StoredContainer(name, entry["id"], layer, file.parent / entry["id"] / "userdata/config.json")
+
+
+def find_first_process(node: Node, container: StoredContainer) -> int | None:
+    """None if the container does not run."""
+    with suppress(ValueError, LookupError):
+        state = json.loads(node.commands.ask("crun", "state", container.id) or "")
+        if state["status"] != "stopped":
+            return int(state["pid"])
+    return None
+
+
+def remove_container(node: Node, container: StoredContainer) -> None:
+    """Removes one whose unit has ended, unless it was started by hand. Raises Failure."""
+    if find_first_process(node, container) is not None:
+        return
+    if container.layer.is_dir():
+        # The layer may still be mounted, and then a deleted file would keep its blocks.
+        everything = ("find", str(container.layer), "-xdev", "-mindepth", "1")
+        node.commands.run(*everything, "-type", "f", "-size", "+0", "-exec", "truncate", "--size=0", "{}", "+")
+        node.commands.run(*everything, "-delete")
+    removal = ("podman", "rm", "--force", "--ignore", "--time=0", container.id)
+    with lend_spare_space(node):
+        if node.commands.ask(*removal) is None:  # for one that was killed, the first attempt only corrects its state
+            node.commands.run(*removal)

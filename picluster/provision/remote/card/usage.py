@@ -1,0 +1,146 @@
+"""Measures what uses the space of a card, without writing to it. `picluster.core.vitals.card_usage` puts that into words.
+
+Blocks are counted, and not lengths. What is on another file system, such as a disk or an open volume, is left out.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+import time
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from picluster.provision.remote.card.containers import list_containers
+from picluster.provision.remote.edits.places import LEFT, PLACE, read
+from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.layers import STORE
+from picluster.provision.remote.node import Node
+
+LOW_PERCENT = 90
+MOST_USERS = 3
+STAT_BLOCK_BYTES = 512
+FOLDER_DEPTH = 4
+"""No deeper folder is named."""
+FIXED_PLACES = (
+    ("kept", f"{PLACE}/_set-aside"),
+    ("kept", "/var/lib/picluster-updates"),
+    ("backups", "/var/lib/picluster-backup"),
+    ("backup-cache", "/var/cache/picluster-backup"),
+    ("packages", "/var/cache/apt"),
+    ("journal", "/var/log/journal"),
+    ("images", "/var/lib/picluster/blobs"),
+    ("images", STORE),
+    ("other", "/"),
+)
+"""A file counts for the first place that has it."""
+
+
+def is_low_on_space(node: Node) -> bool:
+    """By the percentage of `df`, which rounds up."""
+    space = os.statvfs(node.at("/"))
+    used = space.f_blocks - space.f_bfree
+    return 100 * used > (LOW_PERCENT - 1) * (used + space.f_bavail)
+
+
+def find_largest_users(node: Node, most_s: float) -> list[dict[str, Any]]:
+    """The largest first. What was not reached within that time, or cannot be seen, has the kind `uncounted`."""
+    card = os.statvfs(node.at("/"))
+    deadline_s = time.monotonic() + most_s
+    counter = _BlockCounter()
+    users: dict[tuple[str, str], dict[str, Any]] = {}
+    for kind, name, path in _list_places(node):
+        if _is_on_card(path, card):
+            # A place with a million files must leave time for the others.
+            left_s = deadline_s - time.monotonic()
+            sizes = counter.count(path, left_s if kind == "other" else left_s / 2)
+            user = users.setdefault((kind, name), {"kind": kind, "name": name, "bytes": 0})
+            user["bytes"] += sizes[()]
+            user["folder"] = _name_largest_folder(sizes) if kind in ("container", "local-data", "other") else ""
+    used_bytes = (card.f_blocks - card.f_bfree) * card.f_frsize
+    rest = {"kind": "uncounted", "bytes": used_bytes - sum(user["bytes"] for user in users.values())}
+    large = [user for user in (*users.values(), rest) if user["bytes"] > used_bytes // 50]
+    return sorted(large, key=lambda user: -user["bytes"])[:MOST_USERS]
+
+
+def _list_places(node: Node) -> Iterator[tuple[str, str, Path]]:
+    """Each with its kind and name. Where a list cannot be read, its places count for a more general kind."""
+    removed: dict[str, Any] = {}
+    with suppress(Failure):
+        removed = read(node, LEFT)
+    with suppress(OSError):
+        for path in node.at(PLACE).glob("[!_]*"):
+            name = path.name.partition(".")[0]
+            yield "removed-volume" if name in removed else "volume", name, path
+    with suppress(OSError, ValueError, LookupError):
+        for container in list_containers(node):
+            yield "container", container.name, container.layer
+    with suppress(OSError):
+        for path in node.at("/var/lib/picluster-containers").iterdir():
+            yield "local-data", path.name, path
+    for kind, place in FIXED_PLACES:
+        yield kind, "", node.at(place)
+
+
+def _is_on_card(path: Path, card: os.statvfs_result) -> bool:
+    """Sizes are compared, since an overlay as the root has another device number than the card below it."""
+    try:
+        space = os.statvfs(path)
+    except OSError:
+        return False
+    return (space.f_blocks, space.f_files) == (card.f_blocks, card.f_files)
+
+
+def _name_largest_folder(sizes: Counter[tuple[str, ...]]) -> str:
+    """The deepest one with more than half of the space. A container chooses these names, and a terminal shows them."""
+    names = max((names for names, size in sizes.items() if 2 * size > sizes[()]), key=len, default=())
+    folder = "".join(f"/{name}" for name in names)
+    return "".join(letter if letter.isprintable() else "?" for letter in folder[:80])
+
+
+class _BlockCounter:
+    """Counts no file twice, and follows neither links nor mounts."""
+
+    def __init__(self) -> None:
+        self._linked_files: set[tuple[int, int]] = set()
+        # Mount points are not even looked at, since a share may hang.
+        mounts = Path("/proc/self/mountinfo").read_bytes().splitlines()
+        self._skipped = {os.fsdecode(line.split()[4]).replace("\\040", " ") for line in mounts}
+
+    def count(self, top: Path, most_s: float) -> Counter[tuple[str, ...]]:
+        """The bytes by the names that lead from `top` to a folder."""
+        deadline_s = time.monotonic() + most_s
+        self._skipped.add(str(top))
+        sizes: Counter[tuple[str, ...]] = Counter()
+        waiting: list[tuple[str, tuple[str, ...]]] = [(str(top), ())]
+        with suppress(OSError):
+            sizes[()] = self._count_file(top.lstat())
+        while waiting and time.monotonic() < deadline_s:
+            folder, names = waiting.pop()
+            folder_bytes = 0
+            for entry, status in self._list_folder(folder, deadline_s):
+                folder_bytes += self._count_file(status)
+                if stat.S_ISDIR(status.st_mode):
+                    waiting.append((entry.path, (*names, entry.name)[:FOLDER_DEPTH]))
+            for depth in range(len(names) + 1):
+                sizes[names[:depth]] += folder_bytes
+        return sizes
+
+    def _list_folder(self, folder: str, deadline_s: float) -> Iterator[tuple[os.DirEntry[str], os.stat_result]]:
+        with suppress(OSError), os.scandir(folder) as entries:
+            for entry in entries:
+                if time.monotonic() >= deadline_s:
+                    return
+                if entry.path not in self._skipped:
+                    with suppress(OSError):  # it was deleted meanwhile
+                        yield entry, entry.stat(follow_symlinks=False)
+
+    def _count_file(self, status: os.stat_result) -> int:
+        if status.st_nlink > 1 and not stat.S_ISDIR(status.st_mode):
+            if (status.st_dev, status.st_ino) in self._linked_files:
+                return 0
+            self._linked_files.add((status.st_dev, status.st_ino))
+        return status.st_blocks * STAT_BLOCK_BYTES

@@ -1,0 +1,23 @@
+"""The units that care for the card, in the part `agent` of the wanted state. A node without services may have backups."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from picluster.agent.install.companion import PART, UNITS
+from picluster.provision.node_context import NodeContext
+from picluster.provision.resources import Resource, TextFile, ours
+from picluster.provision.restarts import Service
+from picluster.services.card.places import DROP_IN, HAS_ROOM, PROGRAMS, UNIT
+
+TRIGGER = UNIT.replace(".service", ".path")
+AFTER_A_STOP = f'{HAS_ROOM} || exec {PROGRAMS}.care "$0"'.replace("%", "%%").replace("$", "$$")
+DROP_IN_TEXT = f"[Service]\nExecStopPost=-/bin/sh -c '{AFTER_A_STOP}' %n\n"
+
+
+def card_resources(context: NodeContext) -> Iterator[Resource]:
+    """They stay when the last service leaves: its container still has to stop, and its data may fill the card."""
+    if not context.inventory.services:
+        return
+    unit, trigger = (TextFile(PART, f"{UNITS}/{name}", context.material.units[name].encode()) for name in (UNIT, TRIGGER))
+    yield from (unit, trigger, ours(PART, DROP_IN, DROP_IN_TEXT), Service(PART, TRIGGER, (trigger,)))

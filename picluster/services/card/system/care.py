@@ -1,0 +1,71 @@
+"""Checks the card as root: deletes picluster's own leftovers, and notes the largest users for the notifier.
+
+With the name of a container's unit that has just stopped, it only removes that container.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from collections.abc import Sequence
+
+from picluster.core.model.containers import unit_of
+from picluster.provision.remote.card.containers import list_containers, remove_container
+from picluster.provision.remote.card.spare_file import fill_spare_file
+from picluster.provision.remote.card.usage import find_largest_users, is_low_on_space
+from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.node import Node
+from picluster.services.card.places import USAGE
+
+COUNTING_S = 45.0
+UPLOAD_S = 86_400
+"""For so long, an `up` that was interrupted finds what it has sent."""
+
+
+def check_card(node: Node, now_s: float) -> None:
+    """Raises Failure or OSError. The users are noted even then."""
+    try:
+        if is_low_on_space(node):
+            _delete_old_uploads(node, now_s)
+            _remove_dead_containers(node)
+        fill_spare_file(node)
+    finally:
+        users = find_largest_users(node, COUNTING_S) if is_low_on_space(node) else []
+        new_file = node.at(f"{USAGE}.new")
+        new_file.write_text(json.dumps({"users": users}), encoding="utf-8")
+        new_file.replace(node.at(USAGE))
+
+
+def _delete_old_uploads(node: Node, now_s: float) -> None:
+    for file in node.state("blobs").glob("*"):
+        if now_s - file.stat().st_mtime > UPLOAD_S:
+            file.unlink()
+
+
+def _remove_dead_containers(node: Node) -> None:
+    """A kill or a power cut leaves them until the next start, which a full card prevents. The list is read first: a unit
+    that starts meanwhile makes a container that is not in it."""
+    for container in list(list_containers(node)):
+        state = node.commands.ask("systemctl", "show", "--value", "--property=ActiveState", unit_of(container.name))
+        if (state or "").strip() in ("inactive", "failed"):
+            remove_container(node, container)
+
+
+def main(stopped_units: Sequence[str]) -> int:
+    node = Node()
+    try:
+        if stopped_units:
+            for container in list(list_containers(node)):
+                if unit_of(container.name) in stopped_units:
+                    remove_container(node, container)
+        else:
+            check_card(node, time.time())
+    except (Failure, OSError) as error:
+        print(f"the card could not be cleaned: {error}", file=sys.stderr)
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

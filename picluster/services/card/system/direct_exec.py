@@ -1,0 +1,89 @@
+"""Stands in for `podman exec` on a full card. Podman would note the command in its database; crun writes nothing there."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import stat
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from picluster.core.portable.processes import become
+from picluster.provision.remote.card.containers import find_first_process, list_containers
+from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.node import Node
+
+NOT_STARTED = 125
+"""The exit code of `podman exec` for its own errors."""
+LONGEST_TABLE = 1 << 20
+
+
+def parse_words(words: Sequence[str]) -> argparse.Namespace:
+    """`words` follow `podman exec`, and each option is one of them."""
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--interactive", action="store_true")
+    parser.add_argument("--tty", action="store_true")
+    parser.add_argument("--env", action="append", default=[])
+    parser.add_argument("--user")
+    parser.add_argument("--workdir")
+    name_index = next(index for index, word in enumerate(words) if not word.startswith("--"))
+    parser.set_defaults(name=words[name_index], command=list(words[name_index + 1 :]))
+    return parser.parse_args(words[:name_index])
+
+
+def build_process(first: dict[str, Any], options: argparse.Namespace, root: Path) -> dict[str, Any]:
+    """A process like the container's `first` one (OCI runtime specification). Raises Failure."""
+    variables = {pair.partition("=")[0]: pair for pair in (*first["env"], *options.env)}
+    process: dict[str, Any] = first | {"args": options.command, "terminal": options.tty, "env": list(variables.values())}
+    if options.workdir:
+        process["cwd"] = options.workdir
+    if options.user:
+        process["user"] = _find_user(options.user, root)
+        allowed = first.get("capabilities", {}).get("bounding", [])
+        granted = [] if process["user"]["uid"] else allowed
+        process["capabilities"] = {"bounding": allowed, "effective": granted, "permitted": granted}
+    return process
+
+
+def _find_user(words: str, root: Path) -> dict[str, int]:
+    user, _, group = words.partition(":")
+    account = _find_record(root / "etc/passwd", user)
+    group_number = _find_record(root / "etc/group", group)[2] if group else account[3]
+    return {"uid": int(account[2]), "gid": int(group_number)}
+
+
+def _find_record(file: Path, name: str) -> list[str]:
+    """The line of a user or group (man 5 passwd, man 5 group). A number needs none."""
+    if file.exists() and not file.parent.is_symlink() and stat.S_ISREG(file.lstat().st_mode):
+        with file.open(errors="replace") as table:
+            for line in table.read(LONGEST_TABLE).splitlines():
+                fields = line.split(":")
+                if len(fields) >= 4 and name in (fields[0], fields[2]):
+                    return fields
+    if not name.isdecimal():
+        raise Failure(f"the container's /etc/{file.name} has no {name}. Give its number")
+    return [name, "", name, "0"]
+
+
+def main(words: Sequence[str]) -> int:
+    options = parse_words(words)
+    node = Node()
+    try:
+        for container in list_containers(node):
+            if container.name == options.name and (pid := find_first_process(node, container)):
+                first = json.loads(container.configuration.read_bytes())["process"]
+                # Variables may be secrets, so they are not put into the command line.
+                descriptor = os.memfd_create("process", 0)
+                os.write(descriptor, json.dumps(build_process(first, options, Path(f"/proc/{pid}/root"))).encode())
+                become(["crun", "exec", f"--process=/proc/self/fd/{descriptor}", container.id])
+        print(f"{options.name} does not run here any more. See picluster services", file=sys.stderr)
+    except (Failure, OSError, ValueError) as error:
+        print(f"the command was not started: {error}", file=sys.stderr)
+    return NOT_STARTED
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
