@@ -1,6 +1,6 @@
 """Play days on which no Pi dies, first on one Pi with Docker and then on a cluster, and report where the cluster did worse.
 
-    make ordinary-days                                   events for twenty minutes, with a new seed
+    make ordinary-days                                   events for 25 minutes, with a new seed
     make ordinary-days ARGS="--seed 7 --minutes 5 --like pi3 --kinds switch,card"
     make ordinary-days ARGS="--events switch:6,standstill:executor:2 --release 0.5.0"
 
@@ -49,7 +49,9 @@ def parse_arguments() -> argparse.Namespace:
         "make ordinary-days", description=__doc__, epilog=names, formatter_class=argparse.RawTextHelpFormatter
     )
     parser.add_argument("--seed", type=int, default=secrets.randbelow(1_000_000), help="default: a random one")
-    parser.add_argument("--minutes", type=float, default=20, help="of events, if recoveries are quick (default: 20)")
+    parser.add_argument(
+        "--minutes", type=float, default=plan.MINUTES, help="of events, if recoveries are quick (default: %(default)s)"
+    )
     parser.add_argument("--like", choices=tuple(PROFILES), default="pi4", help="the board (default: pi4)")
     choice = parser.add_mutually_exclusive_group()
     choice.add_argument("--kinds", default=",".join(plan.KINDS), help="draw only these kinds of events, joined by commas")

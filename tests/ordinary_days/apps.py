@@ -16,7 +16,12 @@ SETTINGS = {"Env": ["PATH=/bin"], "Cmd": ["/bin/diarist"]}
 PORTS = {"diary": 8001, "busy": 8002, "edited": 8003}
 """By app, which is also the name of its container with that port."""
 CONTAINERS = (*PORTS, "diary-db")
-KEEP_S = 10
+KEEP_S = 60
+"""What `services add` promises on cards."""
+LARGE_MB = 1_100
+"""More than a new volume has, and more than a card takes within `KEEP_S`."""
+RECORDER_ROOM_MB = 150
+"""What the recorder leaves free. Its clips would not fit into that a second time."""
 PROGRAMS = {
     "diarist": """
 run=$(cut -c1-8 /proc/sys/kernel/random/uuid)
@@ -37,9 +42,22 @@ done""",
 if echo "$1" >>/files/records && sync /files/records; then outcome=stored; else outcome=failed; fi
 echo "$outcome $1" >>/witness/notes""",
     "dictation": 'while read -r record; do store "$record"; echo "$record"; done',
-    "large-file": f"""
-busybox dd if=/dev/urandom of=/files/large bs=1M count=300 conv=fsync || echo "failed large-file" >>/witness/notes
-sleep {KEEP_S}; rm /files/large""",
+    "put": """
+file=$1; shift
+busybox dd if=/dev/urandom of="/files/$file" bs=1M "$@" 2>/witness/error ||
+    echo "failed $file, $(busybox head -n 1 /witness/error)" >>/witness/notes""",
+    "reserve": 'busybox fallocate -l $(($2 * 1048576)) "/files/$1" || echo "failed $1, reserving it" >>/witness/notes',
+    "large-file": f"put large count={LARGE_MB} conv=fsync",
+    "download": """
+reserve large 600; sleep 10
+for piece in $(busybox seq 600); do put large count=1 seek=$((piece * 371 % 600)) conv=notrunc,fsync; done""",
+    "record": """
+for clip in $(busybox seq 25); do rm -f "/files/clip$clip"; put "clip$clip" count=10 conv=fsync; sleep 1; done""",
+    "crowd": f"""
+spare=$(($(busybox df -Pm /files | awk 'END {{ print $4 }}') - {RECORDER_ROOM_MB}))
+[ "$spare" -le 0 ] || reserve large "$spare" """,
+    "fill-card": "busybox dd if=/dev/zero of=/log/debug bs=1M count=1000; sync /log/debug; sleep 30",
+    "tidy": "rm -f /log/debug /files/large /files/clip*",
     "leak": """
 awk 'BEGIN { piece = "x"; for (n = 0; n < 20; n++) piece = piece piece
              for (n = 0; n < 2500; n++) { kept[n] = piece n; if (n % 20 == 0) system("sleep 0.2") } }' || kill -USR1 1""",

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
 from picluster.lab.booted.fresh_pis import FreshWorld
+from picluster.provision.nodes.calls import PICLUSTER
 from tests.household.home import Home, Result, successor_in
 from tests.household.images import Registry
 from tests.household.phone import subscribed
@@ -16,14 +18,7 @@ from tests.ordinary_days import apps
 from tests.ordinary_days.plan import DAEMONS, Event
 from tests.ordinary_days.play import pause, run_on
 
-APP = """
-[apps.{name}]
-compose = "{name}"
-address = "{address}"
-nodes = ["pi1", "pi2"]
-keep = "{keep_s} s"
-size = "{size}"
-"""
+NODES = ("pi1", "pi2")
 STAND_STILL = """pid=$(systemctl show --value --property=MainPID "$0"); test "$pid" -gt 0
 kill -STOP "$pid"; sleep "$1"; kill -CONT "$pid" || test ! -e "/proc/$pid" """
 """Its watchdog may have ended it meanwhile."""
@@ -47,12 +42,12 @@ class Cluster:
         home.begin()
         with home.inventory.open("a") as inventory:
             inventory.write('\n[backup]\nto = "pi3"\n')
-            for app, address in self.addresses.items():
-                apps.write_compose_file(home.stage.desk, app)
-                size = "1 GB" if app == "busy" else "200 MB"
-                inventory.write(APP.format(name=app, address=address, keep_s=apps.KEEP_S, size=size))
+        for app, address in self.addresses.items():
+            apps.write_compose_file(home.stage.desk, app)
+            home.add(f"./{app}", name=app, address=address, nodes=" ".join(NODES))
         with serving(registry, self.world.controller):
             home.must("up", "--yes")
+            self._gather_apps()
             with subscribed(home) as phone:
                 phone.log = home.log
                 yield
@@ -72,6 +67,42 @@ class Cluster:
     def edit(self, app: str, edition: int) -> list[str]:
         apps.write_compose_file(self._home.stage.desk, app, edition)
         return self._type("up", "--yes")
+
+    def find_unprotected(self) -> list[str]:
+        """Return the apps that no other Pi would take over now."""
+        [services] = self._home.run(self._home.services())
+        reports = {app: services.get(f"{app}-web", {}) for app in self.addresses}
+        unprotected = [app for app, report in reports.items() if not successor_in(report)]
+        for app in unprotected:
+            self._home.log(f"{app} has no failover: {reports[app].get('if_it_died', 'no answer')}")
+        return unprotected
+
+    def has_copy(self, app: str, since_s: float) -> bool:
+        """Whether its successor has all that was written until then."""
+        asked_s = time.monotonic()
+        for node in NODES:
+            text = self.world.pi(node).run(*PICLUSTER, "volumes", "--json", check=False)
+            ages_s = json.loads(text)[app].get("copies_s", {}) if text.startswith("{") else {}
+            if any(asked_s - age_s > since_s for age_s in ages_s.values()):
+                return True
+        return False
+
+    @contextmanager
+    def without_successor(self, holder: str) -> Iterator[None]:
+        [successor] = set(NODES) - {holder}
+        self._home.log(f"{successor} is off")
+        self.world.cut(successor)
+        try:
+            yield
+        finally:
+            self.world.plug(successor)
+
+    def _gather_apps(self) -> None:
+        """They share one Pi, as under Docker. So no app runs on a successor that is switched off."""
+        [services] = self._home.run(self._home.services())
+        for app in self.addresses:
+            if services[f"{app}-web"]["runs_on"] != [NODES[0]]:
+                self._home.must("move", app, "--to", NODES[0])
 
     def settle(self) -> list[str]:
         deadline_s = time.monotonic() + SETTLING_S

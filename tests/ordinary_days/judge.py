@@ -16,7 +16,7 @@ DELAY_S = 30
 STARTING_DELAY_S = 120
 LATE_RETURN_S = 25
 HUNG_CARD_S = 25
-OLDEST_LOSS_S = 2 * KEEP_S
+OLDEST_LOSS_S = KEEP_S + 10
 """The copy that was under way does not count."""
 LIMITS = (
     f"**Clients may wait longer,** since the Pis first agree on who runs an app: up to {DELAY_S} s more than with Docker, "

@@ -20,6 +20,8 @@ DAEMONS = {
 }
 ROLES = ("holder", "successor", "third")
 """The Pi that runs the diary when the event begins, the one with its copy, and the one with the backups."""
+MINUTES = 25
+"""A run of this length has every kind."""
 GAPS_S = (0.5, 2.0, 8.0)
 
 
@@ -40,7 +42,10 @@ KINDS = {
     "card": Kind((5, 2, 10), weight=2, has_role=True),
     "restart": Kind(weight=5, has_role=True, has_daemon=True),
     "standstill": Kind((2, 0.3, 1.3, 8), weight=5, has_role=True, has_daemon=True),
-    "large-file": Kind(allotted_s=90),
+    "large-file": Kind(allotted_s=150),
+    "download": Kind(allotted_s=100),
+    "recorder": Kind(allotted_s=150),
+    "full-card": Kind(allotted_s=60),
     "leak": Kind(allotted_s=60),
     "logs": Kind(),
     "backup": Kind(allotted_s=50),

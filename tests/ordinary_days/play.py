@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager
 from typing import Protocol
 
 from picluster.lab.booted.fresh_pis import FreshWorld
@@ -18,10 +19,14 @@ STEP_S = 0.05
 AFTERMATH_S = 8.0
 """Longer than a lease, and than the watchdogs of the daemons that guard it."""
 PATIENCE_S = 240.0
+TASK_S = 600.0
+LOOK_S = 3.0
+LOG_ROOM_BYTES = 100_000_000
+RECORDER_CARD_BYTES = 400_000_000
 
 
 class House(Protocol):
-    """What differs between the two. Methods return their complaints."""
+    """What differs between the two. Methods that act return their complaints."""
 
     world: FreshWorld
     addresses: Mapping[str, str]
@@ -33,6 +38,12 @@ class House(Protocol):
     def edit(self, app: str, edition: int) -> list[str]: ...
 
     def settle(self) -> list[str]: ...
+
+    def find_unprotected(self) -> list[str]: ...
+
+    def has_copy(self, app: str, since_s: float) -> bool: ...
+
+    def without_successor(self, holder: str) -> AbstractContextManager[None]: ...
 
 
 class Days:
@@ -89,14 +100,70 @@ class Days:
                 before = self._witness.latest["edited"]
                 complaints = self._house.edit("edited", number)
                 return complaints or self._await(lambda: self._witness.latest["edited"] is not before, "the edit arrives")
+            case "large-file" | "download":
+                return self._store_large_file(event.kind)
+            case "recorder":
+                return self._record_while_a_pi_is_off()
+            case "full-card":
+                with self._card_filled(LOG_ROOM_BYTES):
+                    return self._run_task("fill-card") + self._run_task("tidy")
             case task:
-                run = self._witness.latest["busy"]
-                done = run.tasks_done
-                (run.root / "witness/task").write_text(task)
-                return self._await(
-                    lambda: not run.root.exists() or (task != "leak" and run.tasks_done > done), f"{task} ends"
-                )
+                return self._run_task(task)
         return []
+
+    def _run_task(self, task: str, meanwhile: Callable[[], None] = lambda: None) -> list[str]:
+        """Let the busy app run one of its programs."""
+        run = self._witness.latest["busy"]
+        done = run.tasks_done
+
+        def has_ended() -> bool:
+            meanwhile()
+            return not run.root.exists() or (task != "leak" and run.tasks_done > done)
+
+        self._log(f"busy on {run.node} begins: {task}")
+        try:
+            (run.root / "witness/task").write_text(task)
+        except OSError as error:
+            return [f"busy cannot begin {task}: {error.strerror}"]
+        return [] if wait(self._world, has_ended, TASK_S) else [f"not within {TASK_S:.0f} s: {task} ends"]
+
+    def _store_large_file(self, task: str) -> list[str]:
+        """The other apps keep their failover all the time, until the file has been copied too."""
+        unprotected: set[str] = set()
+
+        def look() -> None:
+            pause(self._world, LOOK_S)
+            unprotected.update(self._house.find_unprotected())
+
+        complaints = self._run_task(task, look) + self._await_copy(look) + self._run_task("tidy")
+        return complaints + [f"{app} lost its failover to a file of another app" for app in sorted(unprotected - {"busy"})]
+
+    def _await_copy(self, meanwhile: Callable[[], None]) -> list[str]:
+        written_s = time.monotonic()
+
+        def is_copied() -> bool:
+            meanwhile()
+            return self._house.has_copy("busy", written_s)
+
+        return self._await(is_copied, "the successor has the files of busy")
+
+    def _record_while_a_pi_is_off(self) -> list[str]:
+        """All clips are replaced, with little room left. The twin has no second Pi that could be off."""
+        complaints = self._run_task("record") + self._await_copy(lambda: pause(self._world, LOOK_S))
+        with self._house.without_successor(self._witness.latest["busy"].node), self._card_filled(RECORDER_CARD_BYTES):
+            for task in ("crowd", "record", "tidy"):
+                complaints += self._run_task(task)
+        return complaints
+
+    @contextmanager
+    def _card_filled(self, left_bytes: int) -> Iterator[None]:
+        """Other files take all but so much of the busy app's card."""
+        node = self._witness.latest["busy"].node
+        self._world.fill(node, left_bytes)
+        try:
+            yield
+        finally:
+            self._world.empty(node)
 
     def _node(self, role: str) -> str:
         """The twin has all roles."""

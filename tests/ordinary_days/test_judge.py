@@ -38,7 +38,7 @@ def outcome(seen, hit=("diary",), complaints=()):
         ("standstill:agent:2", MOVED, {}, BOTH),
         ("standstill:agent:8", MOVED, {}, BOTH),
         ("card:30", {**MOVED, "starts": 2}, {}, ["starts: 2, under Docker 0"]),
-        ("card:30", {**MOVED, "lost_age_s": 21}, {}, BOTH[1:]),
+        ("card:30", {**MOVED, "lost_age_s": 71}, {}, BOTH[1:]),
         ("card:30", {"lost": 9}, {}, BOTH[1:]),
         ("card:30", {**MOVED, "overlaps": 2}, {}, ["it ran twice at once, for 2 writes"]),
         ("large-file", {"failed": 2}, {"failed": 1}, ["failed writes: 2, under Docker 1"]),

@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.ordinary_days.plan import DAEMONS, KINDS, Event, parse_event, seeded_events
+from tests.ordinary_days.plan import DAEMONS, KINDS, MINUTES, Event, parse_event, seeded_events
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_twenty_minutes_have_every_kind_and_every_daemon(seed):
-    events = seeded_events(seed, 20)
-    assert events == seeded_events(seed, 20) != seeded_events(seed + 1, 20)
+def test_a_usual_run_has_every_kind_and_every_daemon(seed):
+    events = seeded_events(seed, MINUTES)
+    assert events == seeded_events(seed, MINUTES) != seeded_events(seed + 1, MINUTES)
     assert {event.kind for event in events} == set(KINDS)
     for kind in ("restart", "standstill"):
         assert {event.daemon for event in events if event.kind == kind} == set(DAEMONS)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
 
 from picluster.core.system.network.namespaces import NetworkNamespace
@@ -63,6 +63,17 @@ class Twin:
 
     def settle(self) -> list[str]:
         return []
+
+    def find_unprotected(self) -> list[str]:
+        """It has no failover that it could lose."""
+        return []
+
+    def has_copy(self, _app: str, _since_s: float) -> bool:
+        """It has no copy to wait for."""
+        return True
+
+    def without_successor(self, _holder: str) -> AbstractContextManager[None]:
+        return nullcontext()
 
     def _run(self, line: str) -> list[str]:
         """In a unit, which has the limits of the Pi."""
