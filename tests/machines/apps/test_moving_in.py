@@ -186,6 +186,8 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         assert "proxy not needed: its routes become sites" in said
         assert "git.home becomes no site, since the middleware authelia@docker may be a login" in said
         assert not (stage.desk / "gitea/postgres/base").exists()
+        assert said.count("spares SD cards") == 1
+        path.write_text(path.read_text().replace('keep = "60 s"', 'keep = "10 s"'))
         with lab.writing() as written:
             said = owner.asks(f"{lines['up']} --yes", 1)
         assert [name for name in ("gitea", "wordpress") if f"✓ {name} moved in" not in said] == []
