@@ -21,6 +21,7 @@ COVERED = {
     "apps/test_many_apps": "agent/hosting services/daemon services/rules volumes/daemon",
     "apps/test_moving_in": "services/moves",
     "apps/test_old_docker": "services/moves",
+    "apps/test_older_copy": "core/conditions services/commands",
     "apps/test_pauses": "agent failover services/daemon services/rules volumes/daemon",
     "apps/test_rehearsed_takeovers": "services/rehearsals services/daemon core/conditions",
     "apps/test_updates_of_an_app": "services/updates services/compose backup",

@@ -13,7 +13,7 @@ from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, ServiceNodeView
 from picluster.core.model.status import AgentStatus, read_status
 from picluster.core.texts.services import describe_refusal, describe_state
-from picluster.errors import ControlError
+from picluster.errors import ControlError, PiclusterError
 
 Send = Callable[[str | None, Mapping[str, str]], Mapping[str, Any]]
 """Sends a request to the agent of a node, or with None to any agent, and returns the answer. Raises ControlError."""
@@ -193,3 +193,12 @@ def _why_silent(node: str, report: ServiceNodeView | None) -> str:
     if report is None:
         return f"{node} does not report it"
     return "it has not passed its check" if report.state is ServiceState.RUNNING else describe_state(report)
+
+
+def bring_address(agents: Agents, address: str, node: str) -> None:
+    """Also if its services cannot run there yet. Raises PiclusterError."""
+    holder = holder_of(agents.wait(lambda snapshot: holder_of(snapshot, address)), address)
+    if holder not in (node, None):
+        agents.ask(holder, Move(address, node, force=True))
+    if holder is None or not agents.until_held(address, node):
+        raise PiclusterError(f"the address {address} does not come to {node}. See picluster status")

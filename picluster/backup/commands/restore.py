@@ -22,8 +22,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
-from picluster.agent.clients.agents import Agents, holder_of
-from picluster.agent.requests import Move, StartService
+from picluster.agent.clients.agents import bring_address
+from picluster.agent.requests import StartService
 from picluster.backup.commands.chosen_places import place_option
 from picluster.backup.commands.chosen_services import current, known_services
 from picluster.backup.commands.chosen_version import add_choice, describe_version, found_version, naming, version_there
@@ -147,15 +147,6 @@ def held_by(data_nodes: Cluster, service: Service, node: str, listed: Answers) -
             agents.ask(None, StartService(service.name))
         raise
     yield ["--then-start"] if starts else []
-
-
-def bring_address(agents: Agents, address: str, node: str) -> None:
-    """Also if its services cannot run there yet. Raises PiclusterError."""
-    holder = holder_of(agents.wait(lambda snapshot: holder_of(snapshot, address)), address)
-    if holder not in (node, None):
-        agents.ask(holder, Move(address, node, force=True))
-    if holder is None or not agents.until_held(address, node):
-        raise BackupError(f"the address {address} does not come to {node}. See picluster status")
 
 
 def question(service: Service, version: Version, node: str, into: Mapping[str, str]) -> str:

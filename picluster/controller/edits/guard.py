@@ -11,10 +11,9 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from picluster.agent.clients.agents import Agents
+from picluster.agent.clients.agents import Agents, bring_address
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import StartService
-from picluster.backup.commands.restore import bring_address
 from picluster.controller.edits.findings import listed, stay_stopped
 from picluster.controller.edits.holdings import Holdings, Journal, Situation, read_holdings, runners
 from picluster.controller.edits.needs import FolderNeeds

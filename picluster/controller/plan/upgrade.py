@@ -14,11 +14,11 @@ import time
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 
+from picluster.agent.clients.agents import bring_address
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.health import ClusterHealth
 from picluster.agent.clients.restart_order import sort_for_restart
 from picluster.agent.install.agent import UNIT
-from picluster.backup.commands.restore import bring_address
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.up import Survey, Up
 from picluster.core.model.inventory import Inventory, Node

@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 from picluster.core.conditions.condition import Condition, Kind
+from picluster.core.conditions.older_copies import ACCEPT, find_older_copy
 from picluster.core.conditions.reasons import Code, Reason, describe_reasons
 from picluster.core.conditions.rehearsals import Proof, verdict_on
 from picluster.core.conditions.successors import LAST_MAJORITY, Succession, address_succession, succession
@@ -129,7 +130,9 @@ def _not_running(service: ServiceView, snapshot: ClusterSnapshot, text: str) -> 
         node.name for node in snapshot.nodes if node.state in AWAY and (not floating or node.name in floating.candidates)
     ]
     lacks_data = [report for report in reports if report.because(Code.DATA_ELSEWHERE, Code.DATA_ONLY_ON, Code.DATA_WAITS)]
-    if away and reports and len(lacks_data) == len(reports):
+    if older := find_older_copy(snapshot, service):
+        found = replace(found, advice=older.advice, command=f"{ACCEPT} {service.app or service.name}")
+    elif away and reports and len(lacks_data) == len(reports):
         found = replace(
             found, advice=f"If {listed(away)} {'is' if len(away) == 1 else 'are'} gone for good", command=RECOVER
         )
@@ -236,7 +239,7 @@ def _without_successor(snapshot: ClusterSnapshot) -> Iterator[Condition]:
 
 def _merged(parts: Sequence[Condition]) -> Condition:
     """The cure is that of the worst part; among equals, of one that has a reason, since the others may only wait for it."""
-    first = min(parts, key=lambda part: (part.severity is not BAD, not part.reasons))
+    first = min(parts, key=lambda part: (part.severity is not BAD, not part.command.startswith(ACCEPT), not part.reasons))
     texts = dict.fromkeys(part.text for part in (first, *parts) if part is first or part.reasons or not first.reasons)
     return replace(
         first,

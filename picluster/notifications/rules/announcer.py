@@ -92,7 +92,9 @@ class Announcer:
         opened = self._opened([timed, *siblings, *explained])
         opened[0] = replace(opened[0], begins_s=begins_s[-FLAPPING_TIMES:], flapping=bool(times))
         about = tuple(entry.key for entry in opened)
-        self._say(first.key, Message(first.key, title, sentences(*details, first.advice), first.severity, wall_s, about))
+        room = max(TEXT_BYTES // 4, TEXT_BYTES - len(first.advice.encode()) - len(". ."))  # the advice must not be cut off
+        text = sentences(one_line(sentences(*details), room), first.advice)
+        self._say(first.key, Message(first.key, title, text, first.severity, wall_s, about))
         self.ledger = self.ledger.with_entries(opened)
 
     def _follow_up(self, timed: TimedAlert, entry: Entry) -> None:

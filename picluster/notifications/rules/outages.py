@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator
 
 from picluster.core.conditions.cluster import of_kind
 from picluster.core.conditions.condition import Condition, Kind
+from picluster.core.conditions.older_copies import ACCEPT
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.services import RECOVER
 from picluster.core.conditions.successors import succession
@@ -128,16 +129,16 @@ class Outages:
         elif excused_s >= PLANNED_S:
             advice = "It was stopped on purpose, or is not set up yet. Start it, or remove it: picluster node remove " + name
         else:
-            advice = ". ".join(
-                ("Check its power supply and its cable", *{found.cure for found in down if found.command == RECOVER})
-            )
+            advice = "Check its power supply and its cable"
+        cures = [found.cure for found in down if found.command == RECOVER and not has_power and excused_s < PLANNED_S]
+        cures += [found.cure for found in down if found.command.startswith(ACCEPT)]
         return Alert(
             Topic.NODE.key(name),
             f"{name} is down",
             excused_s or DOWN_S,
             Severity.BAD,
             sentences(*consequences, self._exposure(name)),
-            advice,
+            ". ".join(dict.fromkeys([advice, *cures])),
             TAKEOVER_S if waiting else 0.0,
             tuple(Topic.SERVICE.key(found.subject) for found in down),
         )

@@ -1,16 +1,18 @@
-"""`picluster services accept`: lets the installed version start on data that it has had no trial on."""
+"""`picluster services accept`: starts a service on an older copy, or in a version that has had no trial on its data."""
 
 from __future__ import annotations
 
 import argparse
 import time
+from collections.abc import Sequence
 from dataclasses import replace
 
 from picluster.agent.clients.cluster import Cluster
+from picluster.agent.requests import StartService
 from picluster.core.conditions.reasons import Code
 from picluster.core.console.dialogue import confirmed, show_message
 from picluster.core.model.inventory import Node
-from picluster.core.model.services import ServiceState
+from picluster.core.model.services import Service, ServiceState
 from picluster.core.texts.amounts import listed
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory.groups import group_of
@@ -23,6 +25,7 @@ from picluster.provision.nodes.shell import Shell
 from picluster.provision.steps import Stamp
 from picluster.provision.versions import CONSENT, Version, stamp_name
 from picluster.services.commands.start_stop import change_all, finish_all, known
+from picluster.services.older_copy import find_copy_of, take_copy
 from picluster.services.updates.versions import stamps_of
 
 ANSWER_S = 60.0
@@ -48,7 +51,7 @@ def accept_version(arguments: argparse.Namespace) -> int:
         refusing = {one.node for one in reports if one.because(Code.UNTRIED) or (is_down and one.because(Code.OUTDATED))}
         nodes = [node for node in inventory.nodes if node.name in refusing]
         if not nodes:
-            raise PiclusterError(f"no Pi refuses {name} for its version. See picluster services")
+            return _accept_older_copy(cluster, group.services, arguments)
         question = f"Let the version of {name} on {listed(node.name for node in nodes)} start without a trial?"
         question += " A later version has written that data." * any(one.because(Code.OUTDATED) for one in reports)
         if arguments.dry_run or not confirmed(f"{question} It may change the data for good.", arguments):
@@ -62,3 +65,27 @@ def accept_version(arguments: argparse.Namespace) -> int:
         ):
             change_all(cluster, "stop", names)  # a refusal counts until then
         return finish_all(change_all(cluster, "start", names), "start")
+
+
+def _accept_older_copy(cluster: Cluster, services: Sequence[Service], arguments: argparse.Namespace) -> int:
+    name = arguments.service
+    names = [service.name for service in services]
+    copy = find_copy_of(cluster.snapshot(), services)
+    if copy is None:
+        raise PiclusterError(f"no Pi refuses {name} for its version, or has its only copy left. See picluster services")
+    show_message(f"{name}: {copy}. It lacks all later changes.")
+    if copy.newest_on:
+        show_message(f"When {copy.newest_on} returns, its data is set aside for a week: picluster services kept {name}")
+    if arguments.dry_run or not confirmed(f"Start {name} with the copy on {copy.node}?", arguments):
+        show_message("nothing was done")
+        return 0
+    if find_copy_of(cluster.snapshot(), services) is None:
+        raise PiclusterError(f"the state of {name} has changed meanwhile, so nothing was done. See picluster services")
+    try:
+        change_all(cluster, "stop", names)  # or its address would leave a node that cannot run it
+        take_copy(cluster, services, copy.node)
+    except (PiclusterError, KeyboardInterrupt):
+        for part in names:
+            cluster.ask(None, StartService(part))
+        raise
+    return finish_all(change_all(cluster, "start", names), "start")

@@ -121,7 +121,10 @@ VERB_PARTS = {
         "Exit code 0: each was tried, and answered. See docs/guides/takeovers.md.",
     ),
     "accept": Part(
-        "NAME", "start a version that has had no trial on its data", "--yes --dry-run", "accept_version.accept_version"
+        "NAME",
+        "start it on an older copy of its data, or in a version that has had no trial",
+        "--yes --dry-run",
+        "accept_version.accept_version",
     ),
     **{
         name: Part(
@@ -305,7 +308,9 @@ def lines_of(snapshot: ClusterSnapshot, only: str | None = None) -> Iterator[str
 def _advice(snapshot: ClusterSnapshot, name: str, service: ServiceView) -> Iterator[str]:
     if service.stopped:
         yield f"start it again: picluster services start {name}"
-    if (failure := failure_of(snapshot, name)) and failure.cure:
+    is_part = "/" in name
+    failure = failure_of(snapshot, service.name if is_part else name)
+    if failure and failure.cure and (not is_part or failure.services[0] == service.name):
         yield f"{failure.cure[0].lower()}{failure.cure[1:]}"
     if service.sites:
         yield f"open it: {', '.join(service.sites)}"

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from picluster.core.conditions.older_copies import spell_age
 from picluster.core.conditions.reasons import Code, reason
 from picluster.core.model.containers import Volume
+from picluster.core.units import NS_PER_S
 from picluster.errors import DataElsewhereError, DataLostError, VolumeError, VolumeWaitsError
 from picluster.failover.configuration_step import supersedes
 from picluster.volumes.daemon.node import LocalNode
@@ -25,6 +27,8 @@ class CopyChecks:
         self._compared: dict[str, bool] = {}
         """The volumes whose copy has passed a comparison, and whether all nodes took part."""
         self._identities: dict[str, str] = {}
+        self._trusted_ns: dict[str, int] = {}
+        """By volume, when the copy here last had the newest data."""
 
     def holding(self, volume: Volume) -> Holding:
         """Of this node. Raises VolumeError."""
@@ -34,6 +38,7 @@ class CopyChecks:
     def trust(self, volume: Volume) -> None:
         """The copy here has the newest data now."""
         self._compared[volume.name] = True
+        self._trusted_ns[volume.name] = self._node.now_ns()
 
     def seen_identity(self, volume: Volume) -> str:
         """That of another current copy. A writer with 0.3.0 leaves the record and its own copy without one."""
@@ -58,8 +63,17 @@ class CopyChecks:
             self._identities[volume.name] = max(seen, default="")
         if found:
             self._compared.pop(volume.name, None)
-            raise _error(found, volume)
+            is_usable = own.position and (found.obstacle is Obstacle.ELSEWHERE or found.nodes == (name,))
+            raise _error(found, volume, self._spell_age(volume, own) if is_usable else ())
         return valid_record(record, {name: own, **others}), own
+
+    def _spell_age(self, volume: Volume, own: Holding) -> tuple[str, ...]:
+        """A Pi's time of day may be wrong, so it only serves for a copy from before this process began."""
+        if own.position not in own.have:
+            return spell_age(None)  # a service has written here since the last copy came
+        if volume.name in self._trusted_ns:
+            return spell_age((self._node.now_ns() - self._trusted_ns[volume.name]) / NS_PER_S)
+        return spell_age(None)
 
     def _ask(self, other: str, volume: Volume, record: Record) -> Holding | None:
         try:
@@ -69,15 +83,16 @@ class CopyChecks:
             return Holding() if is_given_up and record.had_data else None
 
 
-def _error(found: Refusal, volume: Volume) -> VolumeError:
+def _error(found: Refusal, volume: Volume, age: tuple[str, ...]) -> VolumeError:
+    """`age` is empty unless this node has a copy that the owner could accept."""
     nodes = " and ".join(found.nodes)
     elsewhere = reason(Code.DATA_ELSEWHERE, nodes)
     match found.obstacle:
         case Obstacle.ELSEWHERE:
-            return DataElsewhereError(elsewhere)
+            return DataElsewhereError(reason(Code.DATA_ELSEWHERE, nodes, volume.name, *age) if age else elsewhere)
         case Obstacle.SILENT:
             return VolumeWaitsError(f"waits for {nodes}: this node has lost its data")
         case Obstacle.OLD:
-            return DataElsewhereError(reason(Code.NEWEST_DATA_LOST, nodes, volume.name))
+            return DataElsewhereError(reason(Code.NEWEST_DATA_LOST, nodes, volume.name, *age))
         case Obstacle.LOST:
             return DataLostError(elsewhere if nodes else reason(Code.DATA_LOST, volume.name))

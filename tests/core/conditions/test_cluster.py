@@ -8,6 +8,7 @@ import pytest
 
 from picluster.core.conditions.cluster import as_json, conditions, of_kind, problems, unsettled
 from picluster.core.conditions.condition import Kind
+from picluster.core.conditions.older_copies import spell_age
 from picluster.core.conditions.reasons import Code, Reason, reason
 from picluster.core.conditions.services import severity_of
 from picluster.core.conditions.successors import succession
@@ -121,6 +122,24 @@ def test_a_node_that_has_missed_an_update_is_never_safe():
         assert (outlook(cluster).word, cluster.health) == ("AT RISK", Health.DEGRADED)
         assert str(problems(cluster)[0]) == f"photos: {node} has missed an update. To bring it up to date: picluster up"
         assert succession(cluster, cluster.services[-1]).successor == ("" if node == HEIR else HEIR)
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "told"),
+    [
+        (spell_age(71), spell_age(301), "pi1 got its last copy 80 s ago"),
+        (spell_age(None), spell_age(301), "pi2 got its last copy 6 min ago"),
+        ((), spell_age(7_200, is_by_wall_clock=True), "pi2 got its last copy 2 h ago, if its clock is right"),
+        ((), spell_age(-50, is_by_wall_clock=True), "pi2 has an older copy, of unknown age"),
+    ],
+)
+def test_the_youngest_older_copy_is_offered_only_while_the_newest_is_away(first, second, told):
+    pi1, pi2 = ((MISSING, reason(Code.DATA_ELSEWHERE, "pi3", "photos", *age)) for age in (first, second))
+    cluster = house(photos(pi1=pi1, pi2=pi2, pi3=(MISSING, Reason(Code.NO_IMAGE))))
+    assert not [condition for condition in problems(cluster) if "accept" in condition.command]
+    down = of_kind(without(cluster, "pi3"), Kind.SERVICE_DOWN)[-1]
+    assert down.advice.startswith(f"{told}. Bring pi3 back, or ")
+    assert down.command == "picluster services accept photos"
 
 
 def test_recover_is_the_cure_where_the_majority_or_the_newest_copy_is_gone():

@@ -18,7 +18,7 @@ from picluster.cli.main import main
 from picluster.core.model.executor_messages import Restart
 from picluster.core.model.serialization import plain
 from picluster.core.model.services import Run, ServiceOrder, ServiceReport, ServiceState
-from picluster.core.model.snapshot import ServiceNodeView, ServiceView
+from picluster.core.model.snapshot import DataView, ServiceNodeView, ServiceView
 from picluster.provision.commands.console import Prefixed
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.prompts import Prompts
@@ -30,6 +30,21 @@ from tests.controller.shells import Answering, inventory_of, nodes_of
 from tests.dashboard.example import HEALTHY, HOUSE, SCENES
 
 HOME = '[services.home]\nunit = "home.service"\naddress = "web"\n'
+
+
+@pytest.mark.parametrize(
+    ("data", "lines"),
+    [
+        (DataView(copied=True, copy_age_s=42), ["its copy is 42 s old"]),
+        (DataView(copied=True, mirrored=True, copy_age_s=0), ["its copy has every write"]),
+        (DataView(copied=True), []),
+    ],
+)
+def test_the_age_of_the_copy_is_shown_once_for_an_app(data, lines):
+    running = (ServiceNodeView("pi1", ServiceState.RUNNING),)
+    database = ServiceView("news-db", "db.service", Run.ONCE, "web", running, app="news", data=data)
+    snapshot = replace(HEALTHY, services=(database, replace(database, name="news-web", data=None)))
+    assert [line.strip() for line in lines_of(snapshot) if "its copy" in line] == lines
 
 
 class Node:

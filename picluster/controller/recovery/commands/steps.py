@@ -7,12 +7,12 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from picluster.agent.clients.agents import CHANGE_S
+from picluster.agent.clients.agents import CHANGE_S, bring_address
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.waiting import Wait
 from picluster.agent.requests import StartService
 from picluster.backup.commands.over_ssh import cluster_at, relist_backups
-from picluster.backup.commands.restore import bring_address, restore_on
+from picluster.backup.commands.restore import restore_on
 from picluster.backup.restoring import targets_of
 from picluster.controller.cluster.config_push import Dispatch, PushedFiles
 from picluster.controller.cluster.installed_inventory import Installed

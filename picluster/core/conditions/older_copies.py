@@ -1,0 +1,64 @@
+"""The copy that is left of a service's data when the newest is out of reach.
+
+A node with such a copy adds values to its reason `DATA_ELSEWHERE` or `NEWEST_DATA_LOST`, which earlier releases ignore.
+After the nodes come the volume, the copy's age in seconds or nothing, and `BY_WALL_CLOCK` if that relies on the time of day.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+
+from picluster.core.conditions.reasons import Code
+from picluster.core.model.snapshot import ClusterSnapshot, NodeState, ServiceView
+from picluster.core.texts.amounts import duration
+
+ACCEPT = "picluster services accept"
+BY_WALL_CLOCK = "wall-clock"
+
+
+@dataclass(frozen=True, slots=True)
+class OlderCopy:
+    node: str
+    volume: str
+    newest_on: str
+    """The absent nodes that have newer data. It is empty if that data is lost."""
+    age_s: int | None
+    is_by_wall_clock: bool
+
+    def __str__(self) -> str:
+        if self.age_s is None:
+            return f"{self.node} has an older copy, of unknown age"
+        doubt = ", if its clock is right" if self.is_by_wall_clock else ""
+        return f"{self.node} got its last copy {duration(self.age_s)} ago{doubt}"
+
+    @property
+    def advice(self) -> str:
+        wait = f"Bring {self.newest_on} back, or go" if self.newest_on else "Go"
+        return f"{self}. {wait} on with that copy, without the later changes"
+
+
+def spell_age(age_s: float | None, *, is_by_wall_clock: bool = False) -> tuple[str, ...]:
+    """Return the values for a reason. The age is rounded up, so that the reason does not change each second."""
+    if age_s is None or age_s < 0:
+        return ("",)
+    step_s = 10 if age_s < 120 else 60
+    rounded = str(math.ceil(age_s / step_s) * step_s)
+    return (rounded, BY_WALL_CLOCK) if is_by_wall_clock else (rounded,)
+
+
+def find_older_copy(snapshot: ClusterSnapshot, service: ServiceView) -> OlderCopy | None:
+    """Return the youngest one. There is none while a node with the newest data is alive, or no majority could agree."""
+    if service.runs_on or not snapshot.quorum.held:
+        return None
+    present = {node.name for node in snapshot.nodes if node.state not in (NodeState.SILENT, NodeState.LEFT)}
+    copies = []
+    for report in service.nodes:
+        cause = report.because(Code.DATA_ELSEWHERE, Code.NEWEST_DATA_LOST)
+        if cause is None or not cause.values[2:] or report.node not in present:
+            continue
+        newest_on = cause.value() if cause.code is Code.DATA_ELSEWHERE else ""
+        if present.isdisjoint(newest_on.split(" and ")):
+            age_s = int(cause.value(2)) if cause.value(2).isdecimal() else None
+            copies.append(OlderCopy(report.node, cause.value(1), newest_on, age_s, cause.value(3) == BY_WALL_CLOCK))
+    return min(copies, key=lambda copy: math.inf if copy.age_s is None else copy.age_s, default=None)

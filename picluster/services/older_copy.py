@@ -1,0 +1,43 @@
+"""Lets an app go on with an older copy of its data, for `picluster services accept`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from picluster.agent.clients.agents import bring_address
+from picluster.agent.clients.cluster import Cluster
+from picluster.core.conditions.older_copies import OlderCopy, find_older_copy
+from picluster.core.model.inventory import Node
+from picluster.core.model.services import Service
+from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.errors import PiclusterError
+from picluster.provision.nodes.calls import Call, call
+from picluster.provision.nodes.shell import Shell
+
+ANSWER_S = 30.0
+
+
+def find_copy_of(snapshot: ClusterSnapshot, services: Sequence[Service]) -> OlderCopy | None:
+    names = {service.name for service in services}
+    copies = (find_older_copy(snapshot, view) for view in snapshot.services if view.name in names)
+    return next(filter(None, copies), None)
+
+
+def take_copy(cluster: Cluster, services: Sequence[Service], node: str) -> None:
+    """Make that node's copies count for these services, which are stopped and have one address. Raises PiclusterError."""
+    bring_address(cluster, str(services[0].address), node)
+    for volume in dict.fromkeys(name for service in services for name in service.moving_volumes):
+        _accept_volume(cluster, volume, node)
+
+
+def _accept_volume(cluster: Cluster, volume: str, name: str) -> None:
+    def find_refusal(_node: Node, shell: Shell) -> str:
+        reply = call(shell, Call(("volumes", "accept", volume), timeout_s=ANSWER_S))
+        return reply.problem if reply.code else ""
+
+    nodes = [node for node in cluster.inventory.nodes if node.name == name]
+    for _ in cluster.waiting(ANSWER_S):  # the lease reaches the replicator a moment after the address
+        outcome = cluster.pool.each(nodes, find_refusal, ANSWER_S, quietly=True)[name]
+        if outcome.value == "":
+            return
+    raise PiclusterError(f"{name} has not accepted its copy of {volume}: {outcome.failure or outcome.value}")

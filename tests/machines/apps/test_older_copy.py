@@ -1,0 +1,76 @@
+"""The holder dies while its successor is behind. The phone names one command, and that brings the app back."""
+
+import re
+from contextlib import ExitStack
+
+from tests.household.phone import COMPUTER
+from tests.machines.apps.test_data_of_an_app import begin
+from tests.machines.cluster.test_worst_days import ALBUM, PIS, logs_after_a_failure
+from tests.machines.support.fresh import fresh
+from tests.machines.support.image_server import PORT, Images, serving
+from tests.notifications.receiver import receiving
+
+COMPOSE = f"""
+services:
+  album: {{image: "127.0.0.1:{PORT}/home/album:1", ports: ["8080:8080"], volumes: ["photos:/data"]}}
+  helper: {{image: "127.0.0.1:{PORT}/home/album:1", tmpfs: [/data], depends_on: [album]}}
+volumes:
+  photos:
+"""
+AGE = r"got its last copy \d+ (s|min) ago"
+COMMAND = "services accept album"
+
+
+def asks_the_pis_for_their_storage(owner):
+    """The lab has no SSD, so `lsblk` tells of one."""
+    for name in ("pi1", "pi2"):
+        program = owner.stage.pi(name).inside("/usr/local/bin/lsblk")
+        program.write_text("#!/bin/sh\necho disk nvme0n1 0\n")
+        program.chmod(0o755)
+    for nodes, keep in (("pi1,pi2", "10 s"), ("pi1,pi3", "60 s")):
+        line = f"services add mosquitto --dry-run --set address=10.77.0.72 --set nodes={nodes}"
+        assert f'keep = "{keep}"' in owner.asks(line, 0)
+
+
+@fresh(3, powered=False, prepared=True, most_s=900.0)
+def test_one_command_from_the_phone_takes_the_older_copy(stage):
+    owner, _, _ = begin(stage)
+    images = Images()
+    images.add("1", "first")
+    (stage.desk / "album").mkdir()
+    (stage.desk / "album/compose.yml").write_text(COMPOSE)
+    owner.asks(f"services add ./album --yes --set address={ALBUM} --set nodes=pi1,pi2 --set keep=4s", 0)
+    with serving(images, stage.world.controller), logs_after_a_failure(stage), ExitStack() as stack:
+        with stage.world.controller.entered():
+            inbox = stack.enter_context(receiving(COMPUTER))
+        (stage.desk / "webhook").write_text(f"{inbox.url}/messages\n")
+        owner.asks("notify add webhook --secret-file=webhook --no-up", 0)
+        owner.asks("up --yes --no-rehearsal", 0)
+        holder = owner.holder("album")
+        [successor] = {"pi1", "pi2"} - {holder}
+        owner.writes("album", "spring", successor)
+        stage.settled("album", nodes=PIS, most_s=120.0)
+        stage.until(lambda: " s old" in owner.asks("ps"), "ps shows the age of the copy")
+        owner.asks(f"{COMMAND} --yes", 2)
+
+        stage.pi(successor).run("systemctl", "stop", "picluster-volumes")
+        owner.writes("album", "summer")
+        stage.until(lambda: "one copy of its data" in owner.asks("ps"), "the copy is struck out", 60.0)
+        stage.world.cut(holder)
+        stage.pi(successor).run("systemctl", "start", "picluster-volumes")
+
+        def find_messages():
+            return [text for request in inbox.requests if (text := request.content["message"]).endswith(COMMAND)]
+
+        stage.until(find_messages, "the phone names the command", 90.0)
+        print(*find_messages())
+        shown = owner.asks("ps", 1)
+        owner.types(COMMAND)
+        assert owner.note("album") == "spring"
+
+        stage.world.plug(holder)
+        stage.settled("album", nodes=PIS, most_s=120.0)
+        assert "summer" in stage.pi(holder).run("sh", "-c", "cat /var/lib/picluster-volumes/album/kept/*/photos/note")
+        asks_the_pis_for_their_storage(owner)
+        assert re.search(AGE, find_messages()[0])
+        assert re.search(AGE, shown)
