@@ -212,8 +212,8 @@ class Player:
     # ── cards that wear out ─────────────────────────────────────────────────────────────────────────────────────────────
 
     def _rot(self, step: Step, node: str, _length_s: float) -> Task[None]:
-        """One bit of a file turns on the card. The weekly check is made at once."""
-        name, content, nodes = f"keepsake-{secrets.token_hex(4)}", secrets.token_bytes(300_000), SERVICES[step.service].nodes
+        """One bit of a file turns on the card. The file is too large for the spool. The weekly check is made at once."""
+        name, content, nodes = f"keepsake-{secrets.token_hex(4)}", secrets.token_bytes(600_000), SERVICES[step.service].nodes
         [holder] = self._observer.nodes_of(step.service)
         self._world.pi(holder).inside(f"{VOLUMES}/{step.service}/live/{name}").write_bytes(content)
 
@@ -227,6 +227,7 @@ class Player:
                 at = -1
                 while (at := view.find(content[100_000:100_032], at + 1)) >= 0:
                     view[at] ^= 1
+                view.flush()
             assert lacking() == [node], "the block has rotted"
             self._shell(node, f"systemd-run --quiet --collect picluster volumes check {step.service}")
             deadline_s = self._now() + self._patience_s
