@@ -56,7 +56,9 @@ for clip in $(busybox seq 25); do rm -f "/files/clip$clip"; put "clip$clip" coun
     "crowd": f"""
 spare=$(($(busybox df -Pm /files | awk 'END {{ print $4 }}') - {RECORDER_ROOM_MB}))
 [ "$spare" -le 0 ] || reserve large "$spare" """,
-    "fill-card": "busybox dd if=/dev/zero of=/log/debug bs=1M count=1000; sync /log/debug; sleep 30",
+    "fill-card": """
+for piece in 1M 4k; do busybox dd if=/dev/zero bs=$piece count=1000 >>/log/debug; sync /log/debug; done
+sleep 30""",
     "tidy": "rm -f /log/debug /files/large /files/clip*",
     "leak": """
 awk 'BEGIN { piece = "x"; for (n = 0; n < 20; n++) piece = piece piece
