@@ -23,4 +23,4 @@ def propose_mirror_size(data_bytes: int, images: Iterable[str]) -> str:
 
 def reserved_bytes(inventory: Inventory, node: str) -> dict[str, int]:
     """On the node's card, by volume."""
-    return {volume.name: volume.size_mb * MEGABYTE for volume in volume_space.on_card(inventory, node)}
+    return {volume.name: volume.reserved_mb * MEGABYTE for volume in volume_space.on_card(inventory, node)}

@@ -109,7 +109,7 @@ def roomiest(inventory: Inventory, count: int = 1) -> str:
 
     def load(node: str) -> tuple[int, int]:
         kept = {volume for service in inventory.services for volume in service.volumes if node in volume.nodes}
-        return sum(volume.size_mb for volume in kept if not volume.disk_on(node)), len(kept)
+        return sum(volume.reserved_mb for volume in kept if not volume.disk_on(node)), len(kept)
 
     return " ".join(sorted(members(inventory), key=load)[:count])
 
