@@ -348,7 +348,12 @@ class Home:
 
         configuration, files = pi.inventory.configuration, VolumeFiles(pi.top(volume).parent)
         node = SimpleNamespace(
-            name=pi.name, files=files, call=call, voters=lambda: configuration.voters, epoch=lambda: configuration.epoch
+            name=pi.name,
+            files=files,
+            call=call,
+            voters=lambda: configuration.voters,
+            epoch=lambda: configuration.epoch,
+            wall_s=lambda: 0.0,
         )
         return CopyChecks(node).check(volume, self.record(pi, volume), is_urgent=False)
 

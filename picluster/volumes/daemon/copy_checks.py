@@ -68,12 +68,11 @@ class CopyChecks:
         return valid_record(record, {name: own, **others}), own
 
     def _spell_age(self, volume: Volume, own: Holding) -> tuple[str, ...]:
-        """A Pi's time of day may be wrong, so it only serves for a copy from before this process began."""
-        if own.position not in own.have:
-            return spell_age(None)  # a service has written here since the last copy came
-        if volume.name in self._trusted_ns:
+        """A Pi's time of day may be wrong, so it only serves for a copy that this process has not received."""
+        if own.position in own.have and volume.name in self._trusted_ns:
             return spell_age((self._node.now_ns() - self._trusted_ns[volume.name]) / NS_PER_S)
-        return spell_age(None)
+        copied_s = self._node.files.copied_at(volume)
+        return spell_age(None if copied_s is None else self._node.wall_s() - copied_s, is_by_wall_clock=True)
 
     def _ask(self, other: str, volume: Volume, record: Record) -> Holding | None:
         try:

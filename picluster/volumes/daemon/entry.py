@@ -281,6 +281,7 @@ def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
         report_last_seconds=partial(reports.kept, reason=LAST_SECONDS),
         kill=processes.kill,
         report_pause=reports.pause,
+        wall_s=time.time,
         may_pause=lambda volume: may_pause(services.get(volume, ())),
         is_frozen=lambda volume: all(map(processes.is_frozen, users(volume))),
         is_unbroken=lambda volume, end_ns: is_unbroken(services.get(volume, ()), end_ns),

@@ -156,6 +156,8 @@ class LocalNode:
     """Tells the agent that another node has paused its services."""
     has_booted: bool = False
     """Whether this is the first replicator since the boot."""
+    wall_s: Callable[[], float] = lambda: 0.0
+    """The time of day, which only messages use."""
 
     def close_by_force(self, volume: Volume, unmount: Callable[[Volume], None]) -> None:
         """The one way to close a volume whose services have not stopped. They are killed first: the executor may be late,
