@@ -1,0 +1,180 @@
+"""What rounds cost and when they start early, in virtual time: spools, changes after a quiet time, and short space."""
+
+import itertools
+from dataclasses import replace
+
+import pytest
+
+from picluster.core.units import NS_PER_S
+from picluster.errors import DataElsewhereError
+from picluster.volumes.rules.messages import OfferSnapshot, Snapshots
+from tests.volumes.daemon.simulation import World
+
+
+class Home:
+    def __init__(self, keep_s=60, nodes=2, kind=World):
+        self.world = world = next(world for world in map(kind, itertools.count()) if len(world.volume.nodes) == nodes)
+        world.volume = replace(world.volume, copy_s=keep_s)
+        self.disks = world.disks
+        world.start("pi1")
+        self.play(2)
+
+    def write(self, line=None):
+        self.disks[self.world.holder].live.append(line or self.world.now_ns)
+
+    def play(self, seconds, write_every_s=0):
+        world = self.world
+        for second in range(seconds):
+            if write_every_s and second % write_every_s == 0:
+                self.write()
+            world.now_ns += NS_PER_S
+            world.sender._tend()
+            for peer, copy in world.sender._copies.items():
+                if world.sender._is_due(copy):
+                    world.sender.send(peer)
+            assert world.sender.record()
+
+    def is_copied(self):
+        world = self.world
+        return all(world.data_of(name) == world.data_of(world.holder) for name in world.volume.nodes if name in world.up)
+
+    def count_snapshots(self):
+        return int(self.disks["pi1"].snapshots(None)[-1].partition("-")[2])
+
+
+@pytest.mark.parametrize("nodes", [2, 3])
+@pytest.mark.parametrize("quiet_s", range(100, 145, 4))
+def test_a_change_after_a_quiet_time_is_copied_within_seconds(nodes, quiet_s):
+    home = Home(nodes=nodes)
+    home.play(100, write_every_s=1)
+    home.play(quiet_s)
+    home.write()
+    home.play(3)
+    assert home.is_copied()
+
+
+def test_so_are_a_few_changes_in_a_row():
+    home = Home()
+    home.play(300)
+    for _ in range(4):
+        home.play(5, write_every_s=5)
+        assert home.is_copied()
+
+
+@pytest.mark.parametrize("nodes", [2, 3])
+@pytest.mark.parametrize("write_every_s", [1, 5, 13, 30, 44, 50])
+def test_no_way_of_writing_takes_more_than_a_snapshot_in_45_seconds(nodes, write_every_s):
+    home = Home(nodes=nodes)
+    home.play(1800, write_every_s)
+    assert 35 <= home.count_snapshots() <= 1800 // 45 + 6
+    assert home.disks["pi2"].applications <= 8
+    assert len(home.disks["pi1"].copies) <= 2
+    assert set(home.world.sender.writer.current) == set(home.world.volume.nodes)
+
+
+def test_the_age_of_a_copy_counts_from_the_first_change_that_it_lacks():
+    home = Home()
+    home.play(30)
+    assert home.world.sender.state()["copies_s"] == {"pi2": 0}
+    home.play(12, write_every_s=1)
+    assert home.world.sender.state()["copies_s"]["pi2"] > 3
+
+
+def test_the_first_snapshot_of_a_version_and_the_last_one_of_a_turn_are_applied():
+    home = Home(keep_s=10)
+    home.play(10, write_every_s=1)
+    assert home.disks["pi2"].in_spool
+    home.write("update")
+    home.play(5)
+    assert home.is_copied()
+    assert not home.disks["pi2"].in_spool
+    home.play(20, write_every_s=20)
+    assert home.disks["pi2"].in_spool
+    home.world.sender.close()
+    home.world.sender.send("pi2")
+    assert not home.disks["pi2"].in_spool
+
+
+@pytest.mark.parametrize("seconds", range(10, 55, 5))
+def test_no_node_needs_a_whole_copy_after_a_takeover(seconds):
+    """A rehearsal has applied one spool out of turn, and the last round reaches one node only."""
+    home = Home(keep_s=10, nodes=3)
+    world = home.world
+    home.play(12, write_every_s=1)
+    home.disks["pi3"].apply_spool(world.volume)
+    home.play(seconds, write_every_s=1)
+    world.now_ns += 2 * NS_PER_S
+    world.sender.send("pi2")
+    world.cut("pi1")
+    world.start("pi2")
+    home.play(30, write_every_s=1)
+    world.boot("pi1")
+    home.play(10)
+    assert home.is_copied()
+    assert home.disks["pi2"].whole_copies == 0
+
+
+def test_a_successor_of_0_5_0_gets_plain_streams_on_its_newest_snapshot():
+    class Mixed(World):
+        def call(self, sender, to, request, pieces=()):
+            if not isinstance(request, OfferSnapshot):
+                return super().call(sender, to, request, pieces)
+            assert not request.may_spool
+            assert not getattr(request, "is_packed", False)
+            return Snapshots(super().call(sender, to, request, pieces).have)
+
+    home = Home(keep_s=10, kind=Mixed)
+    home.play(60, write_every_s=10)
+    assert home.is_copied()
+    assert home.disks["pi1"].whole_copies == len(home.disks["pi1"].copies) == 1
+
+
+def test_a_damaged_spool_is_sent_again_or_needs_the_consent_of_the_owner():
+    home = Home(keep_s=10)
+    world = home.world
+    home.play(10, write_every_s=10)
+    home.disks["pi2"].is_rotten = True
+    with pytest.raises(DataElsewhereError):
+        world.copies["pi2"]._apply_spool(world.volume)
+    home.play(5)
+    assert home.is_copied()
+    home.play(10, write_every_s=10)
+    home.disks["pi2"].is_rotten = True
+    world.cut("pi1")
+    world.start("pi2")
+    assert not world.holder
+    with pytest.raises(DataElsewhereError, match="newest data is lost"):
+        world.copies["pi2"].note(world.volume)
+    world.accept("pi2")
+    assert len(home.disks["pi2"].live) == 1
+
+
+@pytest.mark.parametrize(
+    ("percents", "gives_way"), [((10, 60), False), ((90, 90, 91), False), ((61, 65, 69, 73), True), ((99, 99), True)]
+)
+def test_snapshots_for_an_absent_pi_give_way_only_when_the_service_needs_the_space(percents, gives_way):
+    home = Home()
+    disk = home.disks["pi1"]
+    disk.used_percent = percents[0]
+    home.play(20, write_every_s=1)
+    home.world.cut("pi2")
+    home.play(60)
+    held = set(disk.copies)
+    for disk.used_percent in percents:
+        home.play(2, write_every_s=1)
+    assert held.isdisjoint(disk.copies) is gives_way
+    home.world.boot("pi2")
+    home.play(10)
+    assert home.is_copied()
+    assert disk.whole_copies == 1 + gives_way
+
+
+def test_short_space_starts_a_round_for_a_pi_that_answers():
+    home = Home()
+    home.disks["pi1"].used_percent = 60
+    home.play(20, write_every_s=1)
+    assert not home.is_copied()
+    home.disks["pi1"].used_percent = 75
+    home.play(1)
+    assert home.is_copied()
+    assert home.disks["pi1"].whole_copies == 1
