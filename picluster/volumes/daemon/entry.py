@@ -30,6 +30,7 @@ from picluster.errors import ControlError, VolumeError
 from picluster.provision.remote.edits.copies import list_applied
 from picluster.volumes import requests
 from picluster.volumes.daemon.daemon import LOOK_S, Replicator
+from picluster.volumes.daemon.endpoints import PORT_STEP, Endpoint, Endpoints
 from picluster.volumes.daemon.handovers import Handovers
 from picluster.volumes.daemon.last_changes import SILENCE_S
 from picluster.volumes.daemon.mirror_comparison import MirrorComparison
@@ -73,8 +74,6 @@ ALIVE_S = 4.0
 """How often systemd's watchdog is reset: its 30 s then allow a pause of `HANGING_TICKS`."""
 MOST_CALLERS = 256
 """All services of a node may open their volumes at once."""
-PORT_STEP = 1
-"""It listens on the TCP port after that of the agents."""
 
 
 def run_replicator(path: Path) -> None:
@@ -230,7 +229,8 @@ def newest_copies(place: Place, node: LocalNode, name: str) -> Iterator[Path]:
 
 
 def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
-    clock, places = BootClock(), Endpoints(place)
+    clock = BootClock()
+    places = Endpoints(place.inventory, partial(ask_addresses, place), clock.now_ns)
     volumes = {volume.name: volume for service in place.inventory.services for volume in service.volumes if volume.is_copied}
     services = {
         name: [service.name for service in place.inventory.services if volume in service.volumes]
@@ -243,7 +243,7 @@ def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
         answer_s = PATIENCE_S.get(type(request), ANSWER_S)
         # A lease may have ended because the agent stands still. All other requests ask it where the node is now.
         is_last_word = isinstance(request, LAST_WORDS) and lease_ns(request.volume) <= clock.now_ns()
-        endpoint = places.last_known(node) if is_last_word else places.of(node)
+        endpoint = places.find_last_known(node) if is_last_word else places.find(node)
         try:
             answer = call(endpoint, key, messages.encode(request), pieces, answer_s)
         except VolumeError:
@@ -263,7 +263,7 @@ def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
         lambda: place.inventory.configuration.voters,
         lambda: volumes,
         VolumeFiles(node=place.node.name),
-        DrbdDisks(PLACE, key, places.of_mirror, place.node.name),
+        DrbdDisks(PLACE, key, partial(find_mirror_ends, place, places), place.node.name),
         RecordFile(PLACE / "records.json"),
         send,
         lease_ns,
@@ -336,50 +336,22 @@ class Reports:
                 ask(self._run_dir, self._uses.popitem()[1])
 
 
-class Endpoints:
-    """Where other nodes are, as the agent knows it."""
+def ask_addresses(place: Place) -> dict[str, str]:
+    """Return the addresses of the nodes that the agent hears. Raises VolumeError."""
+    try:
+        cluster = local_status(place.run_dir).cluster
+    except ControlError as error:
+        raise VolumeError(f"the agent does not tell where the other nodes are: {error}") from error
+    return {view.name: view.endpoint.rpartition(":")[0].strip("[]") for view in cluster.nodes if view.endpoint}
 
-    def __init__(self, place: Place) -> None:
-        self._place = place
-        self._last_calls: dict[str, tuple[tuple[str, int], bool]] = {}
 
-    def note_call(self, node: str, endpoint: tuple[str, int], *, has_answered: bool) -> None:
-        self._last_calls[node] = (endpoint, has_answered)
-
-    def last_known(self, node: str) -> tuple[str, int]:
-        """As `of`, but the agent is asked only if the last call has failed, and need not answer. Raises VolumeError."""
-        if node not in self._last_calls:
-            return self.of(node)
-        endpoint, has_answered = self._last_calls[node]
-        if not has_answered:
-            with suppress(VolumeError):
-                return self.of(node)
-        return endpoint
-
-    def of(self, node: str) -> tuple[str, int]:
-        """The address and port of its replicator. Raises VolumeError."""
-        known = self._place.inventory.node(node)
-        if known is None:
-            raise VolumeError(f"{node} is not in the inventory")
-        port = known.port + PORT_STEP
-        if known.address is not None:
-            return str(known.address), port
-        try:
-            cluster = local_status(self._place.run_dir).cluster
-        except ControlError as error:
-            raise VolumeError(f"the agent does not tell where {node} is: {error}") from error
-        found = next((view.endpoint for view in cluster.nodes if view.name == node and view.endpoint), "")
-        if not found:
-            raise VolumeError(f"{node} is silent")
-        return found.rpartition(":")[0].strip("[]"), port
-
-    def of_mirror(self, volume: Volume) -> tuple[tuple[str, int], tuple[str, int]]:
-        """The ends of the connection between the two disks: here, and on the other node. Raises VolumeError."""
-        own, number = self._place.node, mirror_number(volume.name)
-        address, port = self.of(next(node for node in volume.nodes if node != own.name))
-        taken = {taken for service in self._place.inventory.services for taken in service.tcp_ports}
-        here, there = (mirror_port(agent_port, number, taken) for agent_port in (own.port, port - PORT_STEP))
-        return (own_address(address), here), (address, there)
+def find_mirror_ends(place: Place, endpoints: Endpoints, volume: Volume) -> tuple[Endpoint, Endpoint]:
+    """Return the ends of the connection between the two disks: here, and on the other node. Raises VolumeError."""
+    number = mirror_number(volume.name)
+    address, port = endpoints.find(next(node for node in volume.nodes if node != place.node.name))
+    taken = {taken for service in place.inventory.services for taken in service.tcp_ports}
+    here, there = (mirror_port(agent_port, number, taken) for agent_port in (place.node.port, port - PORT_STEP))
+    return (own_address(address), here), (address, there)
 
 
 def handle(replicator: Replicator, storage: Mapping[str, StorageWatch], request: Request) -> Answer | None:

@@ -6,6 +6,7 @@ import urllib.request
 import pytest
 
 from tests.household import images
+from tests.machines.support.copies import run_in_newest_copy
 from tests.machines.support.fresh import WEB, fresh, new, put_cards_in
 from tests.machines.support.image_server import serving
 from tests.machines.support.stage import refused
@@ -136,11 +137,7 @@ def test_an_app_with_a_database_starts_in_order_and_survives_a_pulled_plug(stage
 
     holder, other = stage.pi(first), stage.pi(second)
     holder.run("touch", "/srv/notes-db/after-the-note")
-    copies = ("find", "/var/lib/picluster-volumes/notes-db", "-maxdepth", "3", "-name", "after-the-note")
-    # find fails where a snapshot is deleted under it.
-    stage.until(lambda: other.run(*copies, check=False), "the note is being copied", 120.0)
-    holder.run("touch", "/srv/notes-db/one-copy-later")
-    stage.until(lambda: other.run(*copies[:-1], "one-copy-later", check=False), "the copy with the note is complete", 120.0)
+    stage.until(lambda: run_in_newest_copy(other, "notes-db", "ls after-the-note"), "the note is copied", 120.0)
     stage.until(lambda: f"{second} takes over" in stage.picluster("services", code=None).text, "there is a copy", 60.0)
     stage.world.cut(first)
     stage.until(lambda: notes(stage), f"the app answers on {second}", 180.0)
