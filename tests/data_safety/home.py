@@ -125,6 +125,7 @@ class Pi:
 
     def install(self, service, tag, version):
         self.tags[service] = tag
+        (self.stamps / stamp_name(service)).unlink(missing_ok=True)
         (self.stamps / stamp_name(service)).write_text(version.written())
 
     def top(self, volume):

@@ -7,8 +7,11 @@ import os
 import re
 import select
 import threading
+from functools import lru_cache
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
+
+NAMESPACE = Path("/proc/self/ns/mnt")
 
 
 class Mount(NamedTuple):
@@ -29,7 +32,7 @@ class MountTable:
 
     def line_of(self, point: str) -> list[str] | None:
         with self._lock:
-            here = os.getpid(), Path("/proc/self/ns/mnt").stat().st_ino
+            here = os.getpid(), NAMESPACE.stat().st_ino
             if self._file is None or here != self._opened_in or _has_changed(self._file):
                 if self._file is not None:
                     self._file.close()
@@ -45,10 +48,13 @@ _TABLE = MountTable()
 
 def mount_at(path: Path) -> Mount | None:
     """The uppermost one. `Path.is_mount` would miss a directory of the same file system. Raises OSError."""
-    words = _TABLE.line_of(str(path.resolve()))
-    if words is None:
-        return None
-    return Mount(words[2], Path(_unescaped(words[3])), Path(_unescaped(words[words.index("-") + 2])))
+    words = _TABLE.line_of(str(path)) or _TABLE.line_of(os.path.realpath(path))
+    return None if words is None else _read_mount(words[2], words[3], words[words.index("-") + 2])
+
+
+@lru_cache(maxsize=256)
+def _read_mount(device: str, root: str, source: str) -> Mount:
+    return Mount(device, Path(_unescaped(root)), Path(_unescaped(source)))
 
 
 def _has_changed(table: BinaryIO) -> bool:

@@ -344,8 +344,9 @@ class Sender:
     def _tend_while_open(self) -> None:
         problem = ""
         while True:
+            pause_s = TEND_S - self._node.now_ns() / NS_PER_S % TEND_S  # all volumes share one wake-up
             with self._change:
-                if self._change.wait_for(lambda: self._ended, TEND_S):
+                if self._change.wait_for(lambda: self._ended, pause_s):
                     return
             try:
                 if self.is_open and not self._is_late:

@@ -37,6 +37,7 @@ class Stall:
     def __init__(self, probe: Probe, now_ns: Callable[[], int]) -> None:
         self._probe, self._now_ns = probe, now_ns
         self._probing: threading.Thread | None = None
+        self._has_ticked = threading.Event()
         self._ticks = 0
         """Since the storage last worked."""
         self._worked_ns = now_ns()
@@ -56,8 +57,18 @@ class Stall:
     def tick(self) -> None:
         self._ticks += 1
         if self._probing is None or not self._probing.is_alive():
-            self._probing = threading.Thread(target=self.probe, daemon=True)
+            self._probing = threading.Thread(target=self._probe_at_ticks, daemon=True)
             self._probing.start()
+        else:
+            self._has_ticked.set()
+
+    def _probe_at_ticks(self) -> None:
+        """Starting a thread costs more than a probe, so it stays while ticks come."""
+        while True:
+            self.probe()
+            self._has_ticked.clear()
+            if not self._has_ticked.wait(2 * TICK_S):
+                return
 
     def probe(self) -> None:
         try:

@@ -15,7 +15,7 @@ SLOW_ROUND_NS = 660 * NS_PER_S
 """How long a slow round is expected to recur. PostgreSQL writes a checkpoint every 300 s."""
 SOON_NS = 5 * NS_PER_S
 """With regular rounds so close together, no prompt ones are needed."""
-SETTLING_NS = NS_PER_S * 9 // 10
+SETTLING_NS = NS_PER_S * 8 // 10
 """A program saves in several writes, which one prompt round should cover."""
 MOST_SAVED_ROUNDS = 4
 AMPLE_BYTES = 2_000_000_000

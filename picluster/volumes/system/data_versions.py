@@ -101,11 +101,21 @@ def versions_of(is_meant: Callable[[Version], bool], stamps: Path = STAMPS) -> t
 
 
 def _versions(volume: Volume, stamps: Path) -> tuple[Version, Version]:
-    return versions_of(lambda version: volume.name in version.volumes, stamps)
+    """Each volume asks every few seconds. Stamps are replaced by renaming, so their folder's time tells of any change."""
+    with suppress(FileNotFoundError):
+        changed_ns = stamps.stat().st_ctime_ns
+        if changed_ns < time.time_ns() - NS_PER_S:
+            return _find_versions(volume.name, stamps, changed_ns)
+    return _find_versions.__wrapped__(volume.name, stamps, 0)
+
+
+@lru_cache(maxsize=256)
+def _find_versions(volume: str, stamps: Path, _changed_ns: int) -> tuple[Version, Version]:
+    return versions_of(lambda version: volume in version.volumes, stamps)
 
 
 def _stamped(stamps: Path, *, is_offered: bool) -> Iterator[Version]:
-    """Each volume asks every few seconds. A stamp is read again if it has changed, or is too new for its time to tell."""
+    """A stamp is read again if it has changed, or is too new for its time to tell."""
     prefix, settled_ns = stamp_name(""), time.time_ns() - NS_PER_S
     with suppress(FileNotFoundError), os.scandir(stamps) as entries:
         for entry in (one for one in entries if one.name.startswith(prefix) and one.name.endswith(OFFERED) is is_offered):

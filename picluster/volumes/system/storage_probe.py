@@ -7,6 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.model.containers import Volume
+from picluster.core.system.mounts import mount_at
 from picluster.core.system.programs import device_of
 from picluster.core.system.small_files import read_small
 
@@ -27,7 +28,7 @@ class StorageProbe:
 
     def is_writable(self) -> bool:
         """Does not return while the file system is blocked. Raises OSError."""
-        if not self._top.is_mount():
+        if mount_at(self._top) is None:
             return True
         if not self._volume.mirrored:
             # The kernel waits for the right to write before it looks at the name. Nobody else locks this file for long.
