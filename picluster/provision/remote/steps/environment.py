@@ -26,7 +26,10 @@ from picluster.provision.remote.steps.files import make_parents
 from picluster.provision.remote.steps.wheels import Wheel
 
 TRYING_S = 120.0
-FOR_CONTROLLERS = r"/picluster/(cards/|controller/|provision/(remote|software)/|(.+/)?install(/|\.py))"
+FOR_CONTROLLERS = (
+    r"/picluster/(cards/|controller/|provision/software/|(.+/)?install(/|\.py)"
+    r"|provision/remote/(?!edits(/copies)?\.py|.*__init__))"
+)
 """Modules that no daemon loads. Compiling takes most of the time of this step, so these are compiled when they are used."""
 SCRIPT = """#!{python}
 import sys
