@@ -25,6 +25,7 @@ from pathlib import Path
 
 from picluster.core.model.containers import Volume
 from picluster.core.system.programs import device_of, run
+from picluster.volumes.rules.snapshots import obsolete
 from picluster.volumes.system.btrfs import VolumeFiles
 
 WORKLOADS = {"one row": (1, ()), "recorder": (20, ("entity, time", "time", "context", "state"))}
@@ -71,16 +72,18 @@ def on_volume(directory: Path, workload: str, rounds: int, size_mb: int) -> list
             files.prepare(volume)
             last.callback(files.release, volume)
         holder.open(volume, 1)
+        holder.limit_card_share(volume, True)
         last.callback(holder.close, volume)
         program = last.enter_context(closing(commits(Path(volume.path), workload)))
-        counts, parent = [], None
+        counts = []
+        base = ""
         for _ in range(WARM_UP + rounds):
             next(program)
             name = holder.snapshot(volume, 1)
-            copy.delete(volume, copy.snapshots(volume)[:-1])
-            copy.receive(volume, name, holder.send(volume, name, parent))
-            holder.delete(volume, holder.snapshots(volume)[:-1])
-            parent = name
+            copy.delete(volume, obsolete(copy.snapshots(volume), [base]))
+            copy.receive(volume, name, holder.send(volume, name, base), base)
+            base = base if copy.spooled(volume) else name
+            holder.delete(volume, obsolete(holder.snapshots(volume), [base]))
             counts.append([written(place) for place in places])
         for files in (holder, copy):  # deleted snapshots are cleaned up in the background, and that writes too
             files.close(volume)

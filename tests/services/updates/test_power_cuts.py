@@ -12,6 +12,7 @@ import pytest
 from picluster.errors import DataElsewhereError
 from picluster.provision.remote.commands import Commands
 from picluster.provision.remote.node import Node
+from picluster.provision.remote.steps.files import put_file
 from picluster.provision.steps import Write, encoded
 from picluster.provision.versions import Version
 from picluster.services.updates.record import Phase, Update, UpdateVolume, step_texts
@@ -54,7 +55,7 @@ class Card(Pi):
         files |= {self.node.at("/etc/passwd"): "root:x:0:0:::\n", self.node.at("/etc/group"): "root:x:0:\n"}
         for file, text in files.items():
             file.parent.mkdir(parents=True, exist_ok=True)
-            file.write_text(text)
+            put_file(file, text.encode(), 0o644)
         subprocess.run(["sync", "--file-system", self.place], check=True)
         return self
 
