@@ -22,7 +22,7 @@
 #   make bench-programs         how long clients of Mosquitto, PostgreSQL and Home Assistant wait after a power cut; needs root
 #   make bench-planned-work     DNS queries lost in restart, up, upgrade, reboot and system-update; needs root
 #   make bench-app-edit         an up that changes one variable of an app, beside Docker Compose; needs root
-#   make bench-apps             1, 10 and 30 apps: takeover, processor and card, beside Docker Compose; needs root
+#   make bench-apps             many apps: takeover, processor and card, beside Docker Compose; needs root
 #   make bench-idle             what each daemon starts, asks and writes while nothing happens; needs root
 #   make bench-provisioning     fresh Pis: measured beside Ansible, Mitogen and pyinfra in the same run; needs root
 #   make bench-cards            ten cards from one image: time and disk beside ten plain decompressing copies
@@ -151,8 +151,8 @@ bench-planned-work: $(VENV)/dev
 	@$(BIN)/python -m benchmarks.programs.planned_work $(ARGS)
 
 bench-apps: $(VENV)/dev
-	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd dnsmasq
-	@$(BIN)/python -m benchmarks.programs.many_apps $(ARGS)
+	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd dnsmasq strace
+	@$(BIN)/python -m benchmarks.apps $(ARGS)
 
 bench-idle: $(VENV)/dev
 	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd strace

@@ -25,7 +25,7 @@ def daemons(home: Home, node: str) -> dict[str, tuple[float, float]]:
     home.run(pause(IDLE_S))
     took_ns = time.monotonic_ns() - began_ns
     return {
-        unit: (_proportional_bytes(pid) / 1e6, 100 * (processes.cpu_ns([pid]) - before_ns[unit]) / took_ns)
+        unit: (proportional_bytes(pid) / 1e6, 100 * (processes.cpu_ns([pid]) - before_ns[unit]) / took_ns)
         for unit, pid in pids.items()
     }
 
@@ -44,6 +44,6 @@ def _children_s() -> float:
     return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
 
 
-def _proportional_bytes(pid: int) -> int:
+def proportional_bytes(pid: int) -> int:
     lines = Path(f"/proc/{pid}/smaps_rollup").read_text(encoding="ascii").splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith("Pss:")) * 1024

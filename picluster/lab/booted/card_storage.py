@@ -17,29 +17,33 @@ CARD_BYTES = 32 << 30
 BLOCK_BYTES = 4096
 FORMAT = ("mkfs.ext4", "-q", "-F", "-m", "0", "-O", "^resize_inode,sparse_super2", "-E", "nodiscard,lazy_journal_init")
 """Few tables, since the file system never outlives the kernel that mounted it."""
-OPTIONS = "loop,noatime,nobarrier,noinit_itable"
-"""With `nobarrier` an fsync on the Pi waits for the card, but not for this machine's disk."""
+OPTIONS = "loop,noatime,noinit_itable"
 
 
 class CardStorage:
     """An empty file system at `home`. To be created in a mount namespace of the lab's own."""
 
-    def __init__(self, home: Path, directory: Path, *, journal: bool = False) -> None:
+    def __init__(self, home: Path, directory: Path | None, *, journal: bool = False) -> None:
         """The file takes its space from the file system of `directory`. With a `journal`, one program's sync makes others
-        wait, as on a real card. Raises LabError."""
+        wait, as on a real card. Raises LabError.
+
+        Without a directory the card is in memory. Only then it has barriers, which would wait for this machine's disk.
+        """
         self.home = home
         self._filler = home / "filler"
         home.mkdir()
-        with tempfile.TemporaryFile(dir=directory) as file:
+        options = f"{OPTIONS},nobarrier" if directory else OPTIONS
+        with tempfile.TemporaryFile(dir=directory) if directory else os.fdopen(os.memfd_create("card"), "wb") as file:
             file.truncate(CARD_BYTES)
             source = f"/proc/self/fd/{file.fileno()}"
             for command in (
                 [*FORMAT, "-O", "has_journal" if journal else "^has_journal", source],
-                ["mount", "--no-canonicalize", "-t", "ext4", "-o", OPTIONS, source, str(home)],
+                ["mount", "--no-canonicalize", "-t", "ext4", "-o", options, source, str(home)],
             ):
                 done = subprocess.run(command, pass_fds=[file.fileno()], capture_output=True, text=True, check=False)
                 if done.returncode != 0:
-                    raise LabError(f"cannot make a Pi's card in {directory}, on a loop device: {done.stderr.strip()}")
+                    place = directory or "memory"
+                    raise LabError(f"cannot make a Pi's card in {place}, on a loop device: {done.stderr.strip()}")
 
     @property
     def device(self) -> str:

@@ -272,8 +272,11 @@ class MachineWorld(NamespaceWorld):
         """The directory of an empty card for this Pi. That of an old card stays, since the kernel may still use it."""
         number = sum(1 for _ in self.directory.glob(f"{name}-card-*"))
         home = self.directory / f"{name}-card-{number}"
-        self._storage[name] = CardStorage(home, root_system.place().parent, journal=bool(self.hardware.like))
+        self._storage[name] = self._make_storage(home)
         return self._storage[name].home
+
+    def _make_storage(self, home: Path) -> CardStorage:
+        return CardStorage(home, root_system.place().parent, journal=bool(self.hardware.like))
 
     def _assembled(self, name: str, home: Path) -> Machine:
         """A Pi with its disk below this directory; the disk has only the shared layers yet."""

@@ -1,4 +1,5 @@
-"""Many apps of two containers on one Pi. They start at once and write a line every 5 s, so what is measured is picluster."""
+"""Many apps of two containers on one Pi. They start at once, and append a line every 5 s to a file beside 300 others. So
+what is measured is picluster."""
 
 import http.client
 import time
@@ -13,14 +14,17 @@ COMPOSE = """services:
   web:
     image: {registry}/plain:1
     restart: always
-    ports: ["{port}:8080"]
+    ports: ["8080:8080"]
     volumes: ["./files:/files"]
     depends_on: {{db: {{condition: service_healthy}}}}
     command:
       - sh
       - -c
       - >
-        test -s /files/born || cat /proc/sys/kernel/random/uuid >/files/born;
+        test -s /files/born || {{
+        for number in $$(busybox seq 300); do head -c 3000 /dev/urandom >/files/file$$number; done;
+        busybox yes "$$(date)" | head -n 1000 >/files/lines;
+        cat /proc/sys/kernel/random/uuid >/files/born; }};
         while sleep 5; do date >>/files/lines; done & httpd -p 8080 -h /files; exec idle
   db:
     image: {registry}/plain:1
@@ -48,7 +52,7 @@ class ManyApps:
         with (self.stage.desk / "home.toml").open("a") as inventory:
             for name, address in self.addresses.items():
                 (self.stage.desk / name).mkdir()
-                (self.stage.desk / name / "compose.yml").write_text(COMPOSE.format(registry=f"127.0.0.1:{PORT}", port=8080))
+                (self.stage.desk / name / "compose.yml").write_text(COMPOSE.format(registry=f"127.0.0.1:{PORT}"))
                 inventory.write(f'[apps.{name}]\ncompose = "{name}"\naddress = "{address}"\nnodes = ["pi1", "pi2"]\n')
                 inventory.write(f'size = "200 MB"\n{(keys or {}).get(name, "")}\n')
         return self.stage.picluster("up", "--yes", most_s=1_200.0).text
@@ -56,9 +60,8 @@ class ManyApps:
     def settle(self) -> None:
         self.stage.settled(*(f"{name}-web" for name in self.addresses), most_s=PATIENCE_S)
 
-    def answers(self):
+    def answers(self, began_s):
         """By app, what it has written at its first start, and after how long it answers that."""
-        began_s = time.monotonic()
 
         def ask(address):
             with self.stage.world.controller.entered():
@@ -76,8 +79,9 @@ class ManyApps:
 
     def after_a_power_cut(self) -> dict[str, float]:
         """By app, the seconds until it answers with its data."""
-        before = self.answers()
+        before = self.answers(time.monotonic())
+        cut_s = time.monotonic()
         self.stage.world.cut("pi1")
-        after = self.answers()
+        after = self.answers(cut_s)
         assert {name: born for name, (born, _) in after.items()} == {name: born for name, (born, _) in before.items()}
         return {name: took_s for name, (_, took_s) in after.items()}

@@ -1,0 +1,114 @@
+"""Measures one row, on Pis that run its apps. Each figure is printed as soon as it is known."""
+
+from __future__ import annotations
+
+import os
+import time
+
+from benchmarks.apps import counters
+from benchmarks.apps.rows import Row, Wear, describe_answers, describe_shares, describe_wear, judge_wear
+from benchmarks.apps.world import DOCKER, HOLDER, SUCCESSOR, run_compose
+from benchmarks.apps.write_back import flush_card, rest
+from benchmarks.programs.costs import proportional_bytes
+from picluster.core.units import DAY_S
+from picluster.errors import LabError
+from picluster.lab.booted.card_storage import CardStorage
+from tests.machines.support.fresh import FreshStage
+from tests.machines.support.many_apps import PATIENCE_S, ManyApps
+
+SETTLING_S = 90
+"""After two rounds, the cards have got all that the installation wrote."""
+ROUND_S = 45
+LEASE_S = 3.0
+REPLICATOR = "picluster-volumes"
+
+
+def report(*lines: str) -> None:
+    print(*(f"  {line}" for line in lines), sep="\n", flush=True)
+
+
+def measure_row(stage: FreshStage, row: Row, window_s: int) -> int:
+    """Return the exit code. Raises LabError."""
+    wear = measure_rest(stage, window_s)
+    report(*describe_wear(row, wear))
+    measure_rounds(stage)
+    if not row.is_zoo:
+        measure_takeover(stage, row)
+    return judge_wear(row, wear)
+
+
+def settle(stage: FreshStage) -> None:
+    """Wait until each app has a successor. Raises LabError if one has left the holder."""
+    services = stage.settled(most_s=PATIENCE_S).services
+    for service in stage.settled(*(service.name for service in services), most_s=PATIENCE_S).services:
+        if HOLDER not in service.runs_on:
+            raise LabError(f"{service.name} does not run on {HOLDER} any more. Run this on a quiet machine")
+
+
+def measure_rest(stage: FreshStage, window_s: int) -> Wear:
+    world = stage.world
+    unused_card = CardStorage(world.directory / f"unused-{time.monotonic_ns()}", None, journal=True)
+    settle(stage)
+    rest(world, SETTLING_S)
+    daemons = counters.find_daemons(stage.pi(HOLDER))
+
+    def read_counters() -> dict[str, float]:
+        return {
+            "seconds": time.monotonic(),
+            "stray flushes": counters.count_flushes(unused_card.device),
+            "the whole holder": counters.read_whole_processor_s(stage.pi(HOLDER)),
+            "Docker's Pi": counters.read_whole_processor_s(stage.pi(DOCKER)),
+            **{unit: counters.read_processor_s(pid) for unit, pid in daemons.items()},
+            **{name: counters.read_written_bytes(world.card_device(name)) for name in (HOLDER, SUCCESSOR, DOCKER)},
+        }
+
+    before = read_counters()
+    rest(world, window_s)
+    growth = {name: value - before[name] for name, value in read_counters().items()}
+    rates = {name: value / growth["seconds"] for name, value in growth.items()}
+    rates["daemons"] = sum(rates[unit] for unit in daemons)
+    settle(stage)
+    report(
+        "of a core: " + describe_shares({name: rates[name] for name in ("daemons", "the whole holder", "Docker's Pi")}),
+        "  " + describe_shares({unit: rates[unit] for unit in daemons}),
+        f"memory of the daemons: {sum(map(proportional_bytes, daemons.values())) / 1e6:.0f} MB",
+        f"load average of this machine: {os.getloadavg()[1]:.1f}",
+    )
+    return Wear(
+        holder_gb=rates[HOLDER] * DAY_S / 1e9,
+        spooling_gb=rates[SUCCESSOR] * DAY_S / 1e9,
+        docker_gb=rates[DOCKER] * DAY_S / 1e9,
+        apply_bytes=measure_applying(stage),
+        stray_flushes=round(growth["stray flushes"]),
+    )
+
+
+def measure_applying(stage: FreshStage) -> int:
+    """Return the bytes that the successor writes to apply all spools, which a restart of its replicator does."""
+    device = stage.world.card_device(SUCCESSOR)
+    before = counters.read_written_bytes(device)
+    stage.pi(SUCCESSOR).run("systemctl", "restart", REPLICATOR)
+    settle(stage)
+    flush_card(stage.world, SUCCESSOR)
+    return counters.read_written_bytes(device) - before
+
+
+def measure_rounds(stage: FreshStage) -> None:
+    """Tracing slows the replicators, so it follows the window. Meanwhile the spools fill again for the takeover."""
+    file = stage.desk / "rounds.trace"
+    time.sleep(ROUND_S / 3)  # the start of a replicator is no round
+    with counters.tracing([counters.find_daemons(stage.pi(name))[REPLICATOR] for name in (HOLDER, SUCCESSOR)], file):
+        time.sleep(ROUND_S)
+    rounds, processes = counters.count_rounds(file.read_text())
+    report(f"both replicators started {processes} processes for {rounds} rounds, in {ROUND_S} s")
+
+
+def measure_takeover(stage: FreshStage, row: Row) -> None:
+    run_compose(stage.world, "stop")
+    began_s = time.monotonic()
+    run_compose(stage.world, "start")
+    compose_s = time.monotonic() - began_s
+    run_compose(stage.world, "stop")
+    settle(stage)
+    times_s = ManyApps(stage, len(row.apps)).after_a_power_cut()
+    report(describe_answers(list(times_s.values()), compose_s, LEASE_S))

@@ -1,0 +1,50 @@
+"""Three Pis for the cluster and one for Docker, on cards that have a journal and barriers, as real ones do."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+from picluster.errors import LabError
+from picluster.lab.booted.card_storage import CardStorage
+from picluster.lab.booted.control_groups import ControlGroup
+from picluster.lab.booted.fresh_pis import FreshWorld
+from picluster.lab.booted.machine import Machine, entrance
+from picluster.lab.booted.root_system import place
+from tests.machines.support.fresh import FreshStage
+from tests.machines.support.prepared_cards import PreparedWorld
+from tests.ordinary_days.twin import SYSTEM, DockerPi
+
+HOLDER = "pi1"
+SUCCESSOR = "pi2"
+CLUSTER = (HOLDER, SUCCESSOR, "pi3")
+DOCKER = "pi4"
+PATIENCE_S = 1_800.0
+
+
+class WorldWithDocker(PreparedWorld):
+    def layers(self, name: str) -> tuple[Path, ...]:
+        layers = super().layers(name)
+        return (layers[0], place(SYSTEM) / "root") if name == DOCKER else layers
+
+    def _assembled(self, name: str, home: Path) -> Machine:
+        kind = DockerPi if name == DOCKER else Machine
+        return kind(name, home, list(self.layers(name)), ControlGroup(f"{self._token}-{name}"))
+
+    def _make_storage(self, home: Path) -> CardStorage:
+        return CardStorage(home, None, journal=True)
+
+
+class ClusterStage(FreshStage):
+    @property
+    def names(self) -> tuple[str, ...]:
+        return CLUSTER
+
+
+def run_compose(world: FreshWorld, words: str) -> None:
+    """Run `docker compose` for all apps at once. Raises LabError."""
+    line = f"ls -d /srv/* | xargs -P 0 -I APP docker compose --project-directory APP {words}"
+    command = [*entrance(world.pi(DOCKER).leader()), "sh", "-c", line]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    if result.returncode:
+        raise LabError(f"docker compose {words} has failed: {result.stderr[-2_000:]}")
