@@ -22,7 +22,7 @@ from picluster.agent.messenger import Identity
 from picluster.agent.observation.entry import open_beacon, open_datagrams
 from picluster.agent.reloads import Reloads
 from picluster.agent.system.control import ControlSocket
-from picluster.agent.system.executor_socket import AgentEnd
+from picluster.agent.system.executor_socket import AgentEnd, MakeGate
 from picluster.agent.system.order_file import OrderFile
 from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.core.model.events import Event, EventKind, Severity
@@ -87,7 +87,7 @@ def clean_up(path: Path) -> None:
     with ExitStack() as last:
         callers = ControlSocket(settings.run_dir)
         last.callback(callers.close)
-        keeper = open_keeper(settings, BootClock())
+        keeper, _ = open_keeper(settings, BootClock())
         last.callback(keeper.close)
         keeper.clean_slate(settings.inventory.configuration.addresses)
         open_clients(settings).close()
@@ -113,9 +113,9 @@ def open_ports(settings: AgentConfiguration, identity: Identity, last: ExitStack
     last.callback(datagrams.close)
     beacon = open_beacon(settings.inventory, identity, datagrams.port, settings.hosts)
     last.callback(beacon.close)
-    keeper = open_keeper(settings, clock)
+    keeper, make_gate = open_keeper(settings, clock)
     last.callback(keeper.close)  # before the beacon, which takes half a second
-    executor = AgentEnd(settings.run_dir, make_gate=load_service_gate() if settings.mode is Mode.KERNEL else None)
+    executor = AgentEnd(settings.run_dir, make_gate=make_gate)
     last.callback(executor.close)
     clients = open_clients(settings)
     last.callback(clients.close)
@@ -146,15 +146,17 @@ def load_service_gate() -> type[ServiceGate]:
     return ServiceGate
 
 
-def open_keeper(settings: AgentConfiguration, clock: Clock) -> AddressKeeper:
-    """The address keeper for the mode. Each kind is imported only where it is needed: only Linux has netlink."""
+def open_keeper(settings: AgentConfiguration, clock: Clock) -> tuple[AddressKeeper, MakeGate | None]:
+    """Return the address keeper for the mode, and what makes the gate of services beside it."""
     if settings.mode is Mode.LOOPBACK:
         from picluster.failover.system.loopback_keeper import LoopbackAddressKeeper  # noqa: PLC0415  one of the two is enough
 
-        return LoopbackAddressKeeper(settings.node.name, settings.loopback_ports, clock)
+        return LoopbackAddressKeeper(settings.node.name, settings.loopback_ports, clock), None
     from picluster.failover.system.address_keeper import KernelAddressKeeper  # noqa: PLC0415  Linux alone has netlink
+    from picluster.failover.system.gate import Gate, KnownGeneration  # noqa: PLC0415  as above
 
-    return KernelAddressKeeper(clock)
+    known = KnownGeneration()
+    return KernelAddressKeeper(clock, gate=partial(Gate, known=known)), partial(load_service_gate(), known)
 
 
 def check_board(settings: AgentConfiguration, serial_file: Path = SERIAL_FILE) -> None:

@@ -16,7 +16,7 @@ network do not pass here; the address's gate drops those.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -42,7 +42,7 @@ from picluster.core.system.network.nftables import (
 )
 from picluster.core.units import NS_PER_MS
 from picluster.errors import KernelError
-from picluster.failover.system.gate import PRIORITY, TIME, Moment, tick_ns
+from picluster.failover.system.gate import PRIORITY, TIME, KnownGeneration, Moment, tick_ns
 
 TABLE = "picluster-services"
 NF_INET_LOCAL_OUT = 3
@@ -51,8 +51,9 @@ NF_INET_LOCAL_OUT = 3
 class ServiceGate:
     """For the services of one node that must not run twice."""
 
-    def __init__(self) -> None:
+    def __init__(self, known: KnownGeneration | None = None) -> None:
         """Raises KernelError if nftables is not available."""
+        self._known = known or KnownGeneration()
         self._standing: dict[str, tuple[int, int]] = {}
         """The control group of each service in the rules: id and level."""
         self._until_ns: dict[str, int] = {}
@@ -65,14 +66,17 @@ class ServiceGate:
         """Let these services send until then (CLOCK_BOOTTIME); each has its control group and the group's level. Raises
         KernelError if the kernel does not support such rules."""
         now = Moment.now()
-        status = {name: (place.stat().st_ino, level) for name, (place, level) in groups.items() if place.is_dir()}
+        status = {}
+        for name, (place, level) in groups.items():
+            with suppress(FileNotFoundError):
+                status[name] = (place.stat().st_ino, level)
         self._until_ns.update(dict.fromkeys(status, until_ns))
         try:
             if any(self._standing.get(name) != group for name, group in status.items()):
                 self._standing |= status
                 self._netlink.commit(batch(*self._table(now)))
             elif status:
-                self._netlink.commit(batch(*self._renewal(status, now)))
+                self._renew(status, now)
         except OSError as error:
             self._standing.clear()
             raise KernelError(f"the kernel cannot silence services ({error.strerror})") from error
@@ -96,9 +100,11 @@ class ServiceGate:
             yield rule(NFPROTO_INET, TABLE, "outgoing", theirs, late, DROP)
         yield from self._openings(self._standing, now)
 
-    def _renewal(self, names: Iterable[str], now: Moment) -> Iterable[bytes]:
-        yield from (flush_set(NFPROTO_INET, TABLE, name) for name in names)
-        yield from self._openings(names, now)
+    def _renew(self, names: Collection[str], now: Moment) -> None:
+        openings = list(self._openings(names, now))
+        self._netlink.commit(batch(*(flush_set(NFPROTO_INET, TABLE, name) for name in names), *openings))
+        if openings:
+            self._known.count_transaction()
 
     def _openings(self, names: Iterable[str], now: Moment) -> Iterable[bytes]:
         for name in names:

@@ -221,10 +221,26 @@ def _rules(floating: FloatingAddress, set_id: int, table: str = TABLE) -> list[b
     return [*rules, _arp_rule(floating, set_id, table)] if floating.address.version == 4 else rules
 
 
+@dataclass(slots=True)
+class KnownGeneration:
+    """The ruleset's generation after this process's last transaction.
+
+    The gate of services counts its renewals here too. Each would otherwise look like another program's change, after which
+    the rules of all addresses are compared.
+    """
+
+    number: int = UNKNOWN_GENERATION
+
+    def count_transaction(self) -> None:
+        """Call it only for one that has changed something, since the kernel counts no other."""
+        if self.number != UNKNOWN_GENERATION:
+            self.number = self.number % LAST_GENERATION + 1
+
+
 class Gate:
     """Closed for every covered address, except for the leases that `open` has opened."""
 
-    def __init__(self, tick: int | None = None) -> None:
+    def __init__(self, tick: int | None = None, known: KnownGeneration | None = None) -> None:
         """Keeps the tables of a killed agent until `cover` replaces them: they block its addresses, which may still be
         configured. Raises KernelError if nftables is not available.
 
@@ -243,8 +259,7 @@ class Gate:
         """When the leases of open addresses end (CLOCK_BOOTTIME), by name."""
         self._wall_end_ns: dict[str, int] = {}
         """When the latest lease of each address ends, by the wall clock."""
-        self._generation = UNKNOWN_GENERATION
-        """The ruleset's generation after our last transaction."""
+        self._known = known or KnownGeneration()
         self._standing: list[bytes] = []
         """Our rules as the kernel reported them after their creation."""
         self._translation = False
@@ -341,26 +356,27 @@ class Gate:
     def _renew(self, renewal: Renewal, now: Moment | None) -> None:
         """Commit the batch, after checking that our rules exist."""
         for attempt in range(1, ATTEMPTS + 1):
-            if self._generation == UNKNOWN_GENERATION and not self._stands():
+            if self._known.number == UNKNOWN_GENERATION and not self._stands():
                 self._build(self._covered.values(), now)
                 self._restored = True
-            expected = self._generation if attempt < ATTEMPTS else UNKNOWN_GENERATION
+            expected = self._known.number if attempt < ATTEMPTS else UNKNOWN_GENERATION
             NUMBER.pack_into(renewal.batch, renewal.generation, expected)
             try:
                 self._netlink.commit(renewal.batch)
             except OSError as error:
-                self._generation = UNKNOWN_GENERATION
+                self._known.number = UNKNOWN_GENERATION
                 if error.errno not in (errno.ERESTART, errno.ENOENT) or attempt == ATTEMPTS:
                     raise _refused(error) from error
             else:
-                self._generation = expected % LAST_GENERATION + 1 if expected else UNKNOWN_GENERATION
+                self._known.number = expected
+                self._known.count_transaction()
                 return
 
     def _stands(self) -> bool:
         """Whether our rules are unchanged; False if they were never read. The generation is read first, so that the renewal
         detects later changes."""
         try:
-            self._generation = generation(self._netlink)
+            self._known.number = generation(self._netlink)
             return rules_of(self._netlink, FAMILIES, TABLE) == self._standing != []
         except OSError as error:
             raise _refused(error) from error
@@ -433,10 +449,10 @@ class Gate:
 
     def _remember(self, rules: int) -> None:
         """Remember the present rules for later comparison, unless another program has changed them already."""
-        self._generation = generation(self._netlink)
+        self._known.number = generation(self._netlink)
         self._standing = rules_of(self._netlink, FAMILIES, TABLE)
         if len(self._standing) != len(FAMILIES) + rules:
-            self._generation, self._standing = UNKNOWN_GENERATION, []
+            self._known.number, self._standing = UNKNOWN_GENERATION, []
 
 
 def _refused(error: OSError) -> KernelError:

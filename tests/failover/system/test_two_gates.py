@@ -1,0 +1,35 @@
+"""The gates of addresses and of services change one ruleset."""
+
+import time
+from pathlib import Path
+
+import pytest
+
+from picluster.agent.system.service_gate import ServiceGate
+from picluster.core.system.network.netlink import Netlink
+from picluster.core.system.network.nftables import NETLINK_NETFILTER, NFPROTO_INET, batch, delete_table, generation
+from picluster.failover.system.gate import TABLE, Gate, KnownGeneration, Moment
+from tests.failover.system.scene import FLOATING, MS, Scene
+from tests.support.isolation import isolated
+
+
+@pytest.mark.needs("root")
+@isolated
+def test_renewals_of_services_are_no_foreign_change_and_hide_none() -> None:
+    with Scene(), Netlink(NETLINK_NETFILTER) as netlink:
+        known = KnownGeneration()
+        addresses = Gate(known=known)
+        services = ServiceGate(known)
+        groups = {"home": (Path("/"), 1)}
+        until_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME) + 600_000 * MS
+        services.open(groups, until_ns)
+        for _ in range(3):
+            addresses.open(FLOATING, Moment.now(), until_ns)
+            services.open(groups, until_ns)
+            assert known.number == generation(netlink)
+        assert not addresses.restored()
+        for service_until_ns in (until_ns, 0, 0):  # the last one changes nothing
+            netlink.commit(batch(delete_table(NFPROTO_INET, TABLE)))
+            services.open(groups, service_until_ns)
+            addresses.open(FLOATING, Moment.now(), until_ns)
+            assert addresses.restored()
