@@ -46,6 +46,8 @@ class Control:
                 return {"status": status_of(agent)}
             case requests.GetOwnNode():
                 return {"node": plain(agent.view())}
+            case requests.GetOwnServices():
+                return {"reports": plain(agent.services.reports(agent.ports.clock.now_ns()))}
             case requests.FollowEvents():
                 return self._follow(caller, request)
             case requests.Standby(until):

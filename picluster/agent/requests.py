@@ -15,6 +15,10 @@ class GetStatus(Request, do="status"):
     """The answer has `status` (`picluster.core.model.status`)."""
 
 
+class GetOwnServices(Request, do="own-services"):
+    """The answer has `reports`: the state of each service on this node."""
+
+
 class GetOwnNode(Request, do="self"):
     """The answer has `node`: only this node's part of the status."""
 

@@ -18,8 +18,7 @@ from picluster.agent.configuration import Place
 from picluster.agent.requests import CheckResult, RestartService, Updating
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.containers import Port
-from picluster.core.model.services import Check, Run, Service, ServiceState
-from picluster.core.model.snapshot import ServiceNodeView
+from picluster.core.model.services import Check, Run, Service, ServiceReport, ServiceState
 from picluster.errors import ControlError
 
 ACTIVE = (ServiceState.STARTING, ServiceState.RUNNING, ServiceState.UNWELL)
@@ -49,7 +48,6 @@ class _Checking:
 
 
 def check_services(
-    node: str,
     services: Sequence[Service],
     problem_of: Callable[[Check], str],
     watch: AgentClient,
@@ -60,8 +58,7 @@ def check_services(
     checked = [_Checking(service) for service in services]
     while not watch.ended:
         next_s = [
-            _turn(checking, _here(checking.service.name, node, watch), problem_of, leads_nowhere, watch)
-            for checking in checked
+            _turn(checking, _here(checking.service.name, watch), problem_of, leads_nowhere, watch) for checking in checked
         ]
         watch.wait(min(next_s) - time.monotonic())
 
@@ -73,7 +70,7 @@ def _next_due_s(now_s: float, period_s: float) -> float:
 
 def _turn(
     checking: _Checking,
-    here: ServiceNodeView | None,
+    here: ServiceReport | None,
     problem_of: Callable[[Check], str],
     leads_nowhere: Callable[[Port], bool],
     watch: AgentClient,
@@ -99,7 +96,7 @@ def _turn(
 
 
 def _check(
-    checking: _Checking, here: ServiceNodeView, problem_of: Callable[[Check], str], watch: AgentClient, *, is_due: bool
+    checking: _Checking, here: ServiceReport, problem_of: Callable[[Check], str], watch: AgentClient, *, is_due: bool
 ) -> None:
     """Without a check, the service's port is tried until it has answered once."""
     service, told = checking.service, ""
@@ -131,14 +128,11 @@ def _mend_ports(checking: _Checking, leads_nowhere: Callable[[Port], bool], watc
     return lost is not None
 
 
-def _here(service: str, node: str, watch: AgentClient) -> ServiceNodeView | None:
+def _here(service: str, watch: AgentClient) -> ServiceReport | None:
     try:
-        picture = watch.picture()
+        return watch.own_services().get(service)
     except ControlError:
         return None
-    return next(
-        (report for view in picture.services if view.name == service for report in view.nodes if report.node == node), None
-    )
 
 
 def threads(place: Place, watch: AgentClient) -> Iterator[Part]:
@@ -161,11 +155,9 @@ def threads(place: Place, watch: AgentClient) -> Iterator[Part]:
         yield Part("rehearsals", Rehearsals(place.node.name, watch, read_records, this_machine).work)
     if checked := [service for service in place.inventory.services if service.check or service.tcp_port]:
         from picluster.services.system.health_checks import problem_of  # noqa: PLC0415  saves memory on a Pi Zero
-        from picluster.services.system.published_ports import leads_nowhere  # noqa: PLC0415  as above
+        from picluster.services.system.published_ports import PublishedPorts  # noqa: PLC0415  as above
 
-        yield Part(
-            "checks", partial(check_services, place.node.name, checked, problem_of, watch, leads_nowhere=leads_nowhere)
-        )
+        yield Part("checks", partial(check_services, checked, problem_of, watch, PublishedPorts().leads_nowhere))
 
 
 PART = Worker(threads)

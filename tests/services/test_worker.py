@@ -4,10 +4,8 @@ from dataclasses import replace
 
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.core.model.containers import Container, Port
-from picluster.core.model.inventory import Role
 from picluster.core.model.serialization import plain
-from picluster.core.model.services import Check, CheckKind, Run, Service, ServiceState
-from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, QuorumView, ServiceNodeView, ServiceView
+from picluster.core.model.services import Check, CheckKind, Run, Service, ServiceReport, ServiceState
 from picluster.services.worker import SLOW_S, check_services
 
 DNS = Service("dns", "dnsmasq.service", Run.EVERYWHERE, "dns", check=Check(CheckKind.TCP, ("53",), every_s=0, failures=2))
@@ -15,16 +13,13 @@ DNS = Service("dns", "dnsmasq.service", Run.EVERYWHERE, "dns", check=Check(Check
 
 def agent(state, heard):
     """An agent of pi1 on which the service is in that state; what it is told of checks goes into the list."""
-    service = ServiceView("dns", DNS.unit, DNS.run, "dns", (ServiceNodeView("pi1", state),))
-    nodes = (NodeView("pi1", Role.MEMBER, True, NodeState.READY),)
-    picture = ClusterSnapshot("home", "12:00", nodes, (), QuorumView(("pi1",), ("pi1",), 1), services=(service,))
 
     def ask(request):
         if request["do"] == "checked":
             heard.append(request["problem"])
         if request["do"] == "restart-service":
             heard.append("restart")
-        return {"status": {"cluster": plain(picture)}}
+        return {"reports": plain([ServiceReport("dns", state)])}
 
     return AgentClient(ask, lambda _request: iter(()))
 
@@ -41,7 +36,7 @@ def test_one_failure_is_none_and_a_row_of_them_is():
             return ""
         return problem
 
-    check_services("pi1", [DNS], problem_of, watch)
+    check_services([DNS], problem_of, watch)
     assert heard == ["", "", "", "", "no answer", "no answer", ""]
 
 
@@ -50,7 +45,7 @@ def test_a_port_that_is_reserved_before_its_rules_are_there_causes_no_restart():
     watch = agent(ServiceState.STARTING, heard)
     pauses_of(watch, 5)
     service = replace(DNS, container=Container("dns"), ports=(Port(53, 53),))
-    check_services("pi1", [service], lambda _check: "", watch, leads_nowhere=lambda _port: True)
+    check_services([service], lambda _check: "", watch, leads_nowhere=lambda _port: True)
     assert heard == [], "nor does the reservation count as an answer"
 
 
@@ -60,7 +55,7 @@ def test_a_published_port_that_leads_nowhere_is_reported_and_mended_by_one_resta
     watch = agent(ServiceState.RUNNING, heard)
     watch.wait = lambda _time_s: len(heard) > 3 and watch.end()
     service = replace(DNS, container=Container("dns"), ports=(Port(53, 53),))
-    check_services("pi1", [service], lambda _check: "", watch, leads_nowhere=lambda _port: True)
+    check_services([service], lambda _check: "", watch, leads_nowhere=lambda _port: True)
     assert "port 53 leads nowhere" in heard[0]
     assert heard.count("restart") == 1
 
@@ -69,7 +64,7 @@ def test_what_does_not_run_here_is_not_asked():
     heard = []
     watch = agent(ServiceState.STOPPED, heard)
     pauses = pauses_of(watch, 3)
-    check_services("pi1", [DNS], lambda _check: "it was asked", watch)
+    check_services([DNS], lambda _check: "it was asked", watch)
     assert heard == []
     assert min(pauses) > SLOW_S, "the agent reports a start"
 
@@ -78,7 +73,7 @@ def test_a_service_that_starts_is_checked_more_often_than_its_check_says():
     heard = []
     watch = agent(ServiceState.STARTING, heard)
     pauses = pauses_of(watch, 3)
-    check_services("pi1", [replace(DNS, check=replace(DNS.check, every_s=600))], lambda _check: "refused", watch)
+    check_services([replace(DNS, check=replace(DNS.check, every_s=600))], lambda _check: "refused", watch)
     assert heard == ["", "", ""], "only a check that was due counts as a failure"
     assert max(pauses) <= SLOW_S
 

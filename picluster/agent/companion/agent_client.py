@@ -12,8 +12,9 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, TypeVar
 
-from picluster.agent.requests import FollowEvents, GetOwnNode, GetStatus
+from picluster.agent.requests import FollowEvents, GetOwnNode, GetOwnServices, GetStatus
 from picluster.core.model.serialization import rebuilt
+from picluster.core.model.services import ServiceReport
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.model.status import read_status
 from picluster.errors import ControlError
@@ -40,6 +41,7 @@ class AgentClient:
         self._asking = threading.Lock()
         self._view: tuple[NodeView | None, int, float] = (None, -1, 0.0)
         self._picture: tuple[ClusterSnapshot, int, float] | None = None
+        self._services: tuple[dict[str, ServiceReport], int, float] = ({}, -1, 0.0)
         self._news = threading.Condition()
         self._events = 0
         self._noticed = threading.local()
@@ -59,6 +61,18 @@ class AgentClient:
                 view = understood(NodeView, self.ask(GetOwnNode()).get("node"))
             self._view = (view, events, time.monotonic() + KEPT_S)
             return view
+
+    def own_services(self) -> Mapping[str, ServiceReport]:
+        """Return the services of this node by name, at most a second old. That costs far less than the whole cluster.
+        Raises ControlError where no agent answers."""
+        with self._asking:
+            services, events, end_s = self._services
+            if events != self._events or time.monotonic() >= end_s:
+                events = self._events
+                reports = understood(tuple[ServiceReport, ...], self.ask(GetOwnServices()).get("reports"))
+                services = {report.service: report for report in reports}
+                self._services = (services, events, time.monotonic() + KEPT_S)
+            return services
 
     def picture(self) -> ClusterSnapshot:
         """The whole cluster, at most a second old. Raises ControlError where no agent answers."""

@@ -2,6 +2,7 @@
 
 import pytest
 
+from picluster.agent.companion.agent_client import AgentClient
 from picluster.core.model.events import EventKind, Severity
 from picluster.core.model.executor_messages import Restart
 from picluster.core.model.serialization import rebuilt
@@ -75,3 +76,10 @@ def test_only_who_asked_for_it_hears_that_services_have_changed(served):
     served.asked({"do": "low-space", "text": "the next line"})
     assert read_line(callers[True]) == {"services": "changed"}
     assert read_line(callers[False])["event"]["text"] == "the next line"
+
+
+def test_the_companion_reads_the_same_states_without_the_whole_status(hosting):
+    watch = AgentClient(lambda request: hosting.asked(dict(request)), None)
+    [expected] = [view for view in watch.picture().services[0].nodes if view.node == "pi1"]
+    report = watch.own_services()["home"]
+    assert (report.state, report.reasons, report.passed_s) == (expected.state, expected.reasons, expected.passed_s)
