@@ -5,8 +5,8 @@ shows the rest of the house.
 """
 
 import sys
-from typing import TYPE_CHECKING
 
+TYPE_CHECKING = False  # typing takes long to import, and small programs start with each container
 if TYPE_CHECKING:
     from importlib.machinery import ModuleSpec
 

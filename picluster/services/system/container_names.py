@@ -5,6 +5,8 @@ other containers, and forwards the rest. It runs in the container's network, and
 
 All containers of a node are on one bridge. Rules in this one's network keep it from those whose names it does not have, as
 Docker's separate networks do.
+
+Each start of a container waits for it, so it imports neither the model nor picluster's errors.
 """
 
 from __future__ import annotations
@@ -18,10 +20,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from picluster.core.system.programs import run
-from picluster.errors import PiclusterError
+from picluster.core.portable.processes import capture
 from picluster.services.containers.name_server import ADDRESS, CONTAINERS, GATEWAY, INTERNAL, NAMES, UPSTREAM
 
+COMMAND_S = 60.0
 PORT = 53_011
 """The container may need port 53 for itself."""
 RULES = (
@@ -68,13 +70,21 @@ def own_addresses_only(links: list[dict[str, Any]]) -> str:
     return f'table netdev picluster_own {{ chain own {{ type filter hook egress device "eth0" priority 0; {rules}; }}; }}\n'
 
 
+def run_inside(network: str, *words: str) -> str:
+    """Return the output of a program in the container's network. Raises OSError."""
+    result = capture(("nsenter", f"--net={network}", *words), COMMAND_S)
+    if result.code:
+        raise OSError(f"{' '.join(words)} failed: {result.reason}")
+    return result.output
+
+
 def main() -> int:
     container, resolvers = json.load(sys.stdin), ""
     [network] = (space["path"] for space in container["linux"]["namespaces"] if space["type"] == "network")
     for path in RESOLVERS:
         with suppress(FileNotFoundError):
             resolvers += Path(path).read_text(encoding="utf-8", errors="replace") + "\n"
-    annotations, inside = container.get("annotations", {}), partial(run, "nsenter", f"--net={network}", kind=PiclusterError)
+    annotations, inside = container.get("annotations", {}), partial(run_inside, network)
     lines = "".join(f"{line}\n" for line in dict.fromkeys(settings(annotations, resolvers)))
     with TemporaryDirectory() as folder:
         Path(folder, "names").write_text(lines, encoding="utf-8")
@@ -84,11 +94,11 @@ def main() -> int:
         try:
             for words in (dnsmasq, ("nft", f"--file={folder}/rules")):
                 inside(*words)
-        except PiclusterError as error:
+        except OSError as error:
             print(error)
             return 1
     if "CAP_NET_ADMIN" not in container["process"].get("capabilities", {}).get("bounding", ()):  # as a VPN has
-        with suppress(PiclusterError, ValueError, LookupError):  # kernels before 5.16 lack that hook
+        with suppress(OSError, ValueError, LookupError):  # kernels before 5.16 lack that hook
             inside("nft", own_addresses_only(json.loads(inside("ip", "-json", "address"))))
     return 0
 
