@@ -453,15 +453,16 @@ class Agent:
         self.services.news, self._services_ns = False, now_ns + TELL_SERVICES_NS
         self._waiting.follow(now_ns)
         why_late = self._late_renewals.describe_cause(now_ns, self.member.fitness.note)
-        for event in self.services.new_events(now_ns, why_late):
+        reports = self.services.reports(now_ns)
+        for event in self.services.new_events(now_ns, why_late, reports):
             self.emit(event)
         self.member.maintained = self.services.maintained
-        self._carry_out(self.member.set_unable(now_ns, self.services.unable(now_ns)))
+        self._carry_out(self.member.set_unable(now_ns, self.services.unable(now_ns, reports)))
         data = self._data_reports(now_ns)
         if data != DataReports() or self._describe_data:  # first, since `status` waits only for the services
             self._describe_data = True
             self.messenger.send_data(now_ns, data)
-        self.messenger.send_services(now_ns, self.services.summary(now_ns))
+        self.messenger.send_services(now_ns, self.services.summary(now_ns, reports))
 
     def _data_reports(self, now_ns: int) -> DataReports:
         return self.services.rehearsals.added_to(now_ns, self.data.reports(now_ns, self.inventory.services))

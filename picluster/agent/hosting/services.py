@@ -411,41 +411,40 @@ class LocalServices:
 
     def about_to_answer(self, now_ns: int) -> list[Service]:
         """The services that run once with an address that is held here, and that start, restart or move."""
-        once = [
-            service for service in self._inventory.services if service.run is Run.ONCE and service.address in self._holding
-        ]
-        if not once or self.maintained:
+        held = (service for service in self._inventory.services if service.address in self._holding)
+        awaited = [service for service in held if service.run is Run.ONCE and self._is_awaited(now_ns, service.name)]
+        if not awaited or self.maintained:
             return []
         states = {report.service: report.state for report in self.reports(now_ns) if not report.because(Code.PAUSED)}
-        changing = (
-            service for service in once if states.get(service.name) in CHANGING and not self._orders.stopped(service.name)
-        )
-        return [
-            service
-            for service in changing
-            if service.name not in self._runs or not self._runs[service.name].is_unchecked(now_ns)
-        ]
+        return [service for service in awaited if states.get(service.name) in CHANGING]
+
+    def _is_awaited(self, now_ns: int, service: str) -> bool:
+        """Whether its first answer is still to come, and a check would notice that."""
+        if (run := self._runs.get(service)) and (run.passed_ns is not None or run.is_unchecked(now_ns)):
+            return False
+        return not self._orders.stopped(service)
 
     @property
     def concern_others(self) -> bool:
         """Whether the summary has to be sent to peers at intervals."""
         return bool(self._inventory.services) or self._maintenance.known
 
-    def summary(self, now_ns: int) -> messages.Services:
-        """The report for peers."""
+    def summary(self, now_ns: int, reports: Sequence[ServiceReport] = ()) -> messages.Services:
+        """The report for peers. A caller that has the present `reports` passes them on, here and below."""
         maintenance = self._maintenance.orders(now_ns)
-        reports = tuple(replace(report, start_ms=self._start_ms.get(report.service)) for report in self.reports(now_ns))
+        reports = reports or self.reports(now_ns)
+        timed = tuple(replace(report, start_ms=self._start_ms.get(report.service)) for report in reports)
         return messages.Services(
-            reports, tuple(self.unable(now_ns)), tuple(self._orders), maintenance, self._orders.storage()
+            timed, tuple(self.unable(now_ns, reports)), tuple(self._orders), maintenance, self._orders.storage()
         )
 
-    def unable(self, now_ns: int) -> dict[str, str]:
+    def unable(self, now_ns: int, reports: Sequence[ServiceReport] = ()) -> dict[str, str]:
         """The addresses that other nodes should take instead, and why. In maintenance, held addresses stay, and no others
         should come."""
         if self.maintained:
             return dict.fromkeys(self._mine() - self._holding, f"{self._node} is in maintenance")
         found, doubted = dict[str, str](), self.rehearsals.left_to_others(now_ns)
-        for report, service in zip(self.reports(now_ns), self._here(), strict=True):
+        for report, service in zip(reports or self.reports(now_ns), self._here(), strict=True):
             if self._orders.stopped(service.name) or now_ns < self._updating_until_ns.get(service.name, 0):
                 continue
             is_able = report.able
@@ -459,7 +458,7 @@ class LocalServices:
                 found.setdefault(service.address, f"{service.title}: {Reason(Code.REHEARSAL_FAILED)}")
         return found
 
-    def new_events(self, now_ns: int, why_late: str = "") -> Iterator[Event]:
+    def new_events(self, now_ns: int, why_late: str = "", reports: Sequence[ServiceReport] = ()) -> Iterator[Event]:
         """The events since the last call: services that have started, stopped or failed, and maintenance that began or
         ended. `why_late` tells what would keep this node from renewing its leases."""
         if self.maintained is not self._seen_maintained:
@@ -485,7 +484,7 @@ class LocalServices:
                 text += ', or options = ["--init"] if it ignores SIGTERM'
             yield Event(EventKind.SERVICE_KILLED, Severity.WARNING, text, addresses.get(name, ""), service=name)
         self._taken_ns = {address: self._taken_ns.get(address, now_ns) for address in self._holding}
-        for report in self.reports(now_ns):
+        for report in reports or self.reports(now_ns):
             if (
                 report.state is ServiceState.RUNNING
                 and (taken_ns := self._taken_ns.get(addresses[report.service])) is not None

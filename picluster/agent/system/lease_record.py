@@ -52,7 +52,10 @@ class LeaseRecord:
 
     def __init__(self, path: str) -> None:
         self._path = path
-        self._leases = dict(read_leases(path))
+        self._leases: dict[str, ServiceLease] = {}
+        self._lines: dict[str, str] = {}
+        for name, lease in read_leases(path).items():
+            self._set_lease(name, lease)
         self._services: dict[str, list[str]] = {}
         """By address."""
 
@@ -62,10 +65,10 @@ class LeaseRecord:
         if isinstance(request, Hold):
             self._services[request.address] = [task.name for task in request.tasks]
             for task in request.tasks:
-                self._leases[task.name] = ServiceLease(request.until_ns, request.alone_since_ns, task.may_pause)
+                self._set_lease(task.name, ServiceLease(request.until_ns, request.alone_since_ns, task.may_pause))
         else:
             for name in self._services.get(request.address, ()):
-                self._leases[name] = replace(self._leases[name], until_ns=request.until_ns)
+                self._set_lease(name, replace(self._leases[name], until_ns=request.until_ns))
         if not self._services.get(request.address):
             return
         try:
@@ -74,13 +77,13 @@ class LeaseRecord:
             with suppress(OSError):
                 Path(self._path).unlink()
 
+    def _set_lease(self, name: str, lease: ServiceLease) -> None:
+        self._leases[name] = lease
+        self._lines[name] = f"{name} {lease.until_ns} {lease.alone_since_ns} {'pause' if lease.may_pause else 'kill'}\n"
+
     def _write(self) -> None:
-        lines = (
-            f"{name} {lease.until_ns} {lease.alone_since_ns} {'pause' if lease.may_pause else 'kill'}\n"
-            for name, lease in self._leases.items()
-        )
         fresh = f"{self._path}.new"
         descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
         with os.fdopen(descriptor, "wb") as file:
-            file.write("".join(lines).encode())
+            file.write("".join(self._lines.values()).encode())
         os.replace(fresh, self._path)  # noqa: PTH105  at each renewal, where pathlib would cost as much as the write

@@ -18,6 +18,8 @@ from picluster.core.system.small_files import read_small
 ROOTS = (Path("/sys/fs/cgroup"), Path("/sys/fs/cgroup/unified"), Path("/sys/fs/cgroup/systemd"))
 """Where systemd has its groups: with version 2 alone, or with both versions."""
 PARENT = "picluster.slice"
+LINKS_OF_A_LEAF = 2
+"""A group has one more link for each group in it (fs/kernfs/inode.c)."""
 
 
 class ServiceProcesses:
@@ -25,6 +27,7 @@ class ServiceProcesses:
 
     def __init__(self, first: Path = Path("/proc/1"), roots: tuple[Path, ...] = ROOTS) -> None:
         self._roots = tuple(_system_roots(first, roots))
+        self._second: dict[str, tuple[Path, int] | None] = {}
 
     def pids(self, service: str) -> frozenset[int]:
         return frozenset(self._pids(service))
@@ -70,6 +73,11 @@ class ServiceProcesses:
 
     def second(self, service: str) -> tuple[Path, int] | None:
         """Its control group of version 2, and the group's level in the hierarchy; None without one."""
+        if self._second.get(service) is None:
+            self._second[service] = self._find_second(service)
+        return self._second[service]
+
+    def _find_second(self, service: str) -> tuple[Path, int] | None:
         for root in self._roots:
             for mount in ROOTS:
                 if mount in (root, *root.parents) and (mount / "cgroup.controllers").exists():
@@ -101,6 +109,8 @@ def _pids_below(group: str) -> Iterator[int]:
     with suppress(OSError):
         yield from map(int, read_small(f"{group}/cgroup.procs").split())
     try:
+        if os.stat(group).st_nlink == LINKS_OF_A_LEAF:  # noqa: PTH116  pathlib would cost as much as the listing
+            return
         with os.scandir(group) as entries:
             below = [entry.path for entry in entries if entry.is_dir(follow_symlinks=False)]
     except OSError:

@@ -14,6 +14,8 @@ Value = TypeVar("Value")
 
 Plain: TypeAlias = "None | bool | int | float | str | list[Plain] | dict[str, Plain]"
 Reader = Callable[[Plain], object]
+_SIMPLE = frozenset({type(None), bool, int, float, str})
+"""Most fields have one of these types, and a call for each would double the time."""
 
 
 def plain(value: object) -> Plain:
@@ -21,7 +23,7 @@ def plain(value: object) -> Plain:
     if value is None or isinstance(value, (str, int, float)):
         return value
     if (names := _field_names(cast("Any", type(value)))) is not None:
-        return {name: plain(getattr(value, name)) for name in names}
+        return {name: item if type(item := getattr(value, name)) in _SIMPLE else plain(item) for name in names}
     if isinstance(value, (tuple, list, set, frozenset)):
         return [plain(item) for item in value]
     if isinstance(value, enum.Enum):
@@ -49,9 +51,9 @@ def _field_names(kind: Any) -> tuple[str, ...] | None:
 
 
 @cache
-def _field_readers(kind: Any) -> Mapping[str, Reader]:
+def _field_readers(kind: Any) -> tuple[tuple[str, Any, Reader], ...]:
     kinds = get_type_hints(kind)
-    return {name: _reader(kinds[name]) for name in _field_names(kind) or ()}
+    return tuple((name, kinds[name], _reader(kinds[name])) for name in _field_names(kind) or ())
 
 
 @cache
@@ -75,7 +77,12 @@ def _tuple(kind: Any, read: Reader, data: Plain) -> object:
 def _dataclass(kind: Any, fitting: Any, data: Plain) -> object:
     if not isinstance(data, dict):
         return _checked(kind, fitting, data)
-    return kind(**{name: read(data[name]) for name, read in _field_readers(kind).items() if name in data})
+    fields = {
+        name: item if type(item := data[name]) is field_kind else read(item)
+        for name, field_kind, read in _field_readers(kind)
+        if name in data
+    }
+    return kind(**fields)
 
 
 def _checked(kind: Any, fitting: Any, data: Plain) -> object:

@@ -213,6 +213,8 @@ class ServiceReport(Noted):
 
     def having(self, state: ServiceState, *reasons: Reason | None) -> ServiceReport:
         """The same report with this state and these reasons."""
+        if state is self.state and not (self.note or self.reasons or any(reasons)):
+            return self
         return replace(self, state=state, note="", reasons=tuple(dict.fromkeys(filter(None, reasons))))
 
     @property

@@ -70,8 +70,9 @@ class AllowedRequests:
         tasks = tuple(map(self._with_known_shares, filter(self._is_known, request.tasks)))
         if isinstance(request, Guard):
             self._incomplete = None if tasks == request.tasks else request
-        if tasks != request.tasks:
-            self._start_reading()
+        if tasks == request.tasks:
+            return request
+        self._start_reading()
         return replace(request, tasks=tasks)
 
     def _is_known(self, task: Task) -> bool:

@@ -335,18 +335,21 @@ class Executor:
         view, until_ns = self._steady.pop(task.name, (GONE, 0))
         is_steady = task.restart and self._world.systemd.state(task.unit) == usual_state
         is_steady = is_steady and task.name not in self._lifecycle.pauses
-        if not (is_steady and view.state == usual_state and now_ns < until_ns):
-            view, until_ns = self._view(task, now_ns), now_ns + STATUS_NS
-        if is_steady and view == UnitView(usual_state or "", view.pids) and view.alive is (usual_state == "active"):
+        if is_steady and view.state == usual_state and now_ns < until_ns:
             self._steady[task.name] = view, until_ns
+            return view
+        view = self._view(task, now_ns)
+        if is_steady and view == UnitView(usual_state or "", view.pids) and view.alive is (usual_state == "active"):
+            self._steady[task.name] = view, now_ns + STATUS_NS
         return view
 
     def _rests(self, task: Task) -> bool:
         """Whether it is stopped, and only this executor would start it. Then systemd is rarely asked about it: for each
-        answer it loads the unit from its files. The kernel is still asked for its processes in every turn."""
+        answer it loads the unit from its files. Without a lease, the kernel is asked for its processes in every turn."""
         if not task.once or task.name in self._started:
             return False
-        return self._world.systemd.state(task.unit) == "inactive" and not self._world.processes.pids(task.name)
+        is_inactive = self._world.systemd.state(task.unit) == "inactive"
+        return is_inactive and (task.name in self._steady or not self._world.processes.pids(task.name))
 
     def _view(self, task: Task, now_ns: int) -> UnitView:
         world, endings = self._world, self._endings[task.name]
@@ -538,11 +541,15 @@ class Executor:
 
         def judged(report: ServiceReport) -> ServiceReport:
             if (last := kept.get(report.service)) and last.state is report.state is ServiceState.RUNNING:
-                return replace(last, for_s=report.for_s)
+                return last if last.for_s == report.for_s else replace(last, for_s=report.for_s)
             if report.because(Code.PAUSED):
                 return report
             is_waiting = report.service in waits and not self._obstacles[report.service].cause
-            return report.having(report.state, waits[report.service]) if is_waiting else self._judged(report)
+            if not is_waiting:
+                return self._judged(report)
+            why = waits[report.service]
+            is_same = last and (last.state, last.for_s, last.reasons) == (report.state, report.for_s, (why,))
+            return last if last and is_same else report.having(report.state, why)
 
         reports = tuple(map(judged, self._lifecycle.reports(now_ns, tasks, views)))
         changed = [(report.service, report.state, report.note) for report in reports] != [

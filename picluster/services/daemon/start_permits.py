@@ -13,6 +13,7 @@ that start. So the next executor knows whether it has done its work.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -35,9 +36,10 @@ class Permits:
         """Replace the file atomically: a reader sees the old line or the new one. Raises OSError; the old line then
         stays."""
         line = " ".join([str(permit.until_ns // HUNDREDTH_NS), str(permit.life_end_ns), task.unit, *task.after])
-        fresh = self._directory / f".{task.name}"
-        fresh.write_text(f"{line}\n", encoding="utf-8")
-        fresh.replace(self._directory / task.name)
+        fresh = f"{self._directory}/.{task.name}"
+        with open(fresh, "wb") as file:  # noqa: PTH123  at each renewal, where pathlib would cost as much as the write
+            file.write(f"{line}\n".encode())
+        os.replace(fresh, f"{self._directory}/{task.name}")  # noqa: PTH105  as above
 
     def note_start(self, service: str, end_note: str | None) -> None:
         """None: it was stopped. Raises OSError."""

@@ -14,11 +14,16 @@ KEY = Path("/etc/picluster/cluster.key")
 def reported_version(service: str, stamps: str = STAMPS, key: Path = KEY) -> tuple[int, str]:
     """Its number, and its digest under the cluster's key: it covers secrets, and heartbeats are not encrypted. The files are
     only read when they have changed."""
-    stamp = Path(stamps, stamp_name(service))
+    stamp = _find_stamp(stamps, service)
     try:
         return _read(stamp, key, stamp.stat().st_mtime_ns, key.stat().st_mtime_ns)
     except OSError:
         return 0, ""
+
+
+@lru_cache(maxsize=256)
+def _find_stamp(stamps: str, service: str) -> Path:
+    return Path(stamps, stamp_name(service))
 
 
 @lru_cache(maxsize=256)
