@@ -10,6 +10,8 @@ from collections.abc import Iterator
 
 from picluster.core.model.timing import Timing
 from picluster.core.vitals import Reading, Verdict, judge, troubles
+from picluster.core.vitals.card_usage import describe_users
+from picluster.core.vitals.thresholds import DISK
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding, Look, each, good, unknown
 
@@ -24,7 +26,7 @@ def readings(*names: str) -> Look:
             if reading.name in names and reading.verdict is not Verdict.UNKNOWN
         ]
         unwell = troubles(known)
-        yield from map(_finding, unwell)
+        yield from (_finding(reading, patient) for reading in unwell)
         if known and not unwell:
             yield good("; ".join(map(str, known)))
 
@@ -45,5 +47,6 @@ def _judged(patient: ExaminedNode, evidence: Evidence) -> tuple[Reading, ...]:
     return judge(patient.vitals, timing.slack_ms)
 
 
-def _finding(reading: Reading) -> Finding:
-    return Finding(reading.verdict, f"{reading}; {reading.reason}", reading.mend)
+def _finding(reading: Reading, patient: ExaminedNode) -> Finding:
+    users = describe_users(patient.signs.card_users, patient.node) if reading.name == DISK.name else ""
+    return Finding(reading.verdict, f"{reading}; {reading.reason}", users or reading.mend)

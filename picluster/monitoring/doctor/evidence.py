@@ -21,6 +21,7 @@ from picluster.core.model.serialization import Plain, rebuilt
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.model.status import read_status
 from picluster.core.model.vitals import Vitals
+from picluster.core.vitals.card_usage import CardUser
 from picluster.discovery.scan.hosts import Host
 from picluster.discovery.scan.matching import found_among
 from picluster.errors import ControlError
@@ -122,6 +123,8 @@ class Signs:
     """The MACs of devices that asked the node for names, as `nft` lists them; None where nobody counts."""
     databases: tuple[str, ...] = ()
     """SQLite databases on folders that the node shares at the moment."""
+    card_users: tuple[CardUser, ...] = ()
+    """The largest ones, if its card is nearly full."""
     card_written_bytes: int | None = None
     """What was written to its SD card since the boot; None if it has none."""
     security_updates: SecurityUpdates | None = None

@@ -440,7 +440,8 @@ class Executor:
             yield reason(Code.LOW_MEMORY, task.memory_mb, world.memory_mb)
         # Podman writes to the card at each start. Other programs may do without, so only their failures are put down to it.
         has_failed = state == "failed" or self._obstacles[task.name].cause == FULL_CARD
-        if task.once and state not in ("active", "reloading") and (task.image or has_failed) and world.is_card_full():
+        is_running = state in ("active", "reloading", "deactivating")  # the stop of a container may free the card
+        if task.once and not is_running and (task.image or has_failed) and world.is_card_full():
             yield FULL_CARD
         for volume in task.volumes:
             yield from reasons_in(world.volume_note(fault_note(volume)) or "")
