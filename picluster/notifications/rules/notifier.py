@@ -16,6 +16,7 @@ from picluster.core.model.events import AFTER_KILL, LAST_SECONDS, EventKind, Sev
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.amounts import listed
+from picluster.core.vitals.card_usage import CardUsage
 from picluster.notifications.rules import upkeep
 from picluster.notifications.rules.absences import Absences
 from picluster.notifications.rules.alert import Alert, Topic, subject_of, topic_of
@@ -130,6 +131,7 @@ class Notifier:
         self.peers = Peers(inventory.node_names, start.now_s)
         self.outboxes = {receiver.id: Outbox(receiver) for receiver in settings.receivers}
         self.leading = False
+        self.card = CardUsage()
         self._receivers = tuple(receiver.id for receiver in settings.receivers if receiver.kind is not Kind.PING)
         self._absences, self._protected = Absences(memory.known_nodes), set(memory.protected)
         self._timers = AlertTimers()
@@ -168,6 +170,7 @@ class Notifier:
             turns=tuple(outbox.turn for outbox in self.outboxes.values() if self._may_send(outbox)),
             digest=digest,
             ledger=self.ledger if recipient is not None and recipient.digest != digest and not held_back else None,
+            card=self.card,
         )
 
     def hear(self, report: Report, now_s: float) -> None:
@@ -252,11 +255,12 @@ class Notifier:
         if majority.is_problem:
             return [majority]
         self._protected |= with_successor(snapshot)
+        cards = {node: report.card for node, report in reports.items()} | {self._start.node: self.card}
         return [
             majority,
             *outages.alerts(self.peers.heard(now_s), wall_s),
             *upkeep.volumes(snapshot, inventory),
-            *upkeep.boards(snapshot),
+            *(upkeep.with_card_users(alert, cards) for alert in upkeep.boards(snapshot)),
             *upkeep.links(snapshot),
             *upkeep.backups(snapshot),
             *upkeep.rehearsals(snapshot),

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 from picluster.core.model.inventory import Node
 from picluster.core.model.serialization import plain, rebuilt
+from picluster.core.vitals.card_usage import CardUsage
 from picluster.notifications.rules.ledger import Ledger
 
 SEAL_BYTES = 16
@@ -58,6 +59,7 @@ class Report:
     digest: int = 0
     ledger: Ledger | None = None
     """Left out while the recipient's digest is the same."""
+    card: CardUsage = CardUsage()
 
 
 def port_of(node: Node) -> int:

@@ -5,7 +5,8 @@ The verdicts are those of the conditions and the sensor readings. This module on
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 
 from picluster.core.conditions.cluster import of_kind
 from picluster.core.conditions.condition import Kind
@@ -17,8 +18,9 @@ from picluster.core.model.services import Outcome
 from picluster.core.model.snapshot import BackupState, ClusterSnapshot
 from picluster.core.texts.amounts import duration, listed
 from picluster.core.vitals import Verdict, judge
+from picluster.core.vitals.card_usage import CardUsage, describe_users
 from picluster.notifications.rules.absences import is_alive
-from picluster.notifications.rules.alert import Alert, Topic
+from picluster.notifications.rules.alert import Alert, Topic, subject_of, topic_of
 from picluster.notifications.rules.outages import by_name
 from picluster.notifications.settings import Expiry
 from picluster.sites.acme.rules.notes import ADVICE, lacks_certificate, notes_in
@@ -39,6 +41,8 @@ BAD_BACKUPS = {
     Kind.BACKUP_OLD: ("is overdue", BACKUPS_S),
     Kind.BACKUP_MISSING: ("is overdue", LATE_S),
 }
+COUNTING_S = 60.0
+"""So long the message about a card waits for its node to find the largest users."""
 LOSSY_S = 60.0
 URGENT_S = 7 * 86_400
 RENEWAL_S = 1_200.0
@@ -61,6 +65,16 @@ def boards(snapshot: ClusterSnapshot) -> Iterator[Alert]:
                     (Severity.BAD, bad_s) if reading.verdict is Verdict.BAD else (Severity.WARNING, warning_s)
                 )
                 yield Alert(key, title, delay_s, severity, _capital(reading.reason), _capital(reading.mend))
+
+
+def with_card_users(alert: Alert, cards: Mapping[str, CardUsage]) -> Alert:
+    """If the alert is about a full card, it names what uses the space. `cards` are by node."""
+    node = subject_of(alert.key)
+    if topic_of(alert.key) is not Topic.CARD or not alert.is_problem or node not in cards:
+        return alert
+    if users := describe_users(cards[node].users, node):
+        alert = replace(alert, text=f"{alert.text}. {users}", advice="")
+    return replace(alert, hold_s=COUNTING_S) if cards[node].is_counting else alert
 
 
 def links(snapshot: ClusterSnapshot) -> Iterator[Alert]:

@@ -7,6 +7,7 @@ import pytest
 from picluster.core.model.events import EventKind, Severity
 from picluster.core.model.snapshot import BackupState, DataView
 from picluster.core.model.vitals import Vitals
+from picluster.core.vitals.card_usage import CardUsage, CardUser
 from picluster.notifications.rules.upkeep import certificates, renewals
 from picluster.notifications.settings import Expiry
 from tests.notifications.rules.house import EPOCH_S, House
@@ -39,6 +40,20 @@ def test_a_bad_reading_is_told_with_the_advice_of_doctor(vitals, title):
     house.run(70)
     assert house.titles == [title]
     assert house.texts[0].count(". ") >= 1
+
+
+@pytest.mark.parametrize("node", ["pi1", "pi3"])
+def test_the_message_about_a_card_waits_for_its_largest_users(node):
+    house = House()
+    pi = house.pis[node]
+    pi.vitals = Vitals(disk_percent=100)
+    pi.notifier.card = CardUsage(is_counting=True)
+    house.run(40)
+    assert house.titles == []
+    pi.notifier.card = CardUsage((CardUser("container", 31_000_000_000, "hog", "/www"),))
+    house.run(10)
+    [text] = house.texts
+    assert "hog has written 31.0 GB outside its volumes, mostly in /www. This deletes it: picluster restart hog" in text
 
 
 def test_a_reading_does_not_end_because_its_node_is_down():
