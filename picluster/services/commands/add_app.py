@@ -31,7 +31,7 @@ from picluster.inventory.survival import describe_survival, is_reached, program_
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.provision.secrets import place_of
 from picluster.services.commands.app_sites import AppSites
-from picluster.services.commands.app_sizes import propose_mirror_size
+from picluster.services.commands.app_sizes import propose_mirror_size, warn_of_much_data
 from picluster.services.commands.import_services import imported_before, notes_of, with_imported, words_of
 from picluster.services.compose.apps import names_one_of
 from picluster.services.compose.differences import Difference
@@ -169,6 +169,7 @@ def added_app(
     notes += _describe_replaced(replaced) if replaced else () if known.origin else _describe_twin(inventory, imported)
     if more_sections and not known.origin and "site" not in given:
         notes += _describe_unseen_proxies(imported.routes)
+    notes += warn_of_much_data(data_bytes or 0)
     notes += warn_of_late_saving(name, project, imported, Folder(path.parent), known.read_file)
     after = load(whole, str(path))
     copied = _seed_notes(services_named(after, name), path, str(keys["compose"]))

@@ -6,10 +6,13 @@ import math
 from collections.abc import Iterable
 
 from picluster.core.model.inventory import Inventory
+from picluster.core.model.readable_sizes import size
 from picluster.core.units import MEGABYTE
 from picluster.inventory.survival import free_space_mb
 from picluster.volumes.install import volume_space
 
+MUCH_BYTES = 16_000 * MEGABYTE
+"""Half of a usual card."""
 LEAST_MIRROR_GB = 4
 ROOM = 3
 """A mirror gets so many times its data: for the data from before an update, and for growth."""
@@ -19,6 +22,13 @@ def propose_mirror_size(data_bytes: int, images: Iterable[str]) -> str:
     """Only a mirror needs a size, since it cannot grow."""
     needed_mb = ROOM * data_bytes / MEGABYTE + free_space_mb(images)
     return f"{max(LEAST_MIRROR_GB, math.ceil(needed_mb / 1_000))} GB"
+
+
+def warn_of_much_data(data_bytes: int) -> list[str]:
+    if data_bytes < MUCH_BYTES:
+        return []
+    fix = "If they do not, name the large folders in shares, or give them a disk: picluster docs compose"
+    return [f"! Its {size(data_bytes)} of data have to fit on each of its Pis. {fix}"]
 
 
 def reserved_bytes(inventory: Inventory, node: str) -> dict[str, int]:

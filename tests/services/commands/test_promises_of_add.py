@@ -56,6 +56,14 @@ def test_keep_follows_the_storage_and_only_a_mirror_gets_a_size(desk, ssds, give
     assert (keys["keep"], keys.get("size")) == (keep, size)
 
 
+@pytest.mark.parametrize(("data_gb", "is_warned"), [(2, False), (20, True)])
+def test_data_that_may_not_fit_on_a_card_is_named(desk, capsys, data_gb, is_warned):
+    with desk.write({"news/data/films": ""}).folder.joinpath("news/data/films").open("wb") as file:
+        file.truncate(data_gb * 10**9)
+    assert main(ADD) == 0
+    assert ("GB of data have to fit" in capsys.readouterr().out) == is_warned
+
+
 def test_no_recipe_has_a_size_or_a_keep_of_its_own():
     lines = [line for recipe in recipes().values() for line in recipe.inventory.splitlines()]
     assert {line.split("#")[0].strip() for line in lines if line.startswith(("keep", "size"))} == {'keep = "{usual_keep}"'}
