@@ -3,12 +3,24 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from enum import Enum
 
 LEAST_GROWN_MB = 269
 """btrfs refuses to resize a file system to less than 256 MiB."""
 WARN_PERCENT, AMPLE_PERCENT = 80, 75
 FULL_BYTES = 5_000_000, 100_000_000
 """A volume is full if less than one percent is free, but within these limits."""
+CARD_RESERVE_BYTES = 1_000_000_000
+"""Volumes that grow leave so much of a card to the system."""
+
+
+class Limit(Enum):
+    """What keeps a volume from holding more."""
+
+    SIZE = "size"
+    MIRROR = "mirror"
+    CARD = "card"
+    DISK = "disk"
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,8 @@ SPARE_BYTES = 20_000_000
 """No volume takes the last space of a card: the system and the journal need some."""
 STAT_BLOCK = 512
 AT_FDCWD, RENAME_EXCHANGE = -100, 2
+OWN_SIZE = "user.picluster.own-size"
+"""While a file is larger for data that was set aside, this attribute has the bytes to which it returns."""
 
 
 def reserve(file: Path, size_bytes: int) -> None:
@@ -34,10 +36,19 @@ def reserve(file: Path, size_bytes: int) -> None:
 
 
 def megabytes_of(file: Path) -> int:
-    """Its size; 0 if it is missing."""
+    """Return the space that it has reserved for its app; 0 if it is missing."""
     try:
-        return round(file.stat().st_size / 1_000_000)
+        status = file.stat()
     except OSError:
+        return 0
+    return round((read_own_size(file) or min(status.st_size, status.st_blocks * STAT_BLOCK)) / 1_000_000)
+
+
+def read_own_size(file: Path) -> int:
+    """Return the attribute `OWN_SIZE`; 0 if it has none."""
+    try:
+        return int(os.getxattr(file, OWN_SIZE))
+    except (OSError, ValueError):
         return 0
 
 

@@ -1,0 +1,1 @@
+"""The space of volumes on a card: how their files grow and shrink (docs/guides/volume-space.md)."""

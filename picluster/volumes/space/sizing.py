@@ -1,0 +1,98 @@
+"""Decides how large the file system of a growing volume is, and how much of its file is reserved on the card.
+
+    0                      end of the chunks     reserved                                      size
+    | chunks of data and metadata | margin       | offered: the card's room, a hole in the file |
+
+btrfs writes only into chunks, and puts a new chunk at the lowest free offset. The offered part lets `df` and one large
+`fallocate` see the card's room. All volumes are offered the same room, so a chunk is reserved as soon as it appears, and the
+offers shrink with the room. Without room nothing is offered, and btrfs itself refuses the write that does not fit.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from picluster.core.model.containers import INITIAL_MB
+from picluster.core.model.volume_space import LEAST_GROWN_MB
+from picluster.core.units import MEGABYTE
+
+MIB = 1 << 20
+STEP_BYTES = 16 * MIB
+MARGIN_BYTES = 64 * MIB
+"""So much is reserved beyond the chunks, so that a small app goes on when something else has filled the card."""
+SMALL_CHUNK_BYTES = 256 * MIB
+"""This is the smallest chunk size that the kernel lets one choose (fs/btrfs/sysfs.c)."""
+DEFAULT_CHUNK_BYTES = 1024 * MIB
+WORKING_BYTES = 512 * MIB
+"""An app can write so much while its volume is offered nothing, as when that shrinks."""
+SHORT_ROOM_BYTES = 1024 * MIB
+PARTLY_USED_CHUNKS = 5
+"""btrfs fills a chunk of metadata and one for each of three sizes of extents side by side. The fifth is hysteresis."""
+
+
+@dataclass(frozen=True, slots=True)
+class Usage:
+    """The sizes of a volume's file system."""
+
+    size_bytes: int
+    reserved_bytes: int
+    """The card holds this first part of the file."""
+    chunk_bytes: int
+    """This is the sum of all chunks."""
+    used_bytes: int
+
+    @property
+    def owed_bytes(self) -> int:
+        """The card's free space includes at least so much that this volume has taken already."""
+        return max(0, self.chunk_bytes - self.reserved_bytes)
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Chunk:
+    """A range of the file that btrfs may write to."""
+
+    start: int
+    end: int
+    has_metadata: bool = False
+
+
+def round_down(amount_bytes: int) -> int:
+    return amount_bytes // STEP_BYTES * STEP_BYTES
+
+
+def round_up(amount_bytes: int) -> int:
+    return -round_down(-amount_bytes)
+
+
+def choose_reservation(usage: Usage, chunks_end: int, room_bytes: int, margin_bytes: int = MARGIN_BYTES) -> int:
+    """Return how much of the file to reserve. Chunks may use the card's reserve, but the margin may not."""
+    needed = min(round_up(chunks_end), usage.size_bytes)
+    wanted = round_up(max(chunks_end + margin_bytes, INITIAL_MB * MEGABYTE))
+    return max(usage.reserved_bytes, needed, min(wanted, round_down(usage.reserved_bytes + room_bytes)))
+
+
+def choose_size(usage: Usage, room_bytes: int) -> int:
+    """Return the size for the file system. A resize writes to the card, so it keeps a size that is nearly right."""
+    offer = max(0, round_down(room_bytes))
+    tolerance = min(max(offer // 8, 2 * STEP_BYTES), SMALL_CHUNK_BYTES) if offer else 0
+    wanted = usage.reserved_bytes + offer
+    if abs(wanted - usage.size_bytes) <= tolerance:
+        return usage.size_bytes
+    return wanted if wanted >= LEAST_GROWN_MB * MEGABYTE else min(usage.size_bytes, round_up(LEAST_GROWN_MB * MEGABYTE))
+
+
+def has_surplus(usage: Usage, chunk_size_bytes: int, room_bytes: int) -> bool:
+    """Return whether the volume holds much more of the card than it would take again at once."""
+    is_short = room_bytes < SHORT_ROOM_BYTES
+    allowed = WORKING_BYTES + SMALL_CHUNK_BYTES if is_short else PARTLY_USED_CHUNKS * chunk_size_bytes
+    is_fragmented = usage.chunk_bytes - usage.used_bytes > allowed + usage.used_bytes // 10
+    return is_fragmented or usage.reserved_bytes - usage.chunk_bytes > WORKING_BYTES + MARGIN_BYTES
+
+
+def choose_smaller_size(usage: Usage, last: Chunk) -> int | None:
+    """Return the next size on the way down, if there is one. A step moves at most one chunk, so that it is short."""
+    least = usage.used_bytes + WORKING_BYTES
+    without_tail = round_up(max(last.end + MARGIN_BYTES, least))
+    if without_tail < usage.reserved_bytes:
+        return without_tail
+    return last.start if last.start >= least else None

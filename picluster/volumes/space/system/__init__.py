@@ -1,0 +1,1 @@
+"""Resizes the files of volumes, and watches them."""

@@ -1,0 +1,199 @@
+"""Changes the size of a mounted volume's file, as `picluster.volumes.space.sizing` decides.
+
+A power cut may come at any moment. So the file is long enough on the card before btrfs grows, and it is cut only to a size
+that btrfs has committed.
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import struct
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from picluster.core.model.containers import Volume
+from picluster.core.model.volume_space import CARD_RESERVE_BYTES, LEAST_GROWN_MB
+from picluster.core.units import MEGABYTE
+from picluster.errors import VolumeError
+from picluster.volumes.space import sizing
+from picluster.volumes.space.sizing import MIB, Chunk, Usage
+from picluster.volumes.space.system import kernel
+from picluster.volumes.system.reserved_files import OWN_SIZE, SPARE_BYTES, STAT_BLOCK, read_own_size, reserve
+
+SECTOR_BYTES = 4096
+SUPERBLOCK_OFFSET = 64 << 10
+LAST_SUPERBLOCK_OFFSET = 256 << 30
+"""Each commit writes a copy of the superblock there, if the file system is that large."""
+SUPERBLOCK = struct.Struct("<32x16s161xQ")
+"""These are `fsid` and `dev_item.total_bytes` of struct btrfs_super_block."""
+FIRST_SIZE_BYTES = 960 * MIB
+UNUSED_CHUNK_BYTES = 20 * MIB
+"""mkfs.btrfs makes chunks of this sum."""
+RESERVING = threading.Lock()
+"""It keeps two volumes from counting on the same free space."""
+
+
+def measure_room(place: Path | int) -> int:
+    """Return what volumes may still take from the card; less than zero if its reserve is in use. Raises OSError."""
+    card = os.statvfs(place)
+    return card.f_bavail * card.f_frsize - CARD_RESERVE_BYTES
+
+
+def measure_usage(file: Path | int, top: int) -> Usage:
+    """Raises OSError."""
+    device = kernel.read_device(top)
+    inside = os.statvfs(top)
+    blocks_bytes = os.stat(file).st_blocks * STAT_BLOCK  # noqa: PTH116  it may be a descriptor
+    # The blocks include the card's own tables for the file.
+    reserved = device.size_bytes if blocks_bytes >= device.size_bytes else sizing.round_down(blocks_bytes)
+    return Usage(device.size_bytes, reserved, device.chunk_bytes, (inside.f_blocks - inside.f_bfree) * inside.f_frsize)
+
+
+def apply_size(volume: Volume, file: Path) -> None:
+    """Give a mounted volume the card's room, or its written size. Raises VolumeError."""
+    with open_image(file) as image:
+        if volume.grows:
+            image.offer_room()
+        else:
+            image.enlarge(volume.size_mb * MEGABYTE)
+            if 0 < read_own_size(file) < volume.size_mb * MEGABYTE:
+                os.setxattr(file, OWN_SIZE, b"%d" % (volume.size_mb * MEGABYTE))
+
+
+@contextmanager
+def open_image(file: Path) -> Iterator[Image]:
+    """Lock the file of a volume, which is mounted beside it. Raises VolumeError, also for an OSError of the block."""
+    try:
+        with kernel.open_descriptor(file, os.O_RDWR) as descriptor:
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+            with kernel.open_descriptor(file.with_suffix("")) as top:
+                if not file.with_suffix("").is_mount() or kernel.read_identity(top) != _read_superblock(descriptor)[0]:
+                    raise VolumeError(f"{file} is not mounted")
+                yield Image(file, descriptor, top)
+    except OSError as error:
+        raise VolumeError(f"{file} cannot be resized: {error.strerror}") from error
+
+
+class Image:
+    """The locked file of a volume. Its methods raise OSError."""
+
+    def __init__(self, path: Path, file: int, top: int) -> None:
+        self._path = path
+        self._file = file
+        self._top = top
+
+    def measure(self) -> Usage:
+        return measure_usage(self._file, self._top)
+
+    def offer_room(self, owed_by_others: Callable[[], int] = lambda: 0) -> bool:
+        """Reserve the chunks, and offer the card's room. Return whether the card could hold all chunks."""
+        if self.measure().chunk_bytes <= UNUSED_CHUNK_BYTES and measure_room(self._file) > FIRST_SIZE_BYTES:
+            self._make_first_chunks()
+        is_reserved = self._reserve_chunks(sizing.MARGIN_BYTES)
+        room_bytes = measure_room(self._file) - owed_by_others() if is_reserved else 0
+        self._resize_without_moving(sizing.choose_size(self.measure(), room_bytes))
+        self.limit_chunk_size()
+        return is_reserved
+
+    def withdraw_offer(self, margin_bytes: int = sizing.MARGIN_BYTES) -> None:
+        """Leave a file that is reserved in full, and so needs no watch."""
+        self._reserve_chunks(margin_bytes)
+        self._resize_without_moving(self.measure().reserved_bytes)
+
+    def enlarge(self, size_bytes: int) -> None:
+        """Reserve the whole file, with at least this size. Raises VolumeError if the card has no room for that."""
+        usage = self.measure()
+        if usage.size_bytes > max(size_bytes, usage.reserved_bytes):  # it grew by itself until now
+            self.withdraw_offer(0)
+        self._cut_file(max(size_bytes, self.measure().size_bytes))
+        with RESERVING:
+            reserve(self._path, size_bytes if size_bytes >= LEAST_GROWN_MB * MEGABYTE else 0)
+        self.resize(os.fstat(self._file).st_size)
+
+    def shrink_one_step(self) -> bool:
+        """Give some space back to the card, and return whether there was any. Nothing is offered afterwards."""
+        size_bytes = sizing.choose_smaller_size(self.measure(), kernel.read_chunks(self._top)[-1])
+        if size_bytes is not None:
+            self.resize(size_bytes)
+        return size_bytes is not None
+
+    def resize(self, size_bytes: int) -> None:
+        """Set the size of the file system and the length of the file. This reserves nothing."""
+        present_bytes = kernel.read_device(self._top).size_bytes
+        if 0 <= size_bytes - present_bytes < SECTOR_BYTES or size_bytes < LEAST_GROWN_MB * MEGABYTE:
+            self._cut_file(present_bytes)  # a power cut may have come before that
+            return
+        if size_bytes > present_bytes:
+            os.ftruncate(self._file, max(size_bytes, os.fstat(self._file).st_size))
+            if size_bytes > LAST_SUPERBLOCK_OFFSET:
+                os.posix_fallocate(self._file, LAST_SUPERBLOCK_OFFSET, SECTOR_BYTES)
+            os.fsync(self._file)
+            kernel.update_loop_capacity(self._top)
+        kernel.resize_file_system(self._top, size_bytes - size_bytes % SECTOR_BYTES)
+        self._cut_file(size_bytes)
+
+    def limit_chunk_size(self) -> int:
+        """Ask for small chunks until the next mount, and return the size that a new chunk has at most."""
+        digits = kernel.read_identity(self._top).hex()
+        name = "-".join((digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:]))
+        size_bytes = min(sizing.DEFAULT_CHUNK_BYTES, kernel.read_device(self._top).size_bytes // 10)
+        for kind in ("data", "metadata", "mixed"):
+            # The kernel refuses where chunks are smaller anyway, and /sys may be read-only. Larger chunks only waste space.
+            with suppress(OSError):
+                Path(f"/sys/fs/btrfs/{name}/allocation/{kind}/chunk_size").write_bytes(b"%d" % sizing.SMALL_CHUNK_BYTES)
+                size_bytes = sizing.SMALL_CHUNK_BYTES
+        return max(size_bytes, sizing.SMALL_CHUNK_BYTES)
+
+    def _resize_without_moving(self, size_bytes: int) -> None:
+        self.resize(max(size_bytes, kernel.read_chunks(self._top)[-1].end))
+
+    def _cut_file(self, size_bytes: int) -> None:
+        if _read_superblock(self._file)[1] <= size_bytes <= os.fstat(self._file).st_size - SECTOR_BYTES:
+            os.ftruncate(self._file, size_bytes)
+            kernel.update_loop_capacity(self._top)
+
+    def _reserve_chunks(self, margin_bytes: int) -> bool:
+        """If the card cannot hold all chunks, those of metadata are reserved: a failed write there ends the file system."""
+        chunks = kernel.read_chunks(self._top)
+        with RESERVING:
+            usage = self.measure()
+            wanted = sizing.choose_reservation(usage, chunks[-1].end, measure_room(self._file), margin_bytes)
+            card = os.statvfs(self._file)
+            fits = wanted - usage.reserved_bytes <= max(0, card.f_bfree * card.f_frsize - SPARE_BYTES)
+            if not fits or not self._reserve_range(Chunk(0, wanted)):
+                for chunk in chunks:
+                    if chunk.has_metadata:
+                        self._reserve_range(chunk)
+                return False
+        if wanted > usage.size_bytes:
+            self.resize(wanted)
+        return True
+
+    def _reserve_range(self, part: Chunk) -> bool:
+        try:
+            os.posix_fallocate(self._file, part.start, part.end - part.start)
+        except OSError as error:
+            if error.errno != errno.ENOSPC:
+                raise
+            return False
+        return True
+
+    def _make_first_chunks(self) -> None:
+        """Keep a small app within the first reservation. A chunk has at most a tenth of the file system, so these are made
+        while that is small. Small and medium extents get a chunk each (fs/btrfs/block-group.c, size classes), and the file
+        `anchor` keeps btrfs from deleting them while they are empty."""
+        top = self._path.with_suffix("")
+        self.resize(FIRST_SIZE_BYTES)
+        with kernel.open_descriptor(top, os.O_TMPFILE | os.O_RDWR) as filler, (top / "anchor").open("wb") as anchor:
+            os.posix_fallocate(filler, 0, 8 * MIB)  # the chunk that mkfs.btrfs has made
+            os.posix_fallocate(anchor.fileno(), 0, MIB // 4)
+            os.posix_fallocate(anchor.fileno(), MIB // 4, SECTOR_BYTES)
+
+
+def _read_superblock(file: int) -> tuple[bytes, int]:
+    """Return the identity of the file system, and its committed size."""
+    return SUPERBLOCK.unpack(os.pread(file, SUPERBLOCK.size, SUPERBLOCK_OFFSET).ljust(SUPERBLOCK.size, b"\0"))

@@ -1,0 +1,133 @@
+"""The ioctls of btrfs and of loop devices that concern space (linux/btrfs.h, btrfs_tree.h, fs.h and loop.h).
+
+They go through ctypes, since `fcntl.ioctl` stops all threads while it waits with a large argument. All raise OSError.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import struct
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import NamedTuple
+
+from picluster.volumes.space.sizing import Chunk
+
+RESIZE = 0x5000_9403
+TREE_SEARCH = 0xD000_9411
+INO_LOOKUP = 0xD000_9412
+DEV_INFO = 0xD000_941E
+FS_INFO = 0x8400_941F
+DEDUPE_RANGE = 0xC018_9436
+LOOP_SET_CAPACITY = 0x4C07
+ARGUMENT_BYTES = 4096
+DEVICE_PATH_OFFSET = 3072
+SEARCH_KEY = struct.Struct("=7Q3I36x")
+SEARCH_HEADER = struct.Struct("=3Q2I")
+CHUNK = struct.Struct("<Q16xQ12xH2x")
+STRIPE = struct.Struct("<8xQ16x")
+DEDUPE = struct.Struct("=QQH6xqQQi4x")
+CHUNK_TREE = 3
+CHUNK_ITEM = 228
+SYSTEM_OR_METADATA = 0b110
+LAST = (1 << 64) - 1
+LIBRARY = ctypes.CDLL(None, use_errno=True)
+
+
+class Device(NamedTuple):
+    chunk_bytes: int
+    size_bytes: int
+    path: str
+
+
+class Item(NamedTuple):
+    """An item of a btrfs tree."""
+
+    number: int
+    offset: int
+    content: bytes
+
+
+@contextmanager
+def open_descriptor(path: Path | str, flags: int = os.O_RDONLY) -> Iterator[int]:
+    descriptor = os.open(path, flags, 0o600)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def call_ioctl(descriptor: int, request: int, argument: bytes = b"") -> bytes:
+    """Return the argument as the kernel has left it."""
+    buffer = ctypes.create_string_buffer(argument, ARGUMENT_BYTES)
+    if LIBRARY.ioctl(descriptor, ctypes.c_ulong(request), buffer) < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return buffer.raw
+
+
+def read_identity(top: int) -> bytes:
+    return call_ioctl(top, FS_INFO)[16:32]
+
+
+def read_device(top: int) -> Device:
+    """The kernel answers from memory, and waits for no transaction."""
+    answer = call_ioctl(top, DEV_INFO, struct.pack("=Q", 1))
+    chunk_bytes, size_bytes = struct.unpack_from("=24xQQ", answer)
+    return Device(chunk_bytes, size_bytes, os.fsdecode(answer[DEVICE_PATH_OFFSET:].partition(b"\0")[0]))
+
+
+def read_chunks(top: int) -> list[Chunk]:
+    """Return the chunks in the order in which they lie in the file."""
+    chunks = []
+    for item in search_tree(top, CHUNK_ITEM, tree=CHUNK_TREE):
+        length, kind, _ = CHUNK.unpack_from(item.content)
+        for (start,) in STRIPE.iter_unpack(item.content[CHUNK.size :]):
+            chunks.append(Chunk(start, start + length, bool(kind & SYSTEM_OR_METADATA)))
+    return sorted(chunks)
+
+
+def resize_file_system(top: int, size_bytes: int) -> None:
+    """Move the chunks that lie beyond the new size, and commit it. After a failure the size is as before."""
+    call_ioctl(top, RESIZE, bytes(8) + str(size_bytes).encode())
+
+
+def update_loop_capacity(top: int) -> None:
+    with open_descriptor(read_device(top).path) as device:
+        call_ioctl(device, LOOP_SET_CAPACITY)
+
+
+def search_tree(descriptor: int, kind: int, *, tree: int = 0, number: int = 0, since: int = 0) -> Iterator[Item]:
+    """Yield the items of one kind, by default from the descriptor's subvolume. `number` selects an inode. Blocks of the tree
+    that are older than the transaction `since` are not read."""
+    item_number, item_kind, offset = number, kind, 0
+    while True:
+        key = SEARCH_KEY.pack(tree, item_number, number or LAST, offset, LAST, since, LAST, item_kind, kind, ARGUMENT_BYTES)
+        answer = call_ioctl(descriptor, TREE_SEARCH, key)
+        count = SEARCH_KEY.unpack_from(answer)[-1]
+        if not count:
+            return
+        position = SEARCH_KEY.size
+        for _ in range(count):
+            _, item_number, offset, item_kind, length = SEARCH_HEADER.unpack_from(answer, position)
+            position += SEARCH_HEADER.size + length
+            if item_kind == kind:
+                yield Item(item_number, offset, answer[position - length : position])
+        item_kind, offset = (item_kind + 1, 0) if offset == LAST else (item_kind, offset + 1)
+
+
+def find_path(subvolume: int, inode: int) -> str:
+    """Return a path of the inode within the subvolume."""
+    answer = call_ioctl(subvolume, INO_LOOKUP, struct.pack("=QQ", 0, inode))
+    return os.fsdecode(answer[16:].partition(b"\0")[0]).rstrip("/")
+
+
+def share_if_equal(source: int, target: int, offset: int, length: int) -> bool:
+    """Give a range of the target the extents at the start of the source, if both have the same content; return whether they
+    had. The kernel compares and replaces under one lock (man 2 ioctl_fideduperange)."""
+    answer = call_ioctl(source, DEDUPE_RANGE, DEDUPE.pack(0, length, 1, target, offset, 0, 0))
+    status = DEDUPE.unpack_from(answer)[-1]
+    if status < 0:
+        raise OSError(-status, os.strerror(-status))
+    return not status

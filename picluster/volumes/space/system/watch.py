@@ -1,0 +1,252 @@
+"""Watches the card and the volumes on it, and resizes them.
+
+One thread samples what the kernel has in memory. A resize waits for a commit, so it gets a thread of its own, and one busy
+volume does not delay the others.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import threading
+import time
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from picluster.core.model.containers import Volume
+from picluster.core.model.volume_space import Space
+from picluster.core.system.programs import space_of
+from picluster.errors import VolumeError
+from picluster.volumes.space import sizing
+from picluster.volumes.space.sizing import Usage
+from picluster.volumes.space.system import extra_space, kernel
+from picluster.volumes.space.system.file_sizes import measure_files
+from picluster.volumes.space.system.image import measure_room, measure_usage, open_image
+from picluster.volumes.system.reserved_files import OWN_SIZE, read_own_size
+
+SAMPLE_S = 1.0
+FAST_SAMPLE_S = 0.1
+FAST_FOR_S = 3.0
+QUIET_S = 60.0
+"""A volume gives space back when it has taken none for so long, or for a tenth of that if the card is short of room."""
+RETRY_S = 1.0
+SHRINK_RETRY_S = 3_600.0
+END_S = 3.0
+
+
+@dataclass(slots=True)
+class _Watched:
+    volume: Volume
+    file: Path
+    top: Path
+    usage: Usage | None = None
+    """It is None while the volume is not mounted from its file."""
+    handled: tuple[int, ...] = ()
+    """These are the sizes at which work on it last began."""
+    worker: threading.Thread | None = None
+    grown_s: float = -math.inf
+    retry_s: float = 0.0
+    shrink_retry_s: float = 0.0
+    unshrinkable_bytes: int = 0
+    """So much was in use when shrinking last failed."""
+    chunk_size_bytes: int = sizing.DEFAULT_CHUNK_BYTES
+    is_receiving: bool = False
+    error: str = ""
+
+
+@dataclass(slots=True)
+class _Measurement:
+    used_bytes: int
+    repeat_s: float = math.inf
+    """It is not repeated before this time, so that counting takes a small share of the processor."""
+    app_bytes: int | None = None
+
+
+class SpaceWatch:
+    """It serves the volumes of one node, whose files are in `place`."""
+
+    def __init__(self, place: Path, volumes: Iterable[Volume], log: Callable[[str], None], quiet_s: float = QUIET_S) -> None:
+        self._place = place
+        self._log = log
+        self._quiet_s = quiet_s
+        self._watched = {
+            volume.name: _Watched(volume, place / f"{volume.name}.btrfs", place / volume.name)
+            for volume in volumes
+            if not volume.mirrored
+        }
+        self._measurements: dict[str, _Measurement] = {}
+        self._ended = threading.Event()
+        self._started_s = time.monotonic()
+
+    def start(self) -> None:
+        if self._watched:
+            _start_thread(self._run)
+
+    def end(self) -> None:
+        """Withdraw the offers, since nobody will reserve new chunks. This waits only briefly for a card that hangs."""
+        self._ended.set()
+        deadline_s = time.monotonic() + END_S
+        growing = [watched for watched in self._watched.values() if watched.volume.grows]
+        for thread in [_start_thread(partial(self._work, watched, self._withdraw)) for watched in growing]:
+            thread.join(max(0.0, deadline_s - time.monotonic()))
+
+    def note_role(self, volume: Volume, *, is_receiving: bool) -> None:
+        """Another node has offered a copy, or this one opens the volume."""
+        if volume.name in self._watched:
+            self._watched[volume.name].is_receiving = is_receiving
+
+    def is_on_card(self, volume: Volume) -> bool:
+        return (self._place / f"{volume.name}.btrfs").exists()
+
+    def measure_app(self, volume: Volume, space: Space) -> int | None:
+        """Return the size of the app's files, or None while they are being counted. This waits for a second at most."""
+        last = self._measurements.get(volume.name)
+        if last is not None:
+            if abs(last.used_bytes - space.used_bytes) <= space.used_bytes // 50:
+                return last.app_bytes
+            if time.monotonic() < last.repeat_s:
+                return None
+        measurement = self._measurements[volume.name] = _Measurement(space.used_bytes)
+
+        def measure() -> None:
+            started_s = time.monotonic()
+            with suppress(OSError):  # the warning goes without the figure
+                measurement.app_bytes = measure_files(self._place / volume.name / "live")
+            measurement.repeat_s = time.monotonic() + 20 * (time.monotonic() - started_s)
+
+        _start_thread(measure).join(1.0)
+        return measurement.app_bytes
+
+    def _run(self) -> None:
+        last_room_bytes = 0
+        fast_until_s = 0.0
+        while not self._ended.is_set():
+            with suppress(OSError):  # the watch on the storage reports a card that has failed
+                room_bytes = self.sample()
+                if last_room_bytes - room_bytes > max(sizing.STEP_BYTES, room_bytes // 50):
+                    fast_until_s = time.monotonic() + FAST_FOR_S
+                last_room_bytes = room_bytes
+            period_s = FAST_SAMPLE_S if time.monotonic() < fast_until_s else SAMPLE_S
+            self._ended.wait(period_s - time.monotonic() % period_s)  # with the timers of the daemons
+
+    def sample(self) -> int:
+        """Start the work that is due, and return the card's room. Raises OSError."""
+        now_s = time.monotonic()
+        for watched in self._watched.values():
+            before = watched.usage
+            watched.usage = _sample_usage(watched)
+            if before and watched.usage and watched.usage.chunk_bytes > before.chunk_bytes:
+                watched.grown_s = now_s
+        room_bytes = measure_room(self._place) - self._sum_owed()
+        for watched in self._watched.values():
+            if watched.usage is None or now_s < watched.retry_s or (watched.worker and watched.worker.is_alive()):
+                continue
+            choose_work = self._choose_for_growing if watched.volume.grows else self._choose_for_fixed
+            with suppress(OSError, VolumeError):  # it was unmounted just now
+                if work := choose_work(watched, watched.usage, room_bytes):
+                    watched.worker = _start_thread(partial(self._work, watched, work))
+        return room_bytes
+
+    def _sum_owed(self, besides: _Watched | None = None) -> int:
+        usages = (watched.usage for watched in self._watched.values() if watched is not besides)
+        return sum(usage.owed_bytes for usage in usages if usage)
+
+    def _choose_for_growing(self, watched: _Watched, usage: Usage, room_bytes: int) -> Callable[[_Watched], None] | None:
+        sizes = (usage.size_bytes, usage.chunk_bytes, usage.reserved_bytes)
+        if sizes != watched.handled or sizing.choose_size(usage, room_bytes) != usage.size_bytes:
+            watched.handled = sizes
+            return self._offer
+        quiet_s = self._quiet_s / 10 if room_bytes < sizing.SHORT_ROOM_BYTES else self._quiet_s
+        is_quiet = time.monotonic() > max(watched.grown_s, self._started_s) + quiet_s
+        if is_quiet and sizing.has_surplus(usage, watched.chunk_size_bytes, room_bytes) and _may_shrink(watched, usage):
+            return self._shrink
+        return None
+
+    def _choose_for_fixed(self, watched: _Watched, usage: Usage, room_bytes: int) -> Callable[[_Watched], None] | None:
+        has_extra = bool(read_own_size(watched.file))
+        if not has_extra and usage.used_bytes < usage.size_bytes // 2:
+            return None
+        folders = extra_space.list_set_aside(watched.top, is_receiving=watched.is_receiving)
+        if not folders:
+            return self._return_extra if has_extra and _may_shrink(watched, usage) else None
+        sizes = (50 * usage.used_bytes // usage.size_bytes, len(folders))
+        if sizes == watched.handled or room_bytes < sizing.STEP_BYTES or space_of(watched.top).is_ample:
+            return None
+        watched.handled = sizes
+        return lambda _: extra_space.add_extra_space(watched.volume, watched.file, folders)
+
+    def _work(self, watched: _Watched, work: Callable[[_Watched], None]) -> None:
+        try:
+            work(watched)
+            watched.error = ""
+        except (VolumeError, OSError) as error:
+            is_repeated = str(error) == watched.error
+            watched.handled = ()
+            watched.retry_s = time.monotonic() + RETRY_S * is_repeated
+            watched.error = str(error)
+            if not is_repeated:
+                self._log(f"{watched.volume.name}: {error}")
+
+    def _offer(self, watched: _Watched) -> None:
+        with open_image(watched.file) as image:
+            if self._ended.is_set():
+                return
+            if read_own_size(watched.file):  # it had a written size until now
+                os.removexattr(watched.file, OWN_SIZE)
+            is_reserved = image.offer_room(partial(self._sum_owed, watched))
+            watched.chunk_size_bytes = image.limit_chunk_size()
+            if not is_reserved:
+                usage = image.measure()
+                if usage.used_bytes < usage.reserved_bytes and _may_shrink(watched, usage):
+                    _put_off_shrinking(watched, usage)
+                    image.resize(usage.reserved_bytes)  # moves the data out of the chunks that the card cannot hold
+                    watched.shrink_retry_s = 0.0
+                    return
+                raise VolumeError("the card was filled while this volume grew, so its writes may fail. Free space there")
+
+    def _shrink(self, watched: _Watched) -> None:
+        with open_image(watched.file) as image:
+            _put_off_shrinking(watched, image.measure())
+            if image.shrink_one_step():
+                watched.shrink_retry_s = 0.0
+        watched.usage = _sample_usage(watched)
+        watched.grown_s = -math.inf  # a chunk that was moved is no growth
+        self._offer(watched)
+
+    def _return_extra(self, watched: _Watched) -> None:
+        if usage := watched.usage:
+            _put_off_shrinking(watched, usage)
+            extra_space.return_extra_space(watched.volume, watched.file)
+
+    def _withdraw(self, watched: _Watched) -> None:
+        if _sample_usage(watched):
+            is_busy = time.monotonic() < watched.grown_s + self._quiet_s
+            with open_image(watched.file) as image:
+                image.withdraw_offer(sizing.WORKING_BYTES if is_busy else sizing.MARGIN_BYTES)
+
+
+def _sample_usage(watched: _Watched) -> Usage | None:
+    try:
+        with kernel.open_descriptor(watched.top) as top:
+            return measure_usage(watched.file, top)
+    except OSError:
+        return None
+
+
+def _put_off_shrinking(watched: _Watched, usage: Usage) -> None:
+    """An attempt that fails may have moved data, so it is repeated only much later, or when a tenth was deleted."""
+    watched.shrink_retry_s = time.monotonic() + SHRINK_RETRY_S
+    watched.unshrinkable_bytes = usage.used_bytes
+
+
+def _may_shrink(watched: _Watched, usage: Usage) -> bool:
+    return time.monotonic() >= watched.shrink_retry_s or usage.used_bytes < watched.unshrinkable_bytes * 0.9
+
+
+def _start_thread(work: Callable[[], None]) -> threading.Thread:
+    thread = threading.Thread(target=work, daemon=True)
+    thread.start()
+    return thread
