@@ -11,6 +11,7 @@ from picluster.controller.edits.renames import Place, moved_folders, places_of
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.readable_sizes import size
 from picluster.core.model.services import Service
+from picluster.core.model.volume_space import CARD_RESERVE_BYTES
 from picluster.core.units import MEGABYTE
 from picluster.inventory.apps import apps_of
 from picluster.provision.plan import Refusal
@@ -134,7 +135,7 @@ def _new(now: Situation, volume: Volume) -> Iterator[Finding]:
         has_data = now.seen[first].has_data(volume.path)
         how = f"with what {first} has in {volume.path}" if has_data else "empty"
         yield Notice(f"the new volume {volume.name} starts {how}")
-        yield from _fits(volume, first, now.seen[first].filled.get(volume.path, 0))
+        yield from _fits(now, volume, first, now.seen[first].filled.get(volume.path, 0))
 
 
 # ── the data is in a plain directory ────────────────────────────────────────────────────────────────────────────────────
@@ -174,7 +175,7 @@ def _from_directory(now: Situation, home: Home, volume: Volume) -> Iterator[Find
         yield Needs(volume.name, f"the first copy of {volume.name}", nodes)
         for node in (node for node in keepers if node in now.seen):
             yield Notice(f"{volume.name} begins with a copy of {was.path} on {node}, and hides the files that stay there")
-            yield from _fits(volume, node, now.seen[node].filled[was.path])
+            yield from _fits(now, volume, node, now.seen[node].filled[was.path])
     # The first service that restarts would take the copy, while the others still write to the directory.
     if was.path != volume.path or (begins and len({service.name for service in _users(now, was.name)}) > 1):
         yield from _stopped(now, was.name, f"the new place of {volume.name}", was.nodes)
@@ -197,7 +198,8 @@ def _from_copies(now: Situation, home: Home, volume: Volume, *, begins_anew: boo
     was, [source] = home.volume, home.nodes
     present_mb = now.seen[source].files.get(f"{was.name}.{home.kind}", 0) if source in now.seen else 0
     stays = why_it_stays(volume, present_mb) if volume.is_copied and present_mb not in (0, volume.size_mb) else ""
-    is_same = (was.name, home.kind) == (volume.name, kind_of(volume)) and not (stays and was.size_mb != volume.size_mb)
+    is_resized = (was.size_mb, was.grows) != (volume.size_mb, volume.grows)
+    is_same = (was.name, home.kind) == (volume.name, kind_of(volume)) and not (stays and is_resized)
     leaves_disk = _is_on_disk(now, home, source) and volume.disk_on(source) != was.disk_on(source)
     if begins_anew or not is_same or (leaves_disk and len(was.nodes) == 1):
         if source not in (volume.nodes[:1] if volume.is_copied else volume.nodes):
@@ -218,7 +220,7 @@ def _from_copies(now: Situation, home: Home, volume: Volume, *, begins_anew: boo
         yield _elsewhere(now, home, volume, tuple(able), f"Keep {source} in nodes, and as a candidate of the address")
     else:
         yield from _in_place(now, home, volume)
-        if stays and was.size_mb == volume.size_mb:
+        if stays:
             way = f"Write size_mb = {present_mb} and run picluster up; the next change of its size is carried out"
             yield Notice(f"{volume.name} keeps its {size(present_mb * MEGABYTE)}, since {stays}. {way}")
 
@@ -302,9 +304,9 @@ def _carried(now: Situation, carry: Carry) -> Iterator[Finding]:
         source = f"{COPIES}/{was.name}/live" if home.kind == "btrfs" else was.path
         data = has.filled.get(source + "".join(carry.folders[:1]), 0) * (node in carry.copiers)
         if node in carry.copiers:
-            yield from _fits(volume, node, data)
+            yield from _fits(now, volume, node, data)
             yield from _path_in_use(now, carry, node)
-        file = volume.size_mb * MEGABYTE * (node in volume.nodes and not volume.disk_on(node))
+        file = _card_bytes(volume, node, data)
         free = min(
             has.free.get(path, 0) for path in ((COPIES,) if file else ()) + ((volume.path,) if data else ()) or (COPIES,)
         )
@@ -353,11 +355,32 @@ def _path_in_use(now: Situation, carry: Carry, node: str) -> Iterator[Refusal]:
         yield Refusal(Code.PATH_IN_USE, volume.name, reason, way)
 
 
-def _fits(volume: Volume, node: str, data_bytes: int) -> Iterator[Refusal]:
+def _card_bytes(volume: Volume, node: str, data_bytes: int) -> int:
+    """Return the free space that a new volume needs on this node's card, to take that data."""
+    if node not in volume.nodes or volume.disk_on(node):
+        return 0
+    if volume.grows and data_bytes > volume.reserved_mb * MEGABYTE // 2:
+        return round(data_bytes / USABLE) + CARD_RESERVE_BYTES
+    return volume.reserved_mb * MEGABYTE
+
+
+def _fits_cards(now: Situation, volume: Volume, data_bytes: int) -> Iterator[Refusal]:
+    for node, has in now.seen.items():
+        needed_bytes = _card_bytes(volume, node, data_bytes)
+        if data_bytes and needed_bytes > has.free.get(COPIES, needed_bytes):
+            reason = f"{volume.name} needs {size(needed_bytes)} for its data on {node}, which has {size(has.free[COPIES])}"
+            yield Refusal(Code.NO_ROOM, volume.name, reason, "Free space there, or add a disk (disks)")
+
+
+def _fits(now: Situation, volume: Volume, node: str, data_bytes: int) -> Iterator[Refusal]:
+    if volume.grows:
+        yield from _fits_cards(now, volume, data_bytes)
+        return
     has_limit = volume.mirrored or (volume.is_copied and not all(map(volume.disk_on, volume.nodes)))
     if has_limit and data_bytes > USABLE * volume.size_mb * MEGABYTE:
         reason = f"{volume.name} has {size(data_bytes)} of data on {node}, too much for {size(volume.size_mb * MEGABYTE)}"
         way = f"Write size_mb = {2 * data_bytes // MEGABYTE} in [volumes.{volume.name}]"
+        way += "" if volume.mirrored else ", or delete its size"
         yield Refusal(Code.NO_ROOM, volume.name, reason, way)
 
 

@@ -75,7 +75,10 @@ def _too_full_for_volumes(context: NodeContext, other_bytes: int) -> str:
     room = f"only {size(left)} of the {size(free)} that are free can be spared"
     largest = max(missing, key=missing.__getitem__)
     keys = (f"size in [apps.{app.name}]" for app in apps_of(context.inventory).values() if app.volume == largest)
-    fix = f"Lower {next(keys, f'size_mb in [volumes.{largest}]')}, add a disk there (disks), or free space"
+    volume = next(volume for volume in volume_space.on_card(context.inventory, context.node.name) if volume.name == largest)
+    key = next(keys, f"size_mb in [volumes.{largest}]")
+    fix = "Add" if volume.grows else f"Lower {key}, add" if volume.mirrored else f"Lower {key} or delete it, add"
+    fix += " a disk there (disks), or free space"
     return f"volumes need {volume_space.spelled(missing)} on its card, but {room}. {fix}"
 
 

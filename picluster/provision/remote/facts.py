@@ -244,8 +244,10 @@ def _file(place: Path, users: dict[int, str], groups: dict[int, str], kind: str)
 
 
 def _size(place: Path) -> int | None:
+    """Holes do not count: the file of a growing volume is as long as the card has room."""
     try:
-        return place.stat().st_size
+        status = place.stat()
+        return min(status.st_size, status.st_blocks * 512)
     except OSError:
         return None
 

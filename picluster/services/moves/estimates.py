@@ -27,7 +27,7 @@ def spread(inventory: Inventory, memory_mb: Mapping[str, int]) -> list[str]:
     firsts = {service.title: volume.nodes[0] for service in inventory.services for volume in service.volumes}
 
     def reserved_mb(node: str) -> int:
-        return sum(volume.size_mb for volume in volumes if node in volume.nodes and not volume.disk_on(node))
+        return sum(volume.reserved_mb for volume in volumes if node in volume.nodes and not volume.disk_on(node))
 
     def used_mb(node: str) -> int:
         return sum(memory_mb.get(name) or USUAL_MB for name, first in firsts.items() if first == node)

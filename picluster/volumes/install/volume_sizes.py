@@ -28,6 +28,8 @@ class VolumeSize:
 
     def changes(self, facts: Facts) -> Iterator[Change]:
         volume = self.volume
+        if volume.grows:
+            return
         if 0 < (present_mb := _present_mb(volume, facts)) < volume.size_mb and not why_it_stays(volume, present_mb):
             reason = f"grows from {size(present_mb * MEGABYTE)} to {size(volume.size_mb * MEGABYTE)}"
             yield Change(
@@ -37,6 +39,8 @@ class VolumeSize:
 
 def why_it_stays(volume: Volume, present_mb: int) -> str:
     """Why its file cannot get the size that the inventory names; empty if it can."""
+    if volume.grows:
+        return ""
     if present_mb > volume.size_mb:
         return "a volume cannot shrink"
     if volume.mirrored:

@@ -1,4 +1,4 @@
-"""The space that copied and mirrored volumes reserve on a node's card: each is a file of its full size from the start."""
+"""The space that copied and mirrored volumes reserve on a node's card from the start."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ def files(inventory: Inventory, node: str) -> tuple[str, ...]:
 
 
 def missing_bytes(inventory: Inventory, node: str, facts: Facts) -> dict[str, int]:
-    """By the names of new volumes and of those that grow: what they have yet to reserve."""
+    """By the names of new volumes and of those with a larger size: what they have yet to reserve."""
     missing = {
-        volume.name: volume.size_mb * MEGABYTE - max(facts.sizes.get(path, 0) for path in _files(volume))
+        volume.name: volume.reserved_mb * MEGABYTE - max(facts.sizes.get(path, 0) for path in _files(volume))
         for volume in on_card(inventory, node)
     }
     return {name: amount for name, amount in missing.items() if amount >= MEGABYTE}  # files are rounded down to blocks

@@ -68,7 +68,8 @@ class App:
             lines += [f"[volumes.{self.volume}]\nnodes = {json.dumps(self.nodes)}"]
             lines += [f'was = "{self.was}"'] * (self.was is not None)
             lines += [f'path = "{self.path}"'] * bool(self.path)
-            lines += [f'keep = "{self.keep}"\nsize_mb = {self.size_mb}'] * bool(self.keep)
+            lines += [f'keep = "{self.keep}"'] * bool(self.keep)
+            lines += [f"size_mb = {self.size_mb}"] * bool(self.keep and self.size_mb)
             disks = ", ".join(f'{node} = "{serial}"' for node, serial in self.disks)
             lines += [f"disks = {{ {disks} }}"] * bool(disks)
         return "\n".join([*lines, self.more])

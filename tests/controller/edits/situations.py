@@ -51,7 +51,7 @@ class Edit:
             if volume.is_copied:
                 records[volume.name] = Record(3, 2, writer, volume.nodes)
             if volume.is_copied and node in volume.nodes and not volume.disk_on(node):
-                files[f"{volume.name}.{'drbd' if volume.mirrored else 'btrfs'}"] = volume.size_mb
+                files[f"{volume.name}.{'drbd' if volume.mirrored else 'btrfs'}"] = volume.reserved_mb
             if node == writer and self._data_bytes:
                 filled[f"{PLACE}/{volume.name}/live" if volume.copy_s else volume.path] = self._data_bytes
         return Holdings(inventory, files, records, filled=filled, **free(10_000 * MB))

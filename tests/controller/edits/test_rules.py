@@ -13,6 +13,8 @@ from tests.controller.edits.situations import COPIED, LIVE, MB, MIRROR, NO_APP, 
 from tests.support.tables import cases
 
 PAIR = ("pi1", "pi2")
+GROWING = App(size_mb=0)
+GROWN = {"files": {"data.btrfs": 6_000}}
 MOVE = Carry(Home(volume_of(COPIED), "btrfs", ("pi1",)), volume_of(MIRROR), ("pi1",))
 JOURNAL = Journal(NAMES, ("app",), (MOVE,))
 REMOVED = {"inventory": parsed(NO_APP.text), "left": {"data": volume_of(COPIED)}}
@@ -98,6 +100,13 @@ REFUSED = {
         "at the new path": (Edit(PLAIN, path="/srv/new").given(pi1=free(999 * MB, 149 * MB)), "needs 150 MB on pi1"),
         "on the card only": (Edit(COPIED, volume="files").given(pi1=free(MB, 999 * MB)), "on pi1"),
         "in a smaller size": (Edit(COPIED, size_mb=200).given(data_bytes=180 * MB + 1), "Write size_mb = 360"),
+        "in a new size": (Edit(GROWING, size_mb=4_000).given(pi1=GROWN, data_bytes=5_000 * MB), "or delete its size"),
+        "in a mirror without a size": (Edit(GROWING, keep="every write").given(data_bytes=5_000 * MB), "too much for 4.0"),
+        "for a grown volume twice": (Edit(GROWING, volume="files").given(data_bytes=5_400 * MB), "needs 12.5 GB on pi1"),
+        "for the copy of a grown volume": (
+            Edit(GROWING, volume="files").given(data_bytes=1_800 * MB, pi2=free(2_000 * MB)),
+            "needs 3.0 GB for its data on pi2",
+        ),
         "in a smaller mirror": (Edit(MIRROR, size_mb=200).given(data_bytes=190 * MB), "too much for 200 MB"),
         "in the first copy": (Edit(PLAIN, keep="10 s", nodes=PAIR).given(data_bytes=280 * MB), "too much for 300 MB"),
         "in a new volume": (Edit(NO_APP, is_removed=False).given(pi1={"filled": {"/srv/data": 280 * MB}}), "too much"),
@@ -168,6 +177,13 @@ ACCEPTED = {
     "nothing": (Edit(COPIED).given(off=["pi2", "pi3"]), RUNS_ON),
     "the time in keep": (Edit(COPIED, keep="1 min"), RUNS_ON),
     "a larger size": (Edit(COPIED, size_mb=400), RUNS_ON),
+    "the size is deleted": (Edit(COPIED, size_mb=0), RUNS_ON),
+    "a size above 4 GB is deleted": (Edit(App(size_mb=8_000), size_mb=0), RUNS_ON),
+    "a volume has grown": (Edit(GROWING).given(pi1=GROWN), RUNS_ON),
+    "a size above the grown file": (Edit(GROWING, size_mb=7_000).given(pi1=GROWN), RUNS_ON),
+    "the former default, below the grown file": (Edit(GROWING, size_mb=4_000).given(pi1=GROWN), MOVES),
+    "a grown volume is renamed": (Edit(GROWING, volume="files").given(data_bytes=4_100 * MB), MOVES),
+    "much first data": (Edit(PLAIN, keep="10 s", nodes=PAIR, size_mb=0).given(data_bytes=8_000 * MB), RUNS_ON),
     "more nodes": (Edit(COPIED, nodes=NAMES).given(off=["pi3"]), RUNS_ON),
     "fewer nodes, with a majority": (Edit(COPIED, nodes=("pi1",)).given(off=["pi2"]), RUNS_ON),
     "a writer with a new card is dropped": (Edit(COPIED, nodes=("pi2", "pi3")).given(pi1={"files": {}}), RUNS_ON),

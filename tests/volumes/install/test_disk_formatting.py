@@ -92,7 +92,7 @@ def test_a_disk_that_is_ready_stays_as_it_is():
 def test_the_other_node_has_its_copy_on_the_card():
     assert not formatted(planned(node="pi2"))
     [note] = planned(node="pi2").notes
-    assert note.startswith("volumes reserve 4.0 GB (diary) on its card")
+    assert note.startswith("volumes reserve 300 MB (diary) on its card")
 
 
 def test_consent_for_one_node_does_not_erase_the_disk_of_another():

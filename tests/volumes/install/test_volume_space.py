@@ -13,6 +13,7 @@ VOLUMES = """
 [volumes.home]
 nodes = ["pi1", "pi2"]
 keep = "10 s"
+size = "4 GB"
 [volumes.files]
 nodes = ["pi1", "pi2"]
 keep = "every write"
@@ -25,10 +26,10 @@ volumes = ["home", "files"]
 """
 
 
-def planned(free, node="pi1", **sizes):
+def planned(free, node="pi1", volumes=VOLUMES, **sizes):
     sizes = {f"{COPIES}/{name.replace('_', '.')}": size for name, size in sizes.items()}
     facts = replace(BOOKWORM, space={COPIES: free}, sizes=sizes)
-    return plan(node, facts, load(INVENTORY + VOLUMES, "home.toml"), replace(MATERIAL, volume_key=b"private"))
+    return plan(node, facts, load(INVENTORY + volumes, "home.toml"), replace(MATERIAL, volume_key=b"private"))
 
 
 def test_the_plan_says_what_volumes_reserve():
@@ -53,3 +54,11 @@ def test_only_what_is_not_reserved_yet_counts():
 
 def test_a_small_card_keeps_less_free():
     assert spare_bytes(replace(BOOKWORM, free_bytes=GB // 2, used_bytes=GB // 2)) == GB // 20
+
+
+def test_a_growing_volume_needs_only_its_first_space():
+    growing = VOLUMES.replace('size = "4 GB"\n', "")
+    assert planned(GB, "pi2", growing).problem == planned(0, "pi2", growing, home_btrfs=9 * GB).problem == ""
+    problem = planned(GB // 2, "pi2", growing).problem
+    assert "need 300 MB (home)" in problem
+    assert "size" not in problem

@@ -29,7 +29,10 @@ from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import Talk
 
 LINEAGE = "user.picluster.lineage"
+OWN_SIZE = "user.picluster.own-size"
 EXT4_MAGIC, EXT4_MAGIC_AT = b"\x53\xef", 1080
+SMALLEST_BYTES = 150_000_000
+"""No volume reserves less, so a file with fewer blocks was trimmed or copied, and they say nothing."""
 MEASURE_S = 60.0
 
 
@@ -52,7 +55,7 @@ def look(node: Node, paths: list[str]) -> dict[str, Any]:
     return {
         "inventory": node.text(INVENTORY),
         "installed_s": node.at(INVENTORY).stat().st_mtime if node.at(INVENTORY).exists() else 0.0,
-        "files": {file.name: round(file.stat().st_size / 1_000_000) for file in files},
+        "files": {file.name: round(_reserved_bytes(file) / 1_000_000) for file in files},
         "records": read(node, RECORDS),
         "copies": _copies(node.at(PLACE)),
         "disks": {},
@@ -67,6 +70,16 @@ def look(node: Node, paths: list[str]) -> dict[str, Any]:
         "filled": {path: _used_bytes(node, path) for path in paths if has_files(node.at(path))},
         "free": {path: _free_bytes(node, path) for path in (PLACE, *paths)},
     }
+
+
+def _reserved_bytes(file: Path) -> int:
+    """Return the space that a volume has for its app, as `picluster.volumes.system.reserved_files` counts it."""
+    with suppress(OSError, ValueError):
+        return int(os.getxattr(file, OWN_SIZE))
+    status = file.stat()
+    blocks_bytes = status.st_blocks * 512
+    is_growing = file.suffix == ".btrfs" and SMALLEST_BYTES <= blocks_bytes < status.st_size
+    return blocks_bytes if is_growing else status.st_size
 
 
 def _has_file_system(file: Path) -> bool:
