@@ -15,6 +15,7 @@ from picluster.backup.job import Job, JobDependencies
 from picluster.backup.versions import Content, Version
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.services import Service
+from picluster.core.texts.copies import advise_on_room
 from picluster.errors import BackupError, DoesNotFitError
 
 BLOCK = 4_096
@@ -167,7 +168,7 @@ class Restoring:
                 where = " and ".join(volume.path for volume in volumes)
                 problem = f"{what} needs {_mb(size)} in {where}, where {_mb(room)} would be free"
                 elsewhere = f"picluster restore {service.name} --to DIR"
-                raise DoesNotFitError(f"{problem}. Make more room there (size_mb), or extract it elsewhere: {elsewhere}")
+                raise DoesNotFitError(f"{problem}. {advise_on_room(volumes[0])}; or extract it elsewhere: {elsewhere}")
 
     def _by_file_system(self, places: Mapping[str, str]) -> list[list[str]]:
         found: dict[str, list[str]] = {}

@@ -15,6 +15,7 @@ from picluster.core.model.events import Severity
 from picluster.core.model.services import Rehearsal, Run, ServiceState
 from picluster.core.model.snapshot import BackupState, ClusterSnapshot, FloatingView, NodeState, ServiceNodeView, ServiceView
 from picluster.core.texts.amounts import duration, listed
+from picluster.core.texts.copies import advise_on_space
 from picluster.core.texts.memory import shortages
 from picluster.core.texts.services import describe_place, is_well
 
@@ -175,8 +176,8 @@ def _of_warnings(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Co
         if cause.code in (Code.VOLUME_LOW, Code.VOLUME_FULL):
             volume, level = cause.value(), BAD if cause.code is Code.VOLUME_FULL else WARNING
             section = "apps" if volume == service.app else "volumes"
-            advice = f"Delete files, or write a larger size in [{section}.{volume}] and run"
-            yield found(Kind.VOLUME_SPACE, level, volume, f"{subject}: {cause}", advice, UP, reasons=(cause,))
+            advice, command = advise_on_space(cause, f"{section}.{volume}")
+            yield found(Kind.VOLUME_SPACE, level, volume, f"{subject}: {cause}", advice, command, reasons=(cause,))
     if rest := tuple(cause for cause in reasons if cause.code not in TOLD_APART):
         cure = ("", "") if all(cause.code is Code.HANDOVER for cause in rest) else _cure(rest, service)
         yield found(Kind.SERVICE_WARNING, WARNING, subject, f"{subject}: {describe_reasons(rest)}", *cure, reasons=rest)

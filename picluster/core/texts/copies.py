@@ -6,9 +6,13 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from picluster.core.conditions.reasons import Code, Reason, reason
+from picluster.core.model.containers import Volume
 from picluster.core.model.readable_sizes import size
-from picluster.core.model.volume_space import Space
+from picluster.core.model.volume_space import Limit, Space
 from picluster.core.texts.amounts import duration
+
+OVERHEAD_BYTES = 30_000_000
+"""A volume uses up to so much for itself."""
 
 
 def copy_reasons(nodes: Sequence[str], state: Mapping[str, Any]) -> list[Reason]:
@@ -30,10 +34,34 @@ def damage_reason(nodes: Sequence[str]) -> Reason | None:
     return reason(Code.DAMAGE_FOUND, " and ".join(nodes)) if nodes else None
 
 
-def space_reason(volume: str, space: Space) -> Reason | None:
-    if space.is_full:
-        return reason(Code.VOLUME_FULL, volume)
-    return reason(Code.VOLUME_LOW, volume, space.percent) if space.is_low else None
+def space_reason(volume: str, space: Space, limit: Limit = Limit.SIZE, app_bytes: int | None = None) -> Reason | None:
+    """The values that its sentence leaves out are for `advise_on_space`."""
+    if not space.is_low:
+        return None
+    shares = [] if app_bytes is None else [size(app_bytes)]
+    if app_bytes is not None and (other_bytes := space.used_bytes - app_bytes) > max(space.used_bytes // 10, OVERHEAD_BYTES):
+        shares.append(size(round(other_bytes, -7)))
+    return reason(Code.VOLUME_FULL if space.is_full else Code.VOLUME_LOW, volume, space.percent, limit.value, *shares)
+
+
+def advise_on_space(cause: Reason, section: str) -> tuple[str, str]:
+    """Return the advice for a `space_reason`, and the command that ends it. `section` is the volume's in the inventory."""
+    limit, app_size, other_size = (cause.value(place) for place in (2, 3, 4))
+    shares = f"The app's files take {app_size}. " if app_size else ""
+    if other_size:
+        shares += f"Snapshots and data that was set aside (picluster services kept) take about {other_size}. "
+    if limit in (Limit.CARD.value, Limit.DISK.value):
+        return f"{shares}Its {limit} has little room left. Delete files, or see what else fills it", "picluster doctor"
+    if limit == Limit.SIZE.value:
+        return f"{shares}To let it grow by itself, delete the size in [{section}] and run", "picluster up"
+    return f"{shares}Delete files, or write a larger size in [{section}] and run", "picluster up"
+
+
+def advise_on_room(volume: Volume) -> str:
+    """Return what to do about data that does not fit into this volume."""
+    if volume.grows or not volume.is_copied:
+        return "Free space on its Pis, or give it a larger disk (disks)"
+    return f"{'Raise' if volume.mirrored else 'Delete or raise'} its size in the inventory, and run picluster up"
 
 
 def describe_sending(sending: Mapping[str, Any]) -> str:

@@ -15,6 +15,7 @@ from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import size
 from picluster.core.portable.console import has_keyboard
+from picluster.core.texts.copies import advise_on_room
 from picluster.errors import PiclusterError, ProvisionError, UseUnknownError
 from picluster.inventory.apps import AppSource, DataFolder, apps_of, services_named
 from picluster.inventory.value_reader import suggestion
@@ -123,7 +124,7 @@ class _Staging:
         path = self._volume.path
         if (free := int(must(shell, incoming_data.free_space(path))[-1])) < self._total:
             problem = f"it has {size(self._total)}, and its volume has room for {size(free)}"
-            raise ProvisionError(f"{problem}. Raise its size in the inventory, and run picluster up")
+            raise ProvisionError(f"{problem}. {advise_on_room(self._volume)}")
         for number, old in enumerate(self._found.values()):
             with closing(self._machine.archive(old.path)) as pieces:
                 must(shell, incoming_data.unpacking(path, number), self._counted(pieces))

@@ -15,12 +15,13 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import asdict, replace
-from typing import Any
+from typing import Any, Protocol
 
 from picluster.core.conditions.notes import note_text
 from picluster.core.conditions.reasons import Code, Reason, reason, reason_of
 from picluster.core.model.containers import Volume, copies_note
 from picluster.core.model.volume_notes import opening_note, opening_text, size_note
+from picluster.core.model.volume_space import Limit, Space
 from picluster.core.texts.copies import copy_reasons, space_reason
 from picluster.core.units import NS_PER_S
 from picluster.errors import (
@@ -44,9 +45,18 @@ PATIENCE_S = 50
 """Less than a service may take to start."""
 
 
+class CardSpace(Protocol):
+    """The watch on the space of this node's volumes: `picluster.volumes.space.system.watch`."""
+
+    def note_role(self, volume: Volume, *, is_receiving: bool) -> None: ...
+    def is_on_card(self, volume: Volume) -> bool: ...
+    def measure_app(self, volume: Volume, space: Space) -> int | None: ...
+
+
 class Replicator:
-    def __init__(self, node: LocalNode, starts: WarmStarts | None = None) -> None:
+    def __init__(self, node: LocalNode, starts: WarmStarts | None = None, card: CardSpace | None = None) -> None:
         self._node = node
+        self._card = card
         self._starts = starts
         self._record = MajorityRecord(node)
         self._copies = SnapshotCopies(node, self._record)
@@ -98,6 +108,7 @@ class Replicator:
                 node.write_note(name, note_text(reason_of(error)))
                 raise
             threading.Event().wait(RETRY_S)
+        self._note_role(volume)
         try:
             node.fit_owners(volume)
         except OSError as error:
@@ -212,6 +223,7 @@ class Replicator:
             case messages.ReadRecord() | messages.WriteRecord():
                 return self._record.answer(request)
             case messages.OfferSnapshot():
+                self._note_role(self._volume(request.volume))
                 return self._copies.receive(self._volume(request.volume), request, pieces)
             case messages.NotePause():
                 self._node.report_pause(request.holder)
@@ -301,11 +313,23 @@ class Replicator:
             others = [node for node in state.get("current", ()) if node != self._node.name]
             ages_s = [state.get("copies_s", {}).get(node, 0.0 if volume.mirrored else volume.copy_s) for node in others]
             self._node.report_use(volume.name, space.percent, max(ages_s, default=None))
-            warnings.append(space_reason(volume.name, space))
+            warnings.append(self._explain_space(volume, space) if space.is_low else None)
             if (level := space.is_low + space.is_full) > warned:
                 self._node.report_space(str(warnings[-1]))
             self._space_warnings[volume.name] = 0 if space.is_ample else max(level, warned)
         self._node.write_note(copies_note(volume.name), note_text(*warnings))
+
+    def _explain_space(self, volume: Volume, space: Space) -> Reason | None:
+        if volume.mirrored:
+            return space_reason(volume.name, space, Limit.MIRROR)
+        if self._card is not None and not self._card.is_on_card(volume):
+            return space_reason(volume.name, space, Limit.DISK)
+        app_bytes = self._card.measure_app(volume, space) if self._card is not None else None
+        return space_reason(volume.name, space, Limit.CARD if volume.grows else Limit.SIZE, app_bytes)
+
+    def _note_role(self, volume: Volume) -> None:
+        if self._card is not None:
+            self._card.note_role(volume, is_receiving=not self._copies.is_open(volume))
 
     def end(self) -> None:
         """The replicator ends. Volumes that services use stay, and are copied again after its next start."""

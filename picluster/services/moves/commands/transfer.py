@@ -11,6 +11,7 @@ from contextlib import closing
 from picluster.core.console.dialogue import show_message
 from picluster.core.model.containers import Volume
 from picluster.core.model.readable_sizes import size
+from picluster.core.texts.copies import advise_on_room
 from picluster.errors import PiclusterError
 from picluster.provision.nodes.shell import Shell
 from picluster.services.commands.data_swap import must
@@ -50,7 +51,7 @@ class Transfer:
         lacking = sum(entry.size for old, _ in both for entry in old.values())
         if (lacking := lacking - sum(entry.size for _, new in both for entry in new.values())) > free:
             problem = f"{size(lacking)} are to come, and its volume has room for {size(free)}"
-            raise PiclusterError(f"{problem}. Raise its size in the inventory")
+            raise PiclusterError(f"{problem}. {advise_on_room(self._volume)}")
         names = [to_send(old, new, since_s if is_last else None) for old, new in both]
         self._sent, self._total = 0, sum(old[name].size for (old, _), some in zip(both, names, strict=True) for name in some)
         for number, (pair, (old, new)) in enumerate(zip(self._pairs, both, strict=True)):

@@ -113,7 +113,7 @@ def _rehearse(reserved: Stage, inventory: Inventory, node: str, group: Group, sk
 def _cure_of_room(node: str, group: Group) -> str:
     places = {"on its card": Path("/var/lib")} | {f"in {one.name}": PLACE / one.name for one in group.volumes[:3]}
     free = ", ".join(f"{size(space_of(path).free_bytes)} free {name}" for name, path in places.items())
-    return f"Make room on {node}, or give its volume a larger size: it has {free}"
+    return f"Make room on {node}, or delete the size of its volume: it has {free}"
 
 
 def _guard(reserved: Stage, group: Group, first: ClusterSnapshot) -> Callable[[], None]:
