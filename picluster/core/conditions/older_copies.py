@@ -9,12 +9,11 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
-from picluster.core.conditions.reasons import Code
+from picluster.core.conditions.reasons import BY_WALL_CLOCK, Code
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, ServiceView
 from picluster.core.texts.amounts import duration
 
 ACCEPT = "picluster services accept"
-BY_WALL_CLOCK = "wall-clock"
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,15 +35,6 @@ class OlderCopy:
     def advice(self) -> str:
         wait = f"Bring {self.newest_on} back, or go" if self.newest_on else "Go"
         return f"{self}. {wait} on with that copy, without the later changes"
-
-
-def spell_age(age_s: float | None, *, is_by_wall_clock: bool = False) -> tuple[str, ...]:
-    """Return the values for a reason. The age is rounded up, so that the reason does not change each second."""
-    if age_s is None or age_s < 0:
-        return ("",)
-    step_s = 10 if age_s < 120 else 60
-    rounded = str(math.ceil(age_s / step_s) * step_s)
-    return (rounded, BY_WALL_CLOCK) if is_by_wall_clock else (rounded,)
 
 
 def find_older_copy(snapshot: ClusterSnapshot, service: ServiceView) -> OlderCopy | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import math
 from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import chain, repeat
@@ -146,6 +147,8 @@ SENTENCES = {
     Code.REHEARSAL_FAILED: "it has failed its rehearsal",
 }
 """The other codes have their text as their value. Agents of 0.3.0 get these sentences, and decide by some of them."""
+BY_WALL_CLOCK = "wall-clock"
+"""Marks an age that relies on a node's time of day (`picluster.core.conditions.older_copies`)."""
 LASTING = (Code.NO_DEVICE, Code.NO_IMAGE, Code.LOW_MEMORY, Code.DATA_ONLY_ON)
 """Waiting does not change these."""
 FOR_THE_OWNER = (Code.DATA_MISSING, Code.DATA_FOREIGN, Code.RESTORE_AWAITED, Code.UNTRIED)
@@ -171,6 +174,15 @@ class Reason:
 
 def reason(code: Code, *values: object) -> Reason:
     return Reason(code, tuple(map(str, values)))
+
+
+def spell_age(age_s: float | None, *, is_by_wall_clock: bool = False) -> tuple[str, ...]:
+    """Return the values for the age of an older copy. It is rounded up, so that the reason does not change each second."""
+    if age_s is None or age_s < 0:
+        return ("",)
+    step_s = 10 if age_s < 120 else 60
+    rounded = str(math.ceil(age_s / step_s) * step_s)
+    return (rounded, BY_WALL_CLOCK) if is_by_wall_clock else (rounded,)
 
 
 def reason_of(error: Exception) -> Reason:

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from picluster.core.conditions.older_copies import spell_age
-from picluster.core.conditions.reasons import Code, reason
+from picluster.core.conditions.reasons import Code, reason, spell_age
 from picluster.core.model.containers import Volume
 from picluster.core.units import NS_PER_S
 from picluster.errors import DataElsewhereError, DataLostError, VolumeError, VolumeWaitsError

@@ -8,8 +8,7 @@ import pytest
 
 from picluster.core.conditions.cluster import as_json, conditions, of_kind, problems, unsettled
 from picluster.core.conditions.condition import Kind
-from picluster.core.conditions.older_copies import spell_age
-from picluster.core.conditions.reasons import Code, Reason, reason
+from picluster.core.conditions.reasons import Code, Reason, reason, spell_age
 from picluster.core.conditions.services import severity_of
 from picluster.core.conditions.successors import succession
 from picluster.core.model.events import Severity

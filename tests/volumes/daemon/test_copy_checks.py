@@ -4,8 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from picluster.core.conditions.older_copies import BY_WALL_CLOCK
-from picluster.core.conditions.reasons import reason_of
+from picluster.core.conditions.reasons import BY_WALL_CLOCK, reason_of
 from picluster.core.model.containers import Volume
 from picluster.core.units import NS_PER_S
 from picluster.errors import DataElsewhereError
