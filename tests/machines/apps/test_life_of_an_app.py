@@ -79,7 +79,8 @@ def has_fresh_copy(pi, other):
 
 def grow(stage, pi):
     used, free = map(int, pi.run("df", "--output=used,avail", "--block-size=1", "/srv/news").split()[-2:])
-    pi.run("fallocate", f"--length={(used + free) * 85 // 100 - used}", "/srv/news/filler")
+    pi.run("touch", "/srv/news/filler")
+    pi.run("fallocate", "--keep-size", f"--length={(used + free) * 85 // 100 - used}", "/srv/news/filler")
     pi.run("sync", "--file-system", "/srv/news")
     stage.until(lambda: "% full" in stage.picluster("services", code=None).text, "the volume is nearly full", 90.0)
     inventory = stage.desk / "home.toml"

@@ -15,7 +15,7 @@ GB = 1_000_000_000
 
 
 def test_a_card_without_the_room_names_the_key_of_the_app(tmp_path):
-    desk = Desk(tmp_path).write({"home.toml": INVENTORY + APP})
+    desk = Desk(tmp_path).write({"home.toml": INVENTORY + APP + 'size = "4 GB"\n'})
     facts = replace(BOOKWORM, space={"/var/lib/picluster-volumes": GB})
     context = SimpleNamespace(inventory=read_inventory(desk.path), node=SimpleNamespace(name="pi1"), facts=facts)
     assert "Lower size in [apps.news]" in too_full(context, [Change("services", "news", "missing", ())])
