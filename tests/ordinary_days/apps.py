@@ -20,8 +20,6 @@ KEEP_S = 60
 """What `services add` promises on cards."""
 LARGE_MB = 1_100
 """More than a new volume has, and more than a card takes within `KEEP_S`."""
-RECORDER_ROOM_MB = 150
-"""What the recorder leaves free. Its clips would not fit into that a second time."""
 PROGRAMS = {
     "diarist": """
 run=$(cut -c1-8 /proc/sys/kernel/random/uuid)
@@ -46,16 +44,13 @@ echo "$outcome $1" >>/witness/notes""",
 file=$1; shift
 busybox dd if=/dev/urandom of="/files/$file" bs=1M "$@" 2>/witness/error ||
     echo "failed $file, $(busybox head -n 1 /witness/error)" >>/witness/notes""",
-    "reserve": 'busybox fallocate -l $(($2 * 1048576)) "/files/$1" || echo "failed $1, reserving it" >>/witness/notes',
     "large-file": f"put large count={LARGE_MB} conv=fsync",
     "download": """
-reserve large 600; sleep 10
+busybox fallocate -l $((600 * 1048576)) /files/large || echo "failed large, reserving it" >>/witness/notes
+sleep 10
 for piece in $(busybox seq 600); do put large count=1 seek=$((piece * 371 % 600)) conv=notrunc,fsync; done""",
     "record": """
 for clip in $(busybox seq 25); do rm -f "/files/clip$clip"; put "clip$clip" count=10 conv=fsync; sleep 1; done""",
-    "crowd": f"""
-spare=$(($(busybox df -Pm /files | awk 'END {{ print $4 }}') - {RECORDER_ROOM_MB}))
-[ "$spare" -le 0 ] || reserve large "$spare" """,
     "fill-card": """
 for piece in 1M 4k; do busybox dd if=/dev/zero bs=$piece count=1000 >>/log/debug; sync /log/debug; done
 sleep 30""",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -23,6 +24,8 @@ TASK_S = 600.0
 LOOK_S = 3.0
 LOG_ROOM_BYTES = 100_000_000
 RECORDER_CARD_BYTES = 400_000_000
+RECORDER_ROOM_BYTES = 150_000_000
+"""What the recorder has free. Its clips would not fit into that a second time."""
 
 
 class House(Protocol):
@@ -151,9 +154,20 @@ class Days:
         """All clips are replaced, with little room left. The twin has no second Pi that could be off."""
         complaints = self._run_task("record") + self._await_copy(lambda: pause(self._world, LOOK_S))
         with self._house.without_successor(self._witness.latest["busy"].node), self._card_filled(RECORDER_CARD_BYTES):
-            for task in ("crowd", "record", "tidy"):
-                complaints += self._run_task(task)
-        return complaints
+            pause(self._world, AFTERMATH_S)
+            return complaints + self._crowd_volume() + self._run_task("record") + self._run_task("tidy")
+
+    def _crowd_volume(self) -> list[str]:
+        """Take the busy app's spare room. Only space beyond the end of a file stays reserved without being written."""
+        ballast = self._witness.latest["busy"].root / "files/large"
+        free_bytes = shutil.disk_usage(ballast.parent).free
+        self._log(f"busy has {free_bytes // 1_000_000} MB free")
+        if free_bytes <= RECORDER_ROOM_BYTES:
+            return []
+        ballast.touch()
+        command = ["fallocate", "--keep-size", f"--length={free_bytes - RECORDER_ROOM_BYTES}", str(ballast)]
+        result = subprocess.run(command, capture_output=True, text=True, check=False)
+        return [f"busy cannot take the space that df shows: {result.stderr.strip()}"] if result.returncode else []
 
     @contextmanager
     def _card_filled(self, left_bytes: int) -> Iterator[None]:
