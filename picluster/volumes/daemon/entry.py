@@ -41,6 +41,7 @@ from picluster.volumes.daemon.storage_watch import StorageWatch
 from picluster.volumes.daemon.warm_starts import WarmStarts
 from picluster.volumes.rules import messages
 from picluster.volumes.rules.mirror import mirror_port
+from picluster.volumes.space.system.watch import SpaceWatch
 from picluster.volumes.system.btrfs import PLACE, VolumeFiles
 from picluster.volumes.system.drbd import DrbdDisks
 from picluster.volumes.system.owners import fit_owners, own_accounts
@@ -95,7 +96,9 @@ def run_replicator(path: Path) -> None:
     starts = WarmStarts(
         node, StartListFiles(PLACE / "start.lists", moving_services(place), partial(newest_copies, place, node))
     )
-    replicator = Replicator(node, starts)
+    space = SpaceWatch(PLACE, mine, journal.write)
+    space.start()
+    replicator = Replicator(node, starts, space)
     storage = {volume.name: storage_watch(node, replicator, reports, volume, stalls[volume.name]) for volume in mine}
     server = ReplicationServer(place.node.port + PORT_STEP, key, partial(answer, replicator, storage))
     daemon.serve(callers, requests.KINDS, partial(handle, replicator, storage))
@@ -120,6 +123,7 @@ def run_replicator(path: Path) -> None:
     for job in looks:
         job.join(LOOK_S)  # or it would mount its volume again
     apply_spools(node, mine)
+    space.end()
     replicator.end()
     journal.close()
 

@@ -8,6 +8,7 @@
         7-9.base     the copies have confirmed a later snapshot, whose difference to 7-9 is in their spools
         turn         the turn in which `live` was used last
         spare        space that the service cannot take, so that snapshots of a full volume succeed
+        anchor       keeps the first chunks of a growing volume (`picluster.volumes.space`)
         kept/        data that this node had beyond the others, or that an update set aside, for a week
     /var/lib/picluster-volumes/home.spool    the newest snapshot of a waiting copy, until that is applied
 
@@ -31,7 +32,7 @@ from pathlib import Path
 
 from picluster.core.model.containers import Volume
 from picluster.core.model.serialization import plain, rebuilt
-from picluster.core.model.volume_space import LEAST_GROWN_MB, Space
+from picluster.core.model.volume_space import Space
 from picluster.core.system.files import force_names
 from picluster.core.system.programs import device_of, find_disk, run, space_of, unmount
 from picluster.errors import DiskMissingError, VolumeError
@@ -39,6 +40,8 @@ from picluster.provision.remote.edits.copies import find_newest_data, list_appli
 from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.rules.send_streams import count_changed_bytes
 from picluster.volumes.rules.snapshots import next_name, sorted_names, turn_of
+from picluster.volumes.space.system.image import apply_size
+from picluster.volumes.space.system.preallocation import release_preallocated
 from picluster.volumes.system.btrfs_kernel import (
     delete_subvolume,
     read_unwritten,
@@ -107,6 +110,9 @@ class VolumeFiles:
             raise VolumeError(f"{error.filename or file} cannot be written: {error.strerror}") from error
         if file.exists():
             run("mount", "-o", f"loop,{ON_CARD}", str(file), str(top))
+            if volume.grows:
+                with suppress(VolumeError):  # it works at its present size; the watch tries again, and reports
+                    apply_size(volume, file)
         else:
             self._mount_disk(volume, serial)
         (top / "kept").mkdir(exist_ok=True)
@@ -118,10 +124,7 @@ class VolumeFiles:
         if not file.exists():
             return  # it has the whole disk
         run("mount", "-o", f"remount,{ON_CARD}", str(top))  # an earlier version may have mounted it
-        reserve(file, volume.size_mb * 1_000_000 if volume.size_mb >= LEAST_GROWN_MB else 0)
-        run("losetup", "--set-capacity", str(device_of(top)))
-        if megabytes_of(file) >= LEAST_GROWN_MB:
-            run("btrfs", "filesystem", "resize", "max", str(top))
+        apply_size(volume, file)
 
     def size_mb(self, volume: Volume) -> int:
         """The size of its file on the card; 0 if it has none."""
@@ -376,6 +379,7 @@ class VolumeFiles:
             if not is_changed and not self.has_more_than(volume, names[-1]):
                 return names[-1]
         name = next_name(names, turn)
+        release_preallocated(top / "live", transactions(top / names[-1]).changed if names else 0)
 
         def take() -> None:
             with self._making(volume, name):
@@ -463,9 +467,9 @@ class VolumeFiles:
     def _make(self, volume: Volume, file: Path) -> None:
         beside = file.with_suffix(".new")
         beside.unlink(missing_ok=True)
-        mixed = ["--mixed"] if volume.size_mb < MIXED_MB else []
+        mixed = ["--mixed"] if volume.size_mb < MIXED_MB and not volume.grows else []
         try:
-            reserve(beside, volume.size_mb * 1_000_000)
+            reserve(beside, volume.reserved_mb * 1_000_000)
             run("mkfs.btrfs", "--quiet", *FORMAT, *mixed, f"--label={volume.name}", str(beside))
             beside.rename(file)
         finally:
