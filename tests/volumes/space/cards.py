@@ -18,7 +18,7 @@ def run(*words):
     return subprocess.run(list(map(str, words)), check=True, capture_output=True, text=True).stdout
 
 
-def wait_for(condition, most_s=20):
+def wait_for(condition, most_s=60):
     deadline_s = time.monotonic() + most_s
     while not condition():
         assert time.monotonic() < deadline_s

@@ -51,6 +51,16 @@ def test_a_volume_grows_up_to_the_reserve_and_gives_deleted_space_back(tmp_path,
     card.check_sound()
 
 
+def test_data_in_the_page_cache_is_not_taken_for_free_space(tmp_path, last):
+    card = Card(tmp_path, last, "3G").open(1)
+    with card.file.open("wb") as file:
+        file.writelines([NOISE] * 1_000)
+    card.start_watch(quiet_s=0)
+    wait_for(lambda: card.files.space(card.volume).used_bytes > 1_000 * MB)
+    assert fill(card.folder) > 750 * MB
+    assert card.lines == []
+
+
 def test_three_apps_fill_the_card_at_once(tmp_path, last):
     card = Card(tmp_path, last, "3G").open(1)
     folders = [card.folder, card.add_volume("films"), card.add_volume("clips")]

@@ -6,6 +6,7 @@ They go through ctypes, since `fcntl.ioctl` stops all threads while it waits wit
 from __future__ import annotations
 
 import ctypes
+import errno
 import os
 import struct
 from collections.abc import Iterator
@@ -62,8 +63,9 @@ def open_descriptor(path: Path | str, flags: int = os.O_RDONLY) -> Iterator[int]
 def call_ioctl(descriptor: int, request: int, argument: bytes = b"") -> bytes:
     """Return the argument as the kernel has left it."""
     buffer = ctypes.create_string_buffer(argument, ARGUMENT_BYTES)
-    if LIBRARY.ioctl(descriptor, ctypes.c_ulong(request), buffer) < 0:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    if result := LIBRARY.ioctl(descriptor, ctypes.c_ulong(request), buffer):
+        code = ctypes.get_errno() if result < 0 else errno.EBUSY  # btrfs has a positive code for a balance that runs
+        raise OSError(code, os.strerror(code))
     return buffer.raw
 
 

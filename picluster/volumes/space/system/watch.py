@@ -25,6 +25,7 @@ from picluster.volumes.space.sizing import Usage
 from picluster.volumes.space.system import extra_space, kernel
 from picluster.volumes.space.system.file_sizes import measure_files
 from picluster.volumes.space.system.image import measure_room, measure_usage, open_image
+from picluster.volumes.system.btrfs_kernel import sync_file_system
 from picluster.volumes.system.reserved_files import OWN_SIZE, read_own_size
 
 SAMPLE_S = 1.0
@@ -151,7 +152,9 @@ class SpaceWatch:
         return room_bytes
 
     def _sum_owed(self, besides: _Watched | None = None) -> int:
-        usages = (watched.usage for watched in self._watched.values() if watched is not besides)
+        """What was reserved since the last sample must not count twice, so those that owed space are sampled again."""
+        owing = (watched for watched in self._watched.values() if (last := watched.usage) and last.owed_bytes)
+        usages = (_sample_usage(watched) for watched in owing if watched is not besides)
         return sum(usage.owed_bytes for usage in usages if usage)
 
     def _choose_for_growing(self, watched: _Watched, usage: Usage, room_bytes: int) -> Callable[[_Watched], None] | None:
@@ -159,11 +162,12 @@ class SpaceWatch:
         if sizes != watched.handled or sizing.choose_size(usage, room_bytes) != usage.size_bytes:
             watched.handled = sizes
             return self._offer
+        return self._shrink if self._is_shrink_due(watched, usage, room_bytes) else None
+
+    def _is_shrink_due(self, watched: _Watched, usage: Usage, room_bytes: int) -> bool:
         quiet_s = self._quiet_s / 10 if room_bytes < sizing.SHORT_ROOM_BYTES else self._quiet_s
         is_quiet = time.monotonic() > max(watched.grown_s, self._started_s) + quiet_s
-        if is_quiet and sizing.has_surplus(usage, watched.chunk_size_bytes, room_bytes) and _may_shrink(watched, usage):
-            return self._shrink
-        return None
+        return is_quiet and sizing.has_surplus(usage, watched.chunk_size_bytes, room_bytes) and _may_shrink(watched, usage)
 
     def _choose_for_fixed(self, watched: _Watched, usage: Usage, room_bytes: int) -> Callable[[_Watched], None] | None:
         has_extra = bool(read_own_size(watched.file))
@@ -208,7 +212,10 @@ class SpaceWatch:
                 raise VolumeError("the card was filled while this volume grew, so its writes may fail. Free space there")
 
     def _shrink(self, watched: _Watched) -> None:
+        sync_file_system(watched.top)  # what is only in the page cache has its chunks, but does not count as used
         with open_image(watched.file) as image:
+            if self._ended.is_set() or not self._is_shrink_due(watched, image.measure(), measure_room(self._place)):
+                return
             _put_off_shrinking(watched, image.measure())
             if image.shrink_one_step():
                 watched.shrink_retry_s = 0.0
