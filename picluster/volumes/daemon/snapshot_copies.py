@@ -20,7 +20,7 @@ from picluster.core.conditions.reasons import Code, reason
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import Space
 from picluster.core.units import NS_PER_S
-from picluster.errors import DataElsewhereError, VolumeError
+from picluster.errors import DataElsewhereError, VolumeError, VolumeFullError
 from picluster.volumes.daemon.copy_checks import CopyChecks
 from picluster.volumes.daemon.last_changes import LastChanges
 from picluster.volumes.daemon.majority_record import MajorityRecord
@@ -38,6 +38,7 @@ from picluster.volumes.rules.messages import (
     Snapshots,
     TakeSnapshot,
 )
+from picluster.volumes.rules.misfits import Misfits
 from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.send_streams import unpack_pieces
 from picluster.volumes.rules.snapshots import is_nearly_all, obsolete, sorted_names, turn_of
@@ -62,6 +63,7 @@ class SnapshotCopies:
         self._last_changes = LastChanges(node)
         self._checks = CopyChecks(node, self._last_changes.settle)
         self._pause_notes = PauseNotes(node)
+        self._misfits: dict[str, Misfits] = {}
         self._received_ns: dict[str, int] = {}
         """By volume, when another node last confirmed that the copy here is current."""
 
@@ -236,11 +238,12 @@ class SnapshotCopies:
                     # The sender has deleted them, and may have used their space.
                     files.delete(volume, obsolete(files.snapshots(volume), [request.parent]))
             if isinstance(request, TakeSnapshot):
-                stream = self._last_changes.follow(volume, unpack_pieces(pieces) if request.is_packed else pieces)
-                files.receive(volume, request.name, stream, request.parent if request.may_spool else "")
+                self._store(volume, request, pieces)
                 with lock:
                     self._yield_to(volume, request.turn)  # this node may have taken over meanwhile
                     self._retire_own_data(volume, request, own_turn)
+            else:
+                self._check_room(volume, request)
             have = files.snapshots(volume)
             if request.name in have:
                 if request.lineage.identity:
@@ -250,6 +253,46 @@ class SnapshotCopies:
                 self._last_changes.settle(volume)
             return Snapshots(tuple(have), spooled=files.spooled(volume), protocol=PROTOCOL)
 
+    def _check_room(self, volume: Volume, offer: OfferSnapshot) -> None:
+        """Raises VolumeFullError before a transfer that would fail as the last ones did."""
+        node = self._node
+        misfits = self._misfits.get(volume.name)
+        if (
+            misfits
+            and offer.used_bytes
+            and not misfits.allows_attempt(node.now_ns(), self.space(volume).free_bytes, offer.used_bytes)
+        ):
+            raise VolumeFullError(f"{node.name} has no room for the copy. Free space there; see picluster services kept")
+
+    def _store(self, volume: Volume, request: TakeSnapshot, pieces: Iterator[bytes]) -> None:
+        """Raises VolumeError."""
+        node = self._node
+        free_bytes = self.space(volume).free_bytes
+        stream = self._last_changes.follow(volume, unpack_pieces(pieces) if request.is_packed else pieces)
+        try:
+            node.files.receive(volume, request.name, stream, request.parent if request.may_spool else "")
+        except VolumeFullError:
+            node.files.flush(volume)  # which frees what has arrived
+            count = self._misfits.get(volume.name, Misfits()).count + 1
+            misfits = Misfits(count, node.now_ns(), free_bytes, request.used_bytes)
+            if misfits.clears_old_copy and not request.parent and node.name not in self._record.read(volume).current:
+                with self._locks[volume.name]:
+                    self._yield_to(volume, request.turn)
+                    if node.lease_ns(volume.name) <= node.now_ns():  # or a user may just have accepted it
+                        self._set_copy_aside(volume)
+            self._misfits[volume.name] = misfits
+            raise
+        self._misfits.pop(volume.name, None)
+
+    def _set_copy_aside(self, volume: Volume) -> None:
+        """Such data does not count against a written size, and the owner can list and delete it."""
+        files = self._node.files
+        names = files.snapshots(volume)
+        if names and files.position(volume) == names[-1]:
+            self._report_kept(volume, files.keep_snapshot(volume, names[-1]))
+        self._report_kept(volume, files.set_aside(volume))
+        files.delete(volume, names)
+
     def _retire_other_data(self, volume: Volume, lineage: Lineage) -> None:
         """The sender has data of another identity, so equal names of snapshots mean nothing. Raises VolumeError unless the
         record has that identity."""
@@ -258,11 +301,7 @@ class SnapshotCopies:
             raise VolumeError(f"{self._node.name} has other data of {volume.name}")
         if (sender := self._senders.pop(volume.name, None)) is not None:
             sender.end()
-        names = files.snapshots(volume)
-        if names and files.position(volume) == names[-1]:
-            self._report_kept(volume, files.keep_snapshot(volume, names[-1]))
-        self._report_kept(volume, files.set_aside(volume))
-        files.delete(volume, names)
+        self._set_copy_aside(volume)
         files.note_lineage(volume, Lineage(lineage.identity))
 
     def _keep_abandoned(self, volume: Volume, request: TakeSnapshot) -> None:
@@ -339,7 +378,7 @@ class SnapshotCopies:
         return {"open": False, "copied_s": None if received_ns is None else (self._node.now_ns() - received_ns) / NS_PER_S}
 
     def space(self, volume: Volume) -> Space:
-        """Of a volume that is open. Raises VolumeError."""
+        """Raises VolumeError."""
         return self._node.files.space(volume)
 
     def size_mb(self, volume: Volume) -> int:

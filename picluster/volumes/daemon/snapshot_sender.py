@@ -44,6 +44,7 @@ FLOOR_S = 600
 RETRY_S, LONGEST_RETRY_S = 1, 300
 """The pause after a failed round doubles. It gets that long only if transfers fail, since each one writes to a card."""
 SILENT_RETRY_S = 5
+REFUSED_RETRY_S = 45
 STALL_S = 60
 """A stopping service waits no longer for a transfer that makes no progress."""
 NOTE_S = 10
@@ -80,6 +81,8 @@ class Copy:
     problem: str = ""
     """Why that round failed."""
     failures: int = 0
+    vain_snapshots: int = 0
+    """How many rounds in a row have failed after they took a snapshot."""
     took_ns: int = 0
     sent_bytes: int = 0
 
@@ -434,8 +437,10 @@ class Sender:
         now_ns = self._node.now_ns()
         with self._change:
             copy.took_ns, copy.sent_bytes = now_ns - copy.started_ns, copy.progress.sent_bytes if copy.progress else 0
+            copy.vain_snapshots = copy.vain_snapshots + 1 if problem and copy.in_transfer else 0
             if problem:
-                longest_s = LONGEST_RETRY_S if copy.sent_bytes > LITTLE_BYTES else SILENT_RETRY_S
+                longest_s = min(max(SILENT_RETRY_S, copy.vain_snapshots), REFUSED_RETRY_S)
+                longest_s = LONGEST_RETRY_S if copy.sent_bytes > LITTLE_BYTES else longest_s
                 copy.due_ns = now_ns + min(RETRY_S << min(copy.failures, 10), longest_s) * NS_PER_S
             else:
                 if copy.finished_round_ns != NEVER_NS and not copy.problem:  # catching up tells nothing of later rounds
@@ -463,7 +468,9 @@ class Sender:
             name, taken_ns = self._snapshot(copy.started_ns)
             copy.in_transfer = (name,)
             base = self._spool_base if copy.base == self._spool_base else ""
-        there = node.call(peer, OfferSnapshot(volume.name, turn, name, lineage=self._lineage, may_spool=bool(base)))
+        used_bytes = node.files.space(volume).used_bytes if copy.problem else 0
+        offer = OfferSnapshot(volume.name, turn, name, lineage=self._lineage, may_spool=bool(base), used_bytes=used_bytes)
+        there = node.call(peer, offer)
         if not there.have or is_before(there.have[-1], copy.snapshot):  # its card was exchanged, or its copy was damaged
             self._forget_copy(copy)
         if name not in there.have:
@@ -471,7 +478,14 @@ class Sender:
                 parent = parent_of(name, node.files.snapshots(volume), there.applied)
                 copy.in_transfer = (name, parent or "")
             request = TakeSnapshot(
-                volume.name, turn, name, parent or "", there.protocol > 0, lineage=self._lineage, may_spool=parent == base
+                volume.name,
+                turn,
+                name,
+                parent or "",
+                there.protocol > 0,
+                lineage=self._lineage,
+                may_spool=parent == base,
+                used_bytes=used_bytes,
             )
             with closing(node.files.send(volume, name, parent)) as stream:
                 pieces = self._counted(stream, copy, lambda: node.files.size(volume, name, parent))

@@ -82,6 +82,8 @@ class OfferSnapshot(Request[Snapshots]):
     lineage: Lineage = field(default=Lineage(), kw_only=True)
     may_spool: bool = field(default=False, kw_only=True)
     """Otherwise the receiver first applies its spool. Replicators of 0.5.0 neither say nor read it."""
+    used_bytes: int = field(default=0, kw_only=True)
+    """The space that the volume uses on the sender, in an offer after a failed round; otherwise 0."""
 
 
 @dataclass(frozen=True)

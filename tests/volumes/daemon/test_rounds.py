@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.core.units import NS_PER_S
-from picluster.errors import DataElsewhereError
+from picluster.errors import DataElsewhereError, VolumeFullError
 from picluster.volumes.rules.messages import OfferSnapshot, Snapshots
 from tests.volumes.daemon.simulation import World
 
@@ -178,3 +178,32 @@ def test_short_space_starts_a_round_for_a_pi_that_answers():
     home.play(1)
     assert home.is_copied()
     assert home.disks["pi1"].whole_copies == 1
+
+
+@pytest.mark.parametrize("freed_on", ["pi1", "pi2"])
+def test_a_copy_that_does_not_fit_sets_the_old_one_aside_and_then_waits_for_space(freed_on):
+    home = Home()
+    successor = home.disks["pi2"]
+    home.play(5, write_every_s=5)
+    old_data = home.world.data_of("pi2")
+    home.world.cut("pi2")
+    home.play(60)
+    for home.disks["pi1"].used_percent in (61, 80):
+        home.play(2, write_every_s=1)
+    attempts = []
+
+    def fail(*arguments):
+        attempts.append(arguments)
+        raise VolumeFullError("No space left on device")
+
+    successor.receive = fail
+    successor.used_percent = 61
+    home.world.boot("pi2")
+    home.play(3600, write_every_s=5)
+    assert len(attempts) == 4
+    assert successor.kept == [old_data]
+    assert home.count_snapshots() < 120
+    del successor.receive
+    home.disks[freed_on].used_percent = 20
+    home.play(50)
+    assert home.is_copied()

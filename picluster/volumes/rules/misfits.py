@@ -1,0 +1,35 @@
+"""What a node does about snapshots that do not fit into its copy. Each attempt fills the volume, and wears the card."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from picluster.core.units import NS_PER_S
+
+FAILURES_BEFORE_CLEARING = 2
+"""The first attempt may only have outrun the volume's growth."""
+FAILURES_BEFORE_WAITING = 4
+LEAST_GAIN_BYTES = 10_000_000
+LONGEST_WAIT_NS = 86_400 * NS_PER_S
+
+
+@dataclass(frozen=True, slots=True)
+class Misfits:
+    """The attempts that have failed in a row for lack of space, and the circumstances of the last one."""
+
+    count: int = 0
+    ended_ns: int = 0
+    free_bytes: int = 0
+    """So much was free here before it."""
+    sender_bytes: int = 0
+    """So much was used on the sender."""
+
+    @property
+    def clears_old_copy(self) -> bool:
+        return self.count == FAILURES_BEFORE_CLEARING
+
+    def allows_attempt(self, now_ns: int, free_bytes: int, sender_bytes: int) -> bool:
+        """After several failures, it waits until space was freed on either side."""
+        gain_bytes = max(free_bytes - self.free_bytes, self.sender_bytes - sender_bytes)
+        has_gained = gain_bytes >= max(LEAST_GAIN_BYTES, self.free_bytes // 20)
+        return self.count < FAILURES_BEFORE_WAITING or has_gained or now_ns >= self.ended_ns + LONGEST_WAIT_NS
