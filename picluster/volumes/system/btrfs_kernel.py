@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ctypes
+import errno
 import fcntl
 import os
 import struct
@@ -47,20 +48,25 @@ class Unwritten(NamedTuple):
     """A small file system has data and metadata in the same blocks, and then counts reservations for both."""
 
 
-def call_ioctl(path: Path, request: int, argument: bytes | int, action: str) -> bytes:
-    """Return the argument as the kernel has left it. `action` completes "cannot be" in an error.
+def call_descriptor(descriptor: int, request: int, argument: bytes | int) -> bytes:
+    """Call an ioctl, and return the argument as the kernel has left it. Raises OSError.
 
     `fcntl.ioctl` stops all threads of Python during a call whose argument has over 1,024 bytes. A card that is busy would
     then stop the watch on leases and copies."""
     memory = ctypes.c_long(argument) if isinstance(argument, int) else ctypes.create_string_buffer(argument, len(argument))
+    if result := _LIBC.ioctl(descriptor, ctypes.c_ulong(request), memory):
+        code = ctypes.get_errno() if result < 0 else errno.EBUSY  # a resize has a positive code for a balance that runs
+        raise OSError(code, os.strerror(code))
+    return bytes(memory)
+
+
+def call_ioctl(path: Path, request: int, argument: bytes | int, action: str) -> bytes:
+    """Do the same for a path. `action` completes "cannot be" in an error."""
     try:
         with open_descriptor(path) as descriptor:
-            result = _LIBC.ioctl(descriptor, ctypes.c_ulong(request), memory)
+            return call_descriptor(descriptor, request, argument)
     except OSError as error:
         raise VolumeError(f"{path} cannot be {action}: {error.strerror}") from error
-    if result < 0:
-        raise VolumeError(f"{path} cannot be {action}: {os.strerror(ctypes.get_errno())}")
-    return bytes(memory)
 
 
 def transactions(subvolume: Path) -> Transactions:
@@ -117,10 +123,15 @@ def send_snapshot(snapshot: Path, parent: Path | None, *, with_data: bool = True
         raise errors[0]
 
 
-def read_unwritten(top: Path) -> Unwritten | None:
-    """Return None if the kernel does not tell (man 5 btrfs, "sysfs interface")."""
+def find_allocation_folder(top: Path) -> str:
+    """Return where the kernel shows the chunks of this file system (man 5 btrfs, "sysfs interface")."""
     digits = call_ioctl(top, FS_INFO, bytes(1_024), "read")[16:32].hex()
-    folder = f"/sys/fs/btrfs/{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}/allocation"
+    return f"/sys/fs/btrfs/{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}/allocation"
+
+
+def read_unwritten(top: Path) -> Unwritten | None:
+    """Return None if the kernel does not tell."""
+    folder = find_allocation_folder(top)
     with suppress(FileNotFoundError):
         return Unwritten(int(read_small(f"{folder}/data/bytes_may_use")), is_exact=True)
     with suppress(FileNotFoundError):

@@ -19,9 +19,11 @@ from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import CARD_RESERVE_BYTES, LEAST_GROWN_MB
 from picluster.core.units import MEGABYTE
 from picluster.errors import VolumeError
+from picluster.provision.remote.edits.copies import open_descriptor
 from picluster.volumes.space import sizing
 from picluster.volumes.space.sizing import MIB, Chunk, Usage
 from picluster.volumes.space.system import kernel
+from picluster.volumes.system.btrfs_kernel import find_allocation_folder
 from picluster.volumes.system.reserved_files import OWN_SIZE, SPARE_BYTES, STAT_BLOCK, read_own_size, reserve
 
 SECTOR_BYTES = 4096
@@ -68,9 +70,9 @@ def apply_size(volume: Volume, file: Path) -> None:
 def open_image(file: Path) -> Iterator[Image]:
     """Lock the file of a volume, which is mounted beside it. Raises VolumeError, also for an OSError of the block."""
     try:
-        with kernel.open_descriptor(file, os.O_RDWR) as descriptor:
+        with open_descriptor(file, os.O_RDWR) as descriptor:
             fcntl.flock(descriptor, fcntl.LOCK_EX)
-            with kernel.open_descriptor(file.with_suffix("")) as top:
+            with open_descriptor(file.with_suffix("")) as top:
                 if not file.with_suffix("").is_mount() or kernel.read_identity(top) != _read_superblock(descriptor)[0]:
                     raise VolumeError(f"{file} is not mounted")
                 yield Image(file, descriptor, top)
@@ -138,13 +140,12 @@ class Image:
 
     def limit_chunk_size(self) -> int:
         """Ask for small chunks until the next mount, and return the size that a new chunk has at most."""
-        digits = kernel.read_identity(self._top).hex()
-        name = "-".join((digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:]))
+        folder = find_allocation_folder(self._path.with_suffix(""))
         size_bytes = min(sizing.DEFAULT_CHUNK_BYTES, kernel.read_device(self._top).size_bytes // 10)
         for kind in ("data", "metadata", "mixed"):
             # The kernel refuses where chunks are smaller anyway, and /sys may be read-only. Larger chunks only waste space.
             with suppress(OSError):
-                Path(f"/sys/fs/btrfs/{name}/allocation/{kind}/chunk_size").write_bytes(b"%d" % sizing.SMALL_CHUNK_BYTES)
+                Path(folder, kind, "chunk_size").write_bytes(b"%d" % sizing.SMALL_CHUNK_BYTES)
                 size_bytes = sizing.SMALL_CHUNK_BYTES
         return max(size_bytes, sizing.SMALL_CHUNK_BYTES)
 
@@ -188,7 +189,7 @@ class Image:
         `anchor` keeps btrfs from deleting them while they are empty."""
         top = self._path.with_suffix("")
         self.resize(FIRST_SIZE_BYTES)
-        with kernel.open_descriptor(top, os.O_TMPFILE | os.O_RDWR) as filler, (top / "anchor").open("wb") as anchor:
+        with open_descriptor(top, os.O_TMPFILE | os.O_RDWR) as filler, (top / "anchor").open("wb") as anchor:
             os.posix_fallocate(filler, 0, 8 * MIB)  # the chunk that mkfs.btrfs has made
             os.posix_fallocate(anchor.fileno(), 0, MIB // 4)
             os.posix_fallocate(anchor.fileno(), MIB // 4, SECTOR_BYTES)

@@ -1,26 +1,24 @@
 """The ioctls of btrfs and of loop devices that concern space (linux/btrfs.h, btrfs_tree.h, fs.h and loop.h).
 
-They go through ctypes, since `fcntl.ioctl` stops all threads while it waits with a large argument. All raise OSError.
+All functions raise OSError.
 """
 
 from __future__ import annotations
 
-import ctypes
-import errno
 import os
 import struct
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
+from picluster.provision.remote.edits.copies import open_descriptor
 from picluster.volumes.space.sizing import Chunk
+from picluster.volumes.system.btrfs_kernel import FS_INFO, call_descriptor
 
 RESIZE = 0x5000_9403
 TREE_SEARCH = 0xD000_9411
 INO_LOOKUP = 0xD000_9412
 DEV_INFO = 0xD000_941E
-FS_INFO = 0x8400_941F
 DEDUPE_RANGE = 0xC018_9436
 LOOP_SET_CAPACITY = 0x4C07
 ARGUMENT_BYTES = 4096
@@ -34,7 +32,6 @@ CHUNK_TREE = 3
 CHUNK_ITEM = 228
 SYSTEM_OR_METADATA = 0b110
 LAST = (1 << 64) - 1
-LIBRARY = ctypes.CDLL(None, use_errno=True)
 
 
 class Device(NamedTuple):
@@ -51,22 +48,9 @@ class Item(NamedTuple):
     content: bytes
 
 
-@contextmanager
-def open_descriptor(path: Path | str, flags: int = os.O_RDONLY) -> Iterator[int]:
-    descriptor = os.open(path, flags, 0o600)
-    try:
-        yield descriptor
-    finally:
-        os.close(descriptor)
-
-
 def call_ioctl(descriptor: int, request: int, argument: bytes = b"") -> bytes:
-    """Return the argument as the kernel has left it."""
-    buffer = ctypes.create_string_buffer(argument, ARGUMENT_BYTES)
-    if result := LIBRARY.ioctl(descriptor, ctypes.c_ulong(request), buffer):
-        code = ctypes.get_errno() if result < 0 else errno.EBUSY  # btrfs has a positive code for a balance that runs
-        raise OSError(code, os.strerror(code))
-    return buffer.raw
+    """Pad the argument with zeros, and return it as the kernel has left it."""
+    return call_descriptor(descriptor, request, argument.ljust(ARGUMENT_BYTES, bytes(1)))
 
 
 def read_identity(top: int) -> bytes:
@@ -96,7 +80,7 @@ def resize_file_system(top: int, size_bytes: int) -> None:
 
 
 def update_loop_capacity(top: int) -> None:
-    with open_descriptor(read_device(top).path) as device:
+    with open_descriptor(Path(read_device(top).path)) as device:
         call_ioctl(device, LOOP_SET_CAPACITY)
 
 

@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from picluster.provision.remote.edits.copies import open_descriptor
 from picluster.volumes.space.sizing import MIB
 from picluster.volumes.space.system import kernel
 
@@ -45,7 +46,7 @@ class Extent(NamedTuple):
 def release_preallocated(live: Path, since: int) -> None:
     """Treat the files that have changed in or after this transaction. A failure costs only space, and is not raised: a file
     may be deleted, shortened or immutable, and the volume may be full."""
-    with suppress(OSError), kernel.open_descriptor(live) as subvolume:
+    with suppress(OSError), open_descriptor(live) as subvolume:
         unwritten: Counter[int] = Counter()
         for extent in _read_extents(subvolume, since=since):
             if extent.kind == PREALLOCATED:
@@ -64,11 +65,11 @@ def _read_extents(subvolume: int, inode: int = 0, since: int = 0) -> Iterator[Ex
 
 def _release_file(live: Path, subvolume: int, inode: int) -> None:
     # The program may have put a link or a device there since, so nothing is opened before it is known to be that file.
-    with kernel.open_descriptor(live / kernel.find_path(subvolume, inode), os.O_PATH | os.O_NOFOLLOW) as handle:
+    with open_descriptor(live / kernel.find_path(subvolume, inode), os.O_PATH | os.O_NOFOLLOW) as handle:
         status = os.fstat(handle)
         if (status.st_dev, status.st_ino) != (os.fstat(subvolume).st_dev, inode):
             return
-        with kernel.open_descriptor(f"/proc/self/fd/{handle}", os.O_RDONLY | os.O_NONBLOCK) as file:
+        with open_descriptor(Path(f"/proc/self/fd/{handle}"), os.O_RDONLY | os.O_NONBLOCK) as file:
             allocations = _choose_allocations(list(_read_extents(subvolume, inode)), status.st_size)
             for _ in range(PASSES if allocations else 0):
                 os.fdatasync(file)  # until then, what was written still counts as preallocated
@@ -89,7 +90,7 @@ def _replace_extents(top: Path, file: int, extents: list[Extent]) -> bool:
     is_complete = True
     size_bytes = os.fstat(file).st_size
     flags = struct.unpack_from("=I", kernel.call_ioctl(file, GET_FLAGS))[0] & NO_COPY_ON_WRITE
-    with kernel.open_descriptor(top, os.O_TMPFILE | os.O_RDWR) as source:
+    with open_descriptor(top, os.O_TMPFILE | os.O_RDWR) as source:
         kernel.call_ioctl(source, SET_FLAGS, struct.pack("=I", flags))  # both files have checksums, or neither
         for extent in sorted(extents, key=lambda extent: (extent.allocation, extent.kind == WRITTEN)):
             end = min(extent.offset + extent.length, size_bytes)

@@ -20,9 +20,10 @@ from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import Space
 from picluster.core.system.programs import space_of
 from picluster.errors import VolumeError
+from picluster.provision.remote.edits.copies import open_descriptor
 from picluster.volumes.space import sizing
 from picluster.volumes.space.sizing import Usage
-from picluster.volumes.space.system import extra_space, kernel
+from picluster.volumes.space.system import extra_space
 from picluster.volumes.space.system.file_sizes import measure_files
 from picluster.volumes.space.system.image import measure_room, measure_usage, open_image
 from picluster.volumes.system.btrfs_kernel import sync_file_system
@@ -237,7 +238,7 @@ class SpaceWatch:
 
 def _sample_usage(watched: _Watched) -> Usage | None:
     try:
-        with kernel.open_descriptor(watched.top) as top:
+        with open_descriptor(watched.top) as top:
             return measure_usage(watched.file, top)
     except OSError:
         return None
