@@ -13,7 +13,7 @@ import re
 import threading
 from collections import defaultdict
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from dataclasses import asdict, replace
 from typing import Any, Protocol
 
@@ -49,6 +49,7 @@ class CardSpace(Protocol):
     """The watch on the space of this node's volumes: `picluster.volumes.space.system.watch`."""
 
     def note_role(self, volume: Volume, *, is_receiving: bool) -> None: ...
+    def make_room_for_copy(self, volume: Volume, copy_bytes: int) -> AbstractContextManager[None]: ...
     def is_on_card(self, volume: Volume) -> bool: ...
     def measure_app(self, volume: Volume, space: Space) -> int | None: ...
 
@@ -223,8 +224,7 @@ class Replicator:
             case messages.ReadRecord() | messages.WriteRecord():
                 return self._record.answer(request)
             case messages.OfferSnapshot():
-                self._note_role(self._volume(request.volume))
-                return self._copies.receive(self._volume(request.volume), request, pieces)
+                return self._receive(self._volume(request.volume), request, pieces)
             case messages.NotePause():
                 self._node.report_pause(request.holder)
                 return messages.Noted()
@@ -235,6 +235,13 @@ class Replicator:
             case messages.AskAccepted() | messages.DiscardData():
                 return self._mirrors.answer(self._volume(request.volume), request)
         return self._copies.list_snapshots(self._volume(request.volume))
+
+    def _receive(self, volume: Volume, request: messages.OfferSnapshot, pieces: Iterator[bytes]) -> messages.Snapshots:
+        self._note_role(volume)
+        if self._card is None or not isinstance(request, messages.TakeSnapshot) or request.parent:
+            return self._copies.receive(volume, request, pieces)
+        with self._card.make_room_for_copy(volume, request.used_bytes):
+            return self._copies.receive(volume, request, pieces)
 
     # ── time ────────────────────────────────────────────────────────────────────────────────────────────────────────
 

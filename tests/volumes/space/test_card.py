@@ -11,7 +11,7 @@ import pytest
 from picluster.core.system.programs import device_of
 from picluster.errors import VolumeError
 from picluster.volumes.space.system.image import apply_size
-from tests.volumes.space.cards import MB, NOISE, Card, free_bytes, run, wait_for, write_noise
+from tests.volumes.space.cards import MB, NOISE, Card, Pair, free_bytes, run, wait_for, write_noise
 from tests.volumes.system import test_btrfs
 
 pytestmark = [*test_btrfs.pytestmark, pytest.mark.scenario]
@@ -185,6 +185,18 @@ def test_data_that_was_set_aside_takes_nothing_of_a_written_size(tmp_path, last)
     run("btrfs", "subvolume", "delete", kept)
     wait_for(lambda: card.commit() or card.taken_bytes() < 401 * MB)
     card.check_sound()
+
+
+def test_a_whole_copy_arrives_beside_the_old_one_within_a_written_size(tmp_path, last):
+    pair = Pair(tmp_path, last, size_mb=400)
+    holder, successor = pair.holder, pair.successor
+    for number in range(22):
+        write_noise(holder.folder / f"clip{number}", 10)
+    pair.copy()
+    with successor.watch.make_room_for_copy(successor.volume, 240 * MB):
+        holder.open(2).send(successor, 2)
+    successor.files.delete(successor.volume, [pair.name])
+    wait_for(lambda: successor.commit() or successor.taken_bytes() < 401 * MB)
 
 
 def test_another_file_system_at_the_place_of_a_volume_is_left_alone(tmp_path, last):

@@ -13,9 +13,11 @@ from picluster.core.model.volume_space import LEAST_GROWN_MB
 from picluster.core.units import MEGABYTE
 from picluster.volumes.space import sizing
 from picluster.volumes.space.system.file_sizes import measure_files
-from picluster.volumes.space.system.image import measure_room, open_image
+from picluster.volumes.space.system.image import Image, measure_room, open_image
 from picluster.volumes.system.kept_data import BEFORE_UPDATE
 from picluster.volumes.system.reserved_files import OWN_SIZE, read_own_size
+
+FITTING_SHARE = 0.9
 
 
 def list_set_aside(top: Path, *, is_receiving: bool) -> list[Path]:
@@ -31,14 +33,27 @@ def add_extra_space(volume: Volume, file: Path, folders: list[Path]) -> None:
     held_bytes = sum(map(measure_files, folders))
     app_bytes = 0 if live in folders else measure_files(live)
     with open_image(file) as image:
+        unshared_bytes = image.measure().used_bytes - app_bytes  # blocks that the app's files share cost nothing
+        _enlarge(volume, file, image, min(held_bytes, unshared_bytes))
+
+
+def add_space_for_copy(volume: Volume, file: Path, copy_bytes: int) -> None:
+    """Enlarge the file if a whole copy may not fit beside the old data, which stays until that has arrived. `copy_bytes`
+    is 0 if the sender does not tell. Raises VolumeError."""
+    with open_image(file) as image:
         usage = image.measure()
-        own_bytes = max(read_own_size(file) or file.stat().st_size, volume.size_mb * MEGABYTE)
-        extra_bytes = min(held_bytes, usage.used_bytes - app_bytes)  # blocks that the app's files share cost nothing
-        wanted = max(own_bytes + extra_bytes, LEAST_GROWN_MB * MEGABYTE)
-        size_bytes = min(wanted, usage.size_bytes + measure_room(file))
-        if min(extra_bytes, size_bytes - usage.size_bytes) >= sizing.STEP_BYTES:
-            os.setxattr(file, OWN_SIZE, b"%d" % own_bytes)
-            image.enlarge(size_bytes)
+        if usage.used_bytes + (copy_bytes or usage.used_bytes) > usage.size_bytes * FITTING_SHARE:
+            _enlarge(volume, file, image, usage.used_bytes)
+
+
+def _enlarge(volume: Volume, file: Path, image: Image, extra_bytes: int) -> None:
+    present_bytes = image.measure().size_bytes
+    own_bytes = max(read_own_size(file) or file.stat().st_size, volume.size_mb * MEGABYTE)
+    wanted = max(own_bytes + extra_bytes, LEAST_GROWN_MB * MEGABYTE)
+    size_bytes = min(wanted, present_bytes + measure_room(file))
+    if min(extra_bytes, size_bytes - present_bytes) >= sizing.STEP_BYTES:
+        os.setxattr(file, OWN_SIZE, b"%d" % own_bytes)
+        image.enlarge(size_bytes)
 
 
 def return_extra_space(volume: Volume, file: Path) -> None:
@@ -48,7 +63,7 @@ def return_extra_space(volume: Volume, file: Path) -> None:
         size_bytes = max(own_bytes, LEAST_GROWN_MB * MEGABYTE)
         usage = image.measure()
         if size_bytes < usage.size_bytes:
-            if usage.used_bytes > size_bytes * 0.9:
+            if usage.used_bytes > size_bytes * FITTING_SHARE:
                 return
             image.resize(size_bytes)
         if size_bytes == own_bytes:  # else btrfs cannot become that small again

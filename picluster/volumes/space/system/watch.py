@@ -10,8 +10,8 @@ import math
 import os
 import threading
 import time
-from collections.abc import Callable, Iterable
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -56,6 +56,8 @@ class _Watched:
     """So much was in use when shrinking last failed."""
     chunk_size_bytes: int = sizing.DEFAULT_CHUNK_BYTES
     is_receiving: bool = False
+    whole_copies: int = 0
+    """So many are arriving."""
     error: str = ""
 
 
@@ -99,6 +101,21 @@ class SpaceWatch:
         """Another node has offered a copy, or this one opens the volume."""
         if volume.name in self._watched:
             self._watched[volume.name].is_receiving = is_receiving
+
+    @contextmanager
+    def make_room_for_copy(self, volume: Volume, copy_bytes: int) -> Iterator[None]:
+        """A whole copy arrives during this block."""
+        watched = self._watched.get(volume.name)
+        if watched is None or volume.grows or not _sample_usage(watched):
+            yield
+            return
+        watched.whole_copies += 1
+        try:
+            self._work(watched, lambda _: extra_space.add_space_for_copy(volume, watched.file, copy_bytes))
+            yield
+        finally:
+            watched.whole_copies -= 1
+            watched.shrink_retry_s = 0.0
 
     def is_on_card(self, volume: Volume) -> bool:
         return (self._place / f"{volume.name}.btrfs").exists()
@@ -172,7 +189,7 @@ class SpaceWatch:
 
     def _choose_for_fixed(self, watched: _Watched, usage: Usage, room_bytes: int) -> Callable[[_Watched], None] | None:
         has_extra = bool(read_own_size(watched.file))
-        if not has_extra and usage.used_bytes < usage.size_bytes // 2:
+        if watched.whole_copies or (not has_extra and usage.used_bytes < usage.size_bytes // 2):
             return None
         folders = extra_space.list_set_aside(watched.top, is_receiving=watched.is_receiving)
         if not folders:
