@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import time
+from dataclasses import replace
 
 from benchmarks.apps import counters
 from benchmarks.apps.rows import Row, Wear, describe_answers, describe_shares, describe_wear, judge_wear
@@ -30,8 +31,9 @@ def report(*lines: str) -> None:
 def measure_row(stage: FreshStage, row: Row, window_s: int) -> int:
     """Return the exit code. Raises LabError."""
     wear = measure_rest(stage, window_s)
-    report(*describe_wear(row, wear))
     measure_rounds(stage)
+    wear = replace(wear, apply_bytes=measure_applying(stage))
+    report(*describe_wear(row, wear))
     if not row.is_zoo:
         measure_takeover(stage, row)
     return judge_wear(row, wear)
@@ -78,7 +80,7 @@ def measure_rest(stage: FreshStage, window_s: int) -> Wear:
         holder_gb=rates[HOLDER] * DAY_S / 1e9,
         spooling_gb=rates[SUCCESSOR] * DAY_S / 1e9,
         docker_gb=rates[DOCKER] * DAY_S / 1e9,
-        apply_bytes=measure_applying(stage),
+        apply_bytes=0,
         stray_flushes=round(growth["stray flushes"]),
     )
 
@@ -94,9 +96,8 @@ def measure_applying(stage: FreshStage) -> int:
 
 
 def measure_rounds(stage: FreshStage) -> None:
-    """Tracing slows the replicators, so it follows the window. Meanwhile the spools fill again for the takeover."""
+    """Tracing slows the replicators, so it follows the window."""
     file = stage.desk / "rounds.trace"
-    time.sleep(ROUND_S / 3)  # the start of a replicator is no round
     with counters.tracing([counters.find_daemons(stage.pi(name))[REPLICATOR] for name in (HOLDER, SUCCESSOR)], file):
         time.sleep(ROUND_S)
     rounds, processes = counters.count_rounds(file.read_text())
@@ -104,7 +105,10 @@ def measure_rounds(stage: FreshStage) -> None:
 
 
 def measure_takeover(stage: FreshStage, row: Row) -> None:
+    """The successor's spools have to be in use again, which takes two rounds after its replicator's restart."""
+    spooled_s = time.monotonic() + (0 if row.keep else 2 * ROUND_S)
     run_compose(stage.world, "stop")
+    time.sleep(max(0.0, spooled_s - time.monotonic()))
     began_s = time.monotonic()
     run_compose(stage.world, "start")
     compose_s = time.monotonic() - began_s
