@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 
 from picluster.core.system.network.netlink import Netlink
@@ -42,7 +43,7 @@ from picluster.core.system.network.nftables import (
 )
 from picluster.core.units import NS_PER_MS
 from picluster.errors import KernelError
-from picluster.failover.system.gate import PRIORITY, TIME, KnownGeneration, Moment, tick_ns
+from picluster.failover.system.gate import END_MARK, PRIORITY, TIME, TIMEOUT_MARK, KnownGeneration, Moment, tick_ns
 
 TABLE = "picluster-services"
 NF_INET_LOCAL_OUT = 3
@@ -102,7 +103,7 @@ class ServiceGate:
 
     def _renew(self, names: Collection[str], now: Moment) -> None:
         openings = list(self._openings(names, now))
-        self._netlink.commit(batch(*(flush_set(NFPROTO_INET, TABLE, name) for name in names), *openings))
+        self._netlink.commit(batch(*map(_prepare_flush, names), *openings))
         if openings:
             self._known.count_transaction()
 
@@ -112,4 +113,18 @@ class ServiceGate:
             timeout_ms = (left_ns - 2 * tick_ns()) // NS_PER_MS
             # Some kernels treat a timeout of less than a tick as none.
             if timeout_ms * NS_PER_MS >= tick_ns():
-                yield fill_set(NFPROTO_INET, TABLE, name, TIME.pack(now.wall_ns + left_ns), TIME.pack(timeout_ms))
+                head, middle, tail = _prepare_opening(name)
+                yield head + TIME.pack(timeout_ms) + middle + TIME.pack(now.wall_ns + left_ns) + tail
+
+
+@cache
+def _prepare_flush(service: str) -> bytes:
+    return flush_set(NFPROTO_INET, TABLE, service)
+
+
+@cache
+def _prepare_opening(service: str) -> tuple[bytes, bytes, bytes]:
+    """Return the message that fills its set, in the pieces around the timeout and the end."""
+    head, rest = fill_set(NFPROTO_INET, TABLE, service, END_MARK, TIMEOUT_MARK).split(TIMEOUT_MARK)
+    middle, tail = rest.split(END_MARK)
+    return head, middle, tail

@@ -35,7 +35,7 @@ class ServiceProcesses:
     def any(self) -> bool:
         """Whether any service that must not run twice runs here."""
         parents = (f"{root}/{PARENT}" for root in self._roots)
-        return any(next(_pids_below(parent), None) is not None for parent in parents)
+        return any(next(list_processes(parent), None) is not None for parent in parents)
 
     def kill(self, service: str) -> None:
         """Kill all processes. Frozen ones end without running again, so the slice can then be thawed for systemd."""
@@ -93,7 +93,7 @@ class ServiceProcesses:
 
     def _pids(self, service: str) -> Iterator[int]:
         for root in self._roots:
-            yield from _pids_below(f"{root}/{PARENT}/{slice_of(service)}")
+            yield from list_processes(f"{root}/{PARENT}/{slice_of(service)}")
 
 
 def _is_spawning(pid: int) -> bool:
@@ -104,7 +104,7 @@ def _is_spawning(pid: int) -> bool:
     return False
 
 
-def _pids_below(group: str) -> Iterator[int]:
+def list_processes(group: str) -> Iterator[int]:
     """The group may not exist, or be removed meanwhile."""
     with suppress(OSError):
         yield from map(int, read_small(f"{group}/cgroup.procs").split())
@@ -116,7 +116,7 @@ def _pids_below(group: str) -> Iterator[int]:
     except OSError:
         return
     for child in below:
-        yield from _pids_below(child)
+        yield from list_processes(child)
 
 
 def _system_roots(first: Path, roots: tuple[Path, ...]) -> Iterator[Path]:

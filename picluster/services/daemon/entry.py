@@ -118,7 +118,7 @@ def exists(card: CardReader, path: str) -> bool:
 
 def own_note(service: str) -> str:
     try:
-        with Path(note_path(service)).open("rb") as file:
+        with open(note_path(service), "rb") as file:  # noqa: PTH123  pathlib would cost more than the look
             return file.read(NOTE_BYTES).decode(errors="ignore")
     except OSError:
         return ""

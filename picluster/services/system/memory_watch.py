@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from picluster.agent.system.service_processes import PARENT, ServiceProcesses
+from picluster.agent.system.service_processes import PARENT, ServiceProcesses, list_processes
 from picluster.core.model.services import slice_of
 from picluster.core.system.board_reset import is_own_kernel
 from picluster.core.system.request_client import RequestClient
@@ -66,11 +66,7 @@ def take_sample(units: Mapping[str, str], groups: Path, proc: str = "/proc") -> 
 
 def _sizes(group: str, proc: str) -> Iterator[tuple[int, int]]:
     """Groups and processes may end meanwhile. One that is ending has no pages."""
-    pids = []
-    for folder, _, _ in os.walk(group):
-        with suppress(OSError):
-            pids += read_small(f"{folder}/cgroup.procs").split()
-    for pid in map(int, pids):
+    for pid in list_processes(group):
         with suppress(OSError):
             if pages := int(read_small(f"{proc}/{pid}/statm").split()[1]):
                 yield pid, pages * os.sysconf("SC_PAGE_SIZE") // MEGABYTE

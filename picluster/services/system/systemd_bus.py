@@ -195,8 +195,7 @@ class Systemd:
     def _take(self, kind: int, fields: bytes, body: bytes) -> None:
         if kind == SIGNAL and (path := UNIT_PATH.search(fields)) and (known := self._trusted.pop(path[0].decode(), None)):
             self.look([known[0]])
-        key = self._asked.pop(_reply_serial(fields), None)
-        if key is None or kind not in (METHOD_RETURN, ERROR):
+        if kind not in (METHOD_RETURN, ERROR) or (key := self._asked.pop(_reply_serial(fields), None)) is None:
             return
         with suppress(ValueError, struct.error):
             unknown = "inactive" if key[1] == STATE else ""  # an unknown unit is not running
@@ -208,6 +207,15 @@ class Systemd:
 
 def method_call(serial: int, path: str, interface: str, member: str, words: Sequence[str], *, answer: bool = True) -> bytes:
     """A call with text arguments."""
+    fields, body = _encode_call(path, interface, member, tuple(words))
+    flags = 0 if answer else NO_REPLY_EXPECTED
+    head = FIXED.pack(ord("l"), METHOD_CALL, flags, 1, len(body), serial, len(fields))
+    return head + fields + bytes(_padded(len(fields)) - len(fields)) + body
+
+
+@cache
+def _encode_call(path: str, interface: str, member: str, words: tuple[str, ...]) -> tuple[bytes, bytes]:
+    """Return its fields and its body. Each unit gets the same few calls again and again."""
     fields = b""
     values = [(PATH, "o", path), (INTERFACE, "s", interface), (MEMBER, "s", member), (SIGNATURE, "g", "s" * len(words))]
     for code, kind, value in values:
@@ -217,9 +225,7 @@ def method_call(serial: int, path: str, interface: str, member: str, words: Sequ
     body = b""
     for word in words:
         body += bytes(-len(body) % 4) + _text(word)
-    flags = 0 if answer else NO_REPLY_EXPECTED
-    head = FIXED.pack(ord("l"), METHOD_CALL, flags, 1, len(body), serial, len(fields))
-    return head + fields + bytes(_padded(len(fields)) - len(fields)) + body
+    return fields, body
 
 
 @cache
