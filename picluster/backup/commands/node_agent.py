@@ -14,6 +14,7 @@ from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.model.snapshot import NodeState
+from picluster.core.texts.copies import advise_on_room
 from picluster.errors import BackupError, ControlError, VolumeError
 from picluster.volumes.requests import CloseVolume, GetVolumes, OpenVolume, StartEmpty
 from picluster.volumes.system.replicator_socket import ask_replicator, read_note
@@ -83,7 +84,7 @@ def check_copies(service: Service) -> None:
             current = ask_replicator(GetVolumes())["volumes"][volume.name].get("current", ())
             if behind := " and ".join(node for node in volume.nodes if node not in current):
                 problem = f"{volume.path} has no room for this version while a snapshot is kept for the copy on {behind}"
-                raise BackupError(f"{problem}. Bring that node back, or make the volume larger (size_mb)")
+                raise BackupError(f"{problem}. Bring that node back, or make room. {advise_on_room(volume)}")
 
 
 def opened(service: Service) -> None:

@@ -40,7 +40,7 @@ from picluster.provision.remote.edits.copies import find_newest_data, list_appli
 from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.rules.send_streams import count_changed_bytes
 from picluster.volumes.rules.snapshots import next_name, sorted_names, turn_of
-from picluster.volumes.space.system.image import apply_size
+from picluster.volumes.space.system.image import apply_size, measure_space
 from picluster.volumes.space.system.preallocation import release_preallocated
 from picluster.volumes.system.btrfs_kernel import (
     delete_subvolume,
@@ -131,7 +131,7 @@ class VolumeFiles:
         return megabytes_of(self._place / f"{volume.name}.btrfs")
 
     def space(self, volume: Volume) -> Space:
-        return space_of(self._top(volume))
+        return measure_space(volume, self._top(volume))
 
     def turn(self, volume: Volume) -> int:
         """The turn of the newest data here; 0: there is none."""
@@ -363,7 +363,7 @@ class VolumeFiles:
         with suppress(OSError, VolumeError):
             self._kept.delete_old(top / "kept")
             for earlier in (top / "kept").glob(f"{BEFORE_UPDATE}*"):
-                if not space_of(top).is_ample:  # the service needs the space more
+                if not self.space(volume).is_ample:  # the service needs the space more
                     run("btrfs", "subvolume", "delete", str(earlier))
 
     # ── copies ──────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -109,6 +109,7 @@ def test_without_a_watch_nothing_is_offered_and_a_trim_is_undone(tmp_path, last)
     wait_for(lambda: card.taken_bytes() >= 300 * MB)
     card.watch.end()
     wait_for(card.is_reserved_in_full)
+    assert card.files.space(card.volume).free_bytes > 4_000 * MB, "no warning, and nothing has to give way"
 
 
 def test_a_power_cut_at_each_step_of_a_resize_leaves_the_data(tmp_path, last, monkeypatch):

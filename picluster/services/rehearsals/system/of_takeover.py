@@ -119,7 +119,9 @@ def _cure_of_room(node: str, group: Group) -> str:
 def _guard(reserved: Stage, group: Group, first: ClusterSnapshot) -> Callable[[], None]:
     """Ends the copies when a takeover is near, when their version is no longer the present one, and before they fill a
     disk."""
-    places = (Path("/var/lib"), *(PLACE / volume.name for volume in group.volumes))
+    # A volume that grows has the room of the card, though for moments it shows less.
+    fixed = (volume for volume in group.volumes if volume.disks or not volume.grows)
+    places = (Path("/var/lib"), *(PLACE / volume.name for volume in fixed))
     least = {place: space_of(place).free_bytes // 2 for place in places}
 
     def installed() -> object:

@@ -13,7 +13,6 @@ from dataclasses import replace
 from pathlib import Path
 
 from picluster.core.model.services import Service
-from picluster.core.system.programs import space_of
 from picluster.errors import GaveWayError, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.groups import Group, group_of
@@ -22,6 +21,7 @@ from picluster.services.rehearsals.system.second_copy import Ending, SecondCopy,
 from picluster.services.rehearsals.system.snapshots import obstacle_of, snapshots_of
 from picluster.services.rehearsals.system.stage import stage
 from picluster.services.updates.record import Result, Update, Verdict
+from picluster.volumes.space.system.image import measure_space
 from picluster.volumes.system.btrfs import PLACE
 
 WATCH_S = 5
@@ -81,7 +81,7 @@ def _obstacle(group: Group) -> str:
     if not group.volumes or not all(Path(volume.path).is_mount() for volume in group.volumes):
         return "that needs volumes that are copied by snapshots"
     for volume in group.volumes:
-        space = space_of(PLACE / volume.name)
+        space = measure_space(volume, PLACE / volume.name)
         if space.is_low or space.free_bytes < space.used_bytes:
             return f"the volume {volume.name} has no room for a second copy of its data"
     return lack_of_memory(group.services)

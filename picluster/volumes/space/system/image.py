@@ -16,7 +16,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from picluster.core.model.containers import Volume
-from picluster.core.model.volume_space import CARD_RESERVE_BYTES, LEAST_GROWN_MB
+from picluster.core.model.volume_space import CARD_RESERVE_BYTES, LEAST_GROWN_MB, Space
+from picluster.core.system.programs import space_of
 from picluster.core.units import MEGABYTE
 from picluster.errors import VolumeError
 from picluster.provision.remote.edits.copies import open_descriptor
@@ -53,6 +54,20 @@ def measure_usage(file: Path | int, top: int) -> Usage:
     # The blocks include the card's own tables for the file.
     reserved = device.size_bytes if blocks_bytes >= device.size_bytes else sizing.round_down(blocks_bytes)
     return Usage(device.size_bytes, reserved, device.chunk_bytes, (inside.f_blocks - inside.f_bfree) * inside.f_frsize)
+
+
+def measure_space(volume: Volume, top: Path) -> Space:
+    """Count the card's room also while it is not offered, as during a step down. Otherwise a large volume would look nearly
+    full then, and lose what gives way. Raises VolumeError."""
+    space = space_of(top)
+    if not volume.grows or space.is_full:
+        return space
+    try:
+        file = top.with_name(f"{volume.name}.btrfs")
+        free_bytes = file.stat().st_blocks * STAT_BLOCK + max(0, measure_room(file)) - space.used_bytes
+    except OSError:  # it is on a disk
+        return space
+    return Space(space.used_bytes, free_bytes) if free_bytes > space.free_bytes + sizing.WORKING_BYTES else space
 
 
 def apply_size(volume: Volume, file: Path) -> None:
