@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ctypes
-import errno
 import fcntl
 import os
 import struct
@@ -54,9 +53,8 @@ def call_descriptor(descriptor: int, request: int, argument: bytes | int) -> byt
     `fcntl.ioctl` stops all threads of Python during a call whose argument has over 1,024 bytes. A card that is busy would
     then stop the watch on leases and copies."""
     memory = ctypes.c_long(argument) if isinstance(argument, int) else ctypes.create_string_buffer(argument, len(argument))
-    if result := _LIBC.ioctl(descriptor, ctypes.c_ulong(request), memory):
-        code = ctypes.get_errno() if result < 0 else errno.EBUSY  # a resize has a positive code for a balance that runs
-        raise OSError(code, os.strerror(code))
+    if _LIBC.ioctl(descriptor, ctypes.c_ulong(request), memory) < 0:  # Linux 6.1 answers GET_SUBVOL_INFO with more than 0
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     return bytes(memory)
 
 

@@ -5,6 +5,7 @@ All functions raise OSError.
 
 from __future__ import annotations
 
+import errno
 import os
 import struct
 from collections.abc import Iterator
@@ -77,6 +78,8 @@ def read_chunks(top: int) -> list[Chunk]:
 def resize_file_system(top: int, size_bytes: int) -> None:
     """Move the chunks that lie beyond the new size, and commit it. After a failure the size is as before."""
     call_ioctl(top, RESIZE, bytes(8) + str(size_bytes).encode())
+    if read_device(top).size_bytes != size_bytes:  # a balance prevents it, without an errno
+        raise OSError(errno.EBUSY, os.strerror(errno.EBUSY))
 
 
 def update_loop_capacity(top: int) -> None:
