@@ -34,6 +34,7 @@ def fill(folder):
 def fill_card(card):
     with (card.place / "filler").open("wb") as file, pytest.raises(OSError, match="No space"):
         os.posix_fallocate(file.fileno(), 0, 10_000 * MB)
+    run("sync", "--file-system", card.place)
 
 
 def test_a_volume_grows_up_to_the_reserve_and_gives_deleted_space_back(tmp_path, last):
@@ -99,7 +100,7 @@ def test_a_card_that_was_filled_before_a_power_cut_offers_nothing_after_it(tmp_p
     fill_card(card)
     again = card.after_a_power_cut().open(2)
     assert again.file.read_bytes() == NOISE
-    fill(again.folder)
+    assert fill(again.folder) < 300 * MB
     again.check_sound()
 
 

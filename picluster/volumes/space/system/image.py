@@ -31,8 +31,8 @@ SECTOR_BYTES = 4096
 SUPERBLOCK_OFFSET = 64 << 10
 LAST_SUPERBLOCK_OFFSET = 256 << 30
 """Each commit writes a copy of the superblock there, if the file system is that large."""
-SUPERBLOCK = struct.Struct("<32x16s161xQ")
-"""These are `fsid` and `dev_item.total_bytes` of struct btrfs_super_block."""
+SUPERBLOCK = struct.Struct("<209xQ50x16s")
+"""These are `total_bytes` and `uuid` of `dev_item` in struct btrfs_super_block."""
 FIRST_SIZE_BYTES = 960 * MIB
 UNUSED_CHUNK_BYTES = 20 * MIB
 """mkfs.btrfs makes chunks of this sum."""
@@ -88,7 +88,7 @@ def open_image(file: Path) -> Iterator[Image]:
         with open_descriptor(file, os.O_RDWR) as descriptor:
             fcntl.flock(descriptor, fcntl.LOCK_EX)
             with open_descriptor(file.with_suffix("")) as top:
-                if not file.with_suffix("").is_mount() or kernel.read_identity(top) != _read_superblock(descriptor)[0]:
+                if not file.with_suffix("").is_mount() or kernel.read_identity(top) != _read_superblock(descriptor)[1]:
                     raise VolumeError(f"{file} is not mounted")
                 yield Image(file, descriptor, top)
     except OSError as error:
@@ -168,7 +168,7 @@ class Image:
         self.resize(max(size_bytes, kernel.read_chunks(self._top)[-1].end))
 
     def _cut_file(self, size_bytes: int) -> None:
-        if _read_superblock(self._file)[1] <= size_bytes <= os.fstat(self._file).st_size - SECTOR_BYTES:
+        if _read_superblock(self._file)[0] <= size_bytes <= os.fstat(self._file).st_size - SECTOR_BYTES:
             os.ftruncate(self._file, size_bytes)
             kernel.update_loop_capacity(self._top)
 
@@ -210,6 +210,6 @@ class Image:
             os.posix_fallocate(anchor.fileno(), MIB // 4, SECTOR_BYTES)
 
 
-def _read_superblock(file: int) -> tuple[bytes, int]:
-    """Return the identity of the file system, and its committed size."""
+def _read_superblock(file: int) -> tuple[int, bytes]:
+    """Return the committed size of the device, and its identity."""
     return SUPERBLOCK.unpack(os.pread(file, SUPERBLOCK.size, SUPERBLOCK_OFFSET).ljust(SUPERBLOCK.size, b"\0"))

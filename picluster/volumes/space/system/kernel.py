@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from picluster.provision.remote.edits.copies import open_descriptor
 from picluster.volumes.space.sizing import Chunk
-from picluster.volumes.system.btrfs_kernel import FS_INFO, call_descriptor
+from picluster.volumes.system.btrfs_kernel import call_descriptor
 
 RESIZE = 0x5000_9403
 TREE_SEARCH = 0xD000_9411
@@ -55,7 +55,8 @@ def call_ioctl(descriptor: int, request: int, argument: bytes = b"") -> bytes:
 
 
 def read_identity(top: int) -> bytes:
-    return call_ioctl(top, FS_INFO)[16:32]
+    """Return the UUID of the device. That of the file system is replaced while a clone of it is mounted."""
+    return call_ioctl(top, DEV_INFO, struct.pack("=Q", 1))[8:24]
 
 
 def read_device(top: int) -> Device:
