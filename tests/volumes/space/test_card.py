@@ -10,6 +10,7 @@ import pytest
 
 from picluster.core.system.programs import device_of
 from picluster.errors import VolumeError
+from picluster.volumes.space.system.extra_space import add_extra_space
 from picluster.volumes.space.system.image import apply_size
 from tests.volumes.space.cards import MB, NOISE, Card, Pair, free_bytes, run, wait_for, write_noise
 from tests.volumes.system import test_btrfs
@@ -199,6 +200,16 @@ def test_a_whole_copy_arrives_beside_the_old_one_within_a_written_size(tmp_path,
         holder.open(2).send(successor, 2)
     successor.files.delete(successor.volume, [pair.name])
     wait_for(lambda: successor.commit() or successor.taken_bytes() < 401 * MB)
+
+
+def test_the_snapshot_of_a_rehearsal_gets_no_space_for_what_it_shares(tmp_path, last):
+    pair = Pair(tmp_path, last, size_mb=300)
+    card = pair.successor
+    write_noise(pair.holder.file, 50)
+    pair.copy()
+    run("btrfs", "subvolume", "snapshot", card.top / pair.name, card.top / "kept/rehearsal")
+    add_extra_space(card.volume, card.place / "diary.btrfs", [card.top / "kept/rehearsal"])
+    assert card.taken_bytes() < 301 * MB
 
 
 def test_another_file_system_at_the_place_of_a_volume_is_left_alone(tmp_path, last):
