@@ -1,7 +1,7 @@
 """Turns the space that a program has reserved with `fallocate` into holes, before a snapshot is taken.
 
 After a snapshot btrfs no longer writes into such space, but keeps it until the last block is replaced, so the file needs its
-size twice. And `btrfs send` sends what is left of it as zeros in every round (fs/btrfs/send.c, is_extent_unchanged).
+size twice.
 
 The program may write meanwhile. So ranges are replaced only by deduplication, which never changes content or times.
 """
