@@ -1,5 +1,7 @@
 """The gates of addresses and of services change one ruleset."""
 
+import json
+import subprocess
 import time
 from pathlib import Path
 
@@ -33,3 +35,14 @@ def test_renewals_of_services_are_no_foreign_change_and_hide_none() -> None:
             services.open(groups, service_until_ns)
             addresses.open(FLOATING, Moment.now(), until_ns)
             assert addresses.restored()
+
+
+@pytest.mark.needs("root", "nft")
+@isolated
+def test_the_kernel_gets_the_timeout_of_a_services_lease() -> None:
+    services = ServiceGate()
+    for lease_s in (1_000, 5_000):
+        services.open({"home": (Path("/"), 1)}, time.clock_gettime_ns(time.CLOCK_BOOTTIME) + lease_s * 1_000 * MS)
+        listing = subprocess.check_output(["nft", "--json", "list", "set", "inet", "picluster-services", "home"])
+        [element] = json.loads(listing)["nftables"][1]["set"]["elem"]
+        assert lease_s - 100 < element["elem"]["timeout"] <= lease_s
