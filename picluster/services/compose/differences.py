@@ -33,10 +33,6 @@ class Difference(Enum):
         "a container sees the free space of its volume: that of the card less 1 GB, or what a written size leaves",
         "Delete the size of the app, if it has one",
     )
-    COPY_ON_WRITE = (
-        "what is overwritten or deleted keeps its space until it is copied, and fallocate reserves space only until then",
-        "Leave some room on the card",
-    )
     READ_ONLY_FILES = (
         "a single file of settings is read-only, unless its container has data",
         "If it has to be written, mount its folder",

@@ -11,7 +11,7 @@ from pathlib import Path
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import LEAST_GROWN_MB
 from picluster.core.units import MEGABYTE
-from picluster.volumes.rules.snapshots import sorted_names
+from picluster.provision.remote.edits.copies import list_applied
 from picluster.volumes.space import sizing
 from picluster.volumes.space.system.file_sizes import measure_files
 from picluster.volumes.space.system.image import Image, measure_room, open_image
@@ -31,7 +31,7 @@ def list_set_aside(top: Path, *, is_receiving: bool) -> list[Path]:
 def add_extra_space(volume: Volume, file: Path, folders: list[Path]) -> None:
     """Enlarge the file by what these folders hold, as far as the card has room. Raises VolumeError or OSError."""
     top = file.with_suffix("")
-    snapshots = sorted_names(mark.stem for mark in top.glob("*.done"))
+    snapshots = list_applied(top)
     present = top / ("live" if (top / "live").exists() or not snapshots else snapshots[-1])
     held_bytes = sum(map(measure_files, folders))
     app_bytes = 0 if present in folders else measure_files(present)
