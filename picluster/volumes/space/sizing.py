@@ -83,9 +83,10 @@ def choose_size(usage: Usage, room_bytes: int) -> int:
 
 def has_surplus(usage: Usage, chunk_size_bytes: int, room_bytes: int) -> bool:
     """Return whether the volume holds much more of the card than it would take again at once."""
-    is_short = room_bytes < SHORT_ROOM_BYTES
-    allowed = WORKING_BYTES + SMALL_CHUNK_BYTES if is_short else PARTLY_USED_CHUNKS * chunk_size_bytes
-    is_fragmented = usage.chunk_bytes - usage.used_bytes > allowed + usage.used_bytes // 10
+    needed = usage.used_bytes + usage.used_bytes // 10
+    if room_bytes < SHORT_ROOM_BYTES and usage.reserved_bytes > needed + WORKING_BYTES + SMALL_CHUNK_BYTES:
+        return True
+    is_fragmented = usage.chunk_bytes > needed + PARTLY_USED_CHUNKS * chunk_size_bytes
     return is_fragmented or usage.reserved_bytes - usage.chunk_bytes > WORKING_BYTES + MARGIN_BYTES
 
 

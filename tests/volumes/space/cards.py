@@ -62,6 +62,7 @@ class Card(Pi):
         self.watch = SpaceWatch(self.place, [self.volume, *self.others], self.lines.append, quiet_s)
         self.watch.start()
         self._last.callback(self.watch.end)
+        self._last.callback(print, self.lines)  # shown if the test fails
         return self
 
     def after_a_power_cut(self):

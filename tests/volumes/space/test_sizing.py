@@ -7,9 +7,23 @@ import pytest
 from picluster.core.conditions.notes import note_text, reasons_in
 from picluster.core.model.volume_space import CARD_RESERVE_BYTES, Limit, Space
 from picluster.core.texts.copies import advise_on_space, space_reason
-from picluster.volumes.space.sizing import MIB, Chunk, Usage, choose_reservation, choose_size, choose_smaller_size
+from picluster.volumes.space.sizing import (
+    MIB,
+    Chunk,
+    Usage,
+    choose_reservation,
+    choose_size,
+    choose_smaller_size,
+    has_surplus,
+)
 
 MB = 1_000_000
+
+
+def test_free_space_within_and_between_chunks_adds_up_when_the_card_is_short():
+    usage = Usage(1_900 * MB, 1_900 * MB, 1_350 * MB, 530 * MB)
+    assert has_surplus(usage, 256 * MIB, 0)
+    assert not has_surplus(usage, 256 * MIB, 9_000 * MB)
 
 
 def test_an_offer_can_be_kept_and_a_second_look_changes_nothing():
