@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
-from picluster.core.model.services import Service
-from picluster.services.containers.container_mounts import option_values
+if TYPE_CHECKING:  # each start of a container waits for the hook, which imports this module
+    from picluster.core.model.services import Service
 
 ADDRESS = "127.0.0.11"
 """That of Docker's name server, which many configurations of nginx name."""
@@ -26,6 +27,8 @@ SEARCH_PATH = "PATH=/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 def has_name_server(service: Service) -> bool:
+    from picluster.services.containers.container_mounts import option_values  # noqa: PLC0415  see the top
+
     container = service.container
     if not service.app or container is None or container.host_network or container.network_of:
         return False
@@ -35,6 +38,8 @@ def has_name_server(service: Service) -> bool:
 
 def with_name_server(options: Sequence[str]) -> tuple[str, ...]:
     """The name servers that the options name become those to which it forwards."""
+    from picluster.services.containers.container_mounts import option_values  # noqa: PLC0415  see the top
+
     names = " ".join(filter(HOST.fullmatch, option_values(options, "--add-host")))
     upstream = " ".join(option_values(options, "--dns")).replace(",", " ")
     notes = (f"--annotation={key}={value}" for key, value in ((NAMES, names), (UPSTREAM, upstream)) if value)
