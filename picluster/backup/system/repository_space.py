@@ -19,7 +19,7 @@ from picluster.errors import RepositoryFullError
 
 RESERVE_SHARE = 0.025
 MOST_RESERVE_BYTES = 250_000_000
-"""Half of what volumes leave free, so that a volume which has grown to its end does not end all backups."""
+"""This is less than what volumes leave free, so that a volume which has grown to its end does not end all backups."""
 FASTEST_BYTES_PER_S = 120_000_000
 """A gigabit link."""
 SHORTEST_PAUSE_S = 0.2

@@ -13,7 +13,8 @@ SENTENCES = {
     "This deletes it: picluster restart {name}",
     "local-data": "The container {name} keeps {size} without a volume{where}. "
     "Delete files in /var/lib/picluster-containers/{name}: picluster ssh {node}",
-    "volume": "The volume {name} takes {size}. Give it a disk (disks in the inventory), then: picluster up",
+    "volume": "The volume {name} takes {size}. Delete files in its app. "
+    "If the inventory gives it a size, lower or delete that: picluster up",
     "removed-volume": "The removed volume {name} still takes {size}: picluster services remove {name} --delete-data",
     "images": "Images take {size}. Those of an app go with it: picluster services remove NAME",
     "kept": "Data that was set aside takes {size}. List it, and add --delete ID: picluster services kept",

@@ -183,7 +183,8 @@ def _delete(session: Session, piece: Piece, arguments: argparse.Namespace) -> in
     volumes = (volume for service in session.inventory.services for volume in service.volumes)
     for volume in {volume for volume in volumes if volume.is_copied and not volume.disk_on(piece.node)}:
         if is_within(piece.place, volume.path) or is_within(piece.place, f"{COPIES}/{volume.name}"):
-            show_lines(f"  It was inside the volume {volume.name}, which keeps that space on the card for its own files")
+            effect = "later gives the card what it can spare" if volume.grows else "keeps its written size on the card"
+            show_lines(f"  It was inside the volume {volume.name}, which {effect}")
     return 0
 
 

@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import subprocess
 import time
 from contextlib import suppress
 
@@ -19,6 +20,8 @@ from picluster.provision.remote.lock import alone
 from picluster.services.card.places import REQUEST, USAGE
 from picluster.services.card.system.care import check_card
 from picluster.services.card.system.usage_file import read_usage
+from picluster.services.updates.record import Update, UpdateVolume
+from picluster.services.updates.system.data import CopiedFiles
 from tests.loops import MISSING, small_file_system
 
 pytestmark = [pytest.mark.needs("root"), pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}")]
@@ -124,3 +127,32 @@ def test_kept_data_is_not_brought_back_if_it_would_fill_the_card(node):
     with pytest.raises(Failure, match="would fill the disk: it has 200 MB"):
         kept.serve(None, node, {**volume, "step": "stage", "volumes": [volume], "place": "/srv/wiki.before-edit"})
     assert [file.name for file in node.at("/srv/wiki").iterdir()] == ["page"]
+
+
+def test_a_folder_is_copied_for_an_update_only_if_that_leaves_room(node):
+    update = Update("wiki", "first", ("wiki.service",), ("wiki",))
+    data = CopiedFiles(UpdateVolume("wiki", str(node.at("/srv/wiki"))), update, node.at(kept.UPDATES))
+    put(node, "/srv/wiki/page", 5 * MB)
+    assert data.can_save()
+    put(node, "/srv/wiki/film", 50 * MB)
+    assert not data.can_save()
+
+
+@pytest.mark.slow
+@pytest.mark.needs("btrfs")
+def test_a_kept_subvolume_is_gone_when_its_deletion_ends(node):
+    image = put(node, f"{PLACE}/wiki.btrfs", 150 * MB)
+    top = node.at(f"{PLACE}/wiki")
+    top.mkdir()
+    subprocess.run(["mkfs.btrfs", "-q", "--mixed", "--nodiscard", image], check=True)
+    subprocess.run(["mount", "-o", "loop,nodiscard", image, top], check=True)
+    try:
+        (top / "kept").mkdir()
+        node.commands.run("btrfs", "subvolume", "create", str(top / "kept/old"))
+        put(node, f"{PLACE}/wiki/kept/old/film", 20 * MB)
+        fill(node, "/film")
+        kept.serve(None, node, {"step": "delete", "place": f"{PLACE}/wiki/kept/old"})
+        assert not (top / "kept/old").exists()
+        assert node.commands.run("btrfs", "subvolume", "list", "-d", str(top)) == []
+    finally:
+        subprocess.run(["umount", top], check=True)

@@ -1,14 +1,17 @@
 """When a card is checked, how a command enters a container, and that the manual knows each of our folders."""
 
+import os
 import re
 from pathlib import Path
 
 import pytest
 
 import picluster
+from picluster.errors import PiclusterError
 from picluster.provision.remote.failure import Failure
 from picluster.services.card.schedule import is_check_due
 from picluster.services.card.system.direct_exec import build_process, parse_words
+from picluster.services.install.seed_archives import seed_archive
 
 FIRST = {"env": ["A=1", "B=2"], "cwd": "/", "user": {"uid": 5, "gid": 5}, "capabilities": {"bounding": ["CAP_CHOWN"]}}
 
@@ -63,3 +66,9 @@ def test_the_manual_has_a_limit_for_each_folder_that_picluster_keeps_on_a_card()
     on_nodes = (file for file in files if not file.is_relative_to(package / "lab"))
     used = {name for file in on_nodes for name in folder.findall(file.read_text(encoding="utf-8"))}
     assert used == set(folder.findall((package.parent / "docs/help/full-card.md").read_text(encoding="utf-8")))
+
+
+def test_a_large_folder_of_settings_is_not_brought_to_the_cards(tmp_path):
+    (tmp_path / "film").write_bytes(os.urandom(2_100_000))
+    with pytest.raises(PiclusterError, match="2 MB"):
+        seed_archive(tmp_path, read_only=False)
