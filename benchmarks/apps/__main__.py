@@ -14,6 +14,7 @@ import sys
 from benchmarks.apps.installation import build_registry, install_apps
 from benchmarks.apps.measurement import measure_row
 from benchmarks.apps.rows import NOT_MEASURED, ROWS
+from benchmarks.apps.window import PERIOD_S
 from benchmarks.apps.world import ClusterStage, WorldWithDocker
 from picluster.errors import LabError
 from picluster.lab.booted.hardware import USUAL
@@ -22,11 +23,8 @@ from picluster.lab.booted.root_system import root_system
 from tests.ordinary_days.twin import SYSTEM
 from tests.scenarios.stage import Setting
 
-PERIOD_S = 180
-"""It has a whole number of rounds of 5 s and 45 s, of write-backs after 30 s, and of commits after 60 s."""
 
-
-def run_row(name: str, window_s: int) -> int:
+def run_row(name: str, periods: int) -> int:
     row = ROWS[name]
     registry = build_registry(row)
 
@@ -34,12 +32,12 @@ def run_row(name: str, window_s: int) -> int:
         stage = ClusterStage(world)
         try:
             install_apps(stage, row, registry)
-            return measure_row(stage, row, window_s)
+            return measure_row(stage, row, periods)
         except (LabError, AssertionError, OSError) as error:
             print(error, file=sys.stderr, flush=True)
             return NOT_MEASURED
 
-    print(f"row {name}, with a window of {window_s} s", flush=True)
+    print(f"row {name}, with a window of {periods * PERIOD_S} s", flush=True)
     return run_world(lambda place, hardware: WorldWithDocker(Setting(4), place, hardware, {}), measure, print)
 
 
@@ -57,7 +55,7 @@ def main() -> int:
     try:
         USUAL.prepare(print)
         root_system(print, SYSTEM)
-        return max(run_row(name, arguments.periods * PERIOD_S) for name in arguments.rows or ROWS)
+        return max(run_row(name, arguments.periods) for name in arguments.rows or ROWS)
     except LabError as error:
         print(error, file=sys.stderr)
         return NOT_MEASURED

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from benchmarks.apps import counters
 from benchmarks.apps.rows import Row, Wear, describe_answers, describe_shares, describe_wear, judge_wear
+from benchmarks.apps.window import PERIOD_S, STRAY_FLUSHES, measure_window
 from benchmarks.apps.world import DOCKER, HOLDER, SUCCESSOR, run_compose
 from benchmarks.apps.write_back import flush_card, rest
 from benchmarks.programs.costs import proportional_bytes
@@ -28,9 +29,9 @@ def report(*lines: str) -> None:
     print(*(f"  {line}" for line in lines), sep="\n", flush=True)
 
 
-def measure_row(stage: FreshStage, row: Row, window_s: int) -> int:
+def measure_row(stage: FreshStage, row: Row, periods: int) -> int:
     """Return the exit code. Raises LabError."""
-    wear = measure_rest(stage, window_s)
+    wear = measure_rest(stage, periods)
     measure_rounds(stage)
     wear = replace(wear, apply_bytes=measure_applying(stage))
     report(*describe_wear(row, wear))
@@ -47,7 +48,7 @@ def settle(stage: FreshStage) -> None:
             raise LabError(f"{service.name} does not run on {HOLDER} any more. Run this on a quiet machine")
 
 
-def measure_rest(stage: FreshStage, window_s: int) -> Wear:
+def measure_rest(stage: FreshStage, periods: int) -> Wear:
     world = stage.world
     unused_card = CardStorage(world.directory / f"unused-{time.monotonic_ns()}", None, journal=True)
     settle(stage)
@@ -57,16 +58,21 @@ def measure_rest(stage: FreshStage, window_s: int) -> Wear:
     def read_counters() -> dict[str, float]:
         return {
             "seconds": time.monotonic(),
-            "stray flushes": counters.count_flushes(unused_card.device),
+            STRAY_FLUSHES: counters.count_flushes(unused_card.device),
             "the whole holder": counters.read_whole_processor_s(stage.pi(HOLDER)),
             "Docker's Pi": counters.read_whole_processor_s(stage.pi(DOCKER)),
             **{unit: counters.read_processor_s(pid) for unit, pid in daemons.items()},
             **{name: counters.read_written_bytes(world.card_device(name)) for name in (HOLDER, SUCCESSOR, DOCKER)},
         }
 
-    before = read_counters()
-    rest(world, window_s)
-    growth = {name: value - before[name] for name, value in read_counters().items()}
+    def measure_period() -> dict[str, float]:
+        before = read_counters()
+        rest(world, PERIOD_S)
+        period = {name: value - before[name] for name, value in read_counters().items()}
+        report(f"a period: the holder wrote {period[HOLDER] / 1e6:.1f} MB, with {period[STRAY_FLUSHES]} {STRAY_FLUSHES}")
+        return period
+
+    growth = measure_window(measure_period, periods)
     rates = {name: value / growth["seconds"] for name, value in growth.items()}
     rates["daemons"] = sum(rates[unit] for unit in daemons)
     settle(stage)
@@ -81,7 +87,7 @@ def measure_rest(stage: FreshStage, window_s: int) -> Wear:
         spooling_gb=rates[SUCCESSOR] * DAY_S / 1e9,
         docker_gb=rates[DOCKER] * DAY_S / 1e9,
         apply_bytes=0,
-        stray_flushes=round(growth["stray flushes"]),
+        stray_flushes=round(growth[STRAY_FLUSHES]),
     )
 
 

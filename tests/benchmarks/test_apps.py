@@ -7,6 +7,7 @@ import pytest
 
 from benchmarks.apps.counters import count_rounds, tracing
 from benchmarks.apps.rows import MET, MISSED, NOT_MEASURED, ROWS, Wear, describe_wear, judge_wear
+from benchmarks.apps.window import STRAY_FLUSHES, measure_window
 from tests.patience import until
 
 
@@ -25,6 +26,12 @@ def test_applies_count_and_a_stray_sync_fails_no_row(holder_gb, spooling_gb, app
     wear = Wear(holder_gb, spooling_gb, 1.0, apply_mb * 1_000_000, stray_flushes)
     assert judge_wear(ROWS["10"], wear) == verdict
     assert any("upper bounds" in line for line in describe_wear(ROWS["10"], wear)) == bool(stray_flushes)
+
+
+@pytest.mark.parametrize(("flushes", "written", "left"), [([0, 0], 11, 0), ([0, 4, 0], 101, 0), ([5, 1, 3, 0], 1_010, 1)])
+def test_a_disturbed_period_is_repeated_twice_at_most(flushes, written, left):
+    periods = ({STRAY_FLUSHES: count, "written": 10**number} for number, count in enumerate(flushes))
+    assert measure_window(periods.__next__, 2) == {STRAY_FLUSHES: left, "written": written}
 
 
 @pytest.mark.needs("strace", "root")
