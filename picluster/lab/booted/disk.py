@@ -80,7 +80,8 @@ Before=sysinit.target
 Type=oneshot
 ExecStart=systemd-tmpfiles --create /etc/lab-loops.conf
 ExecStart=-sh -ec 'mount --mkdir -t sysfs sysfs /run/lab-sys; trap "umount -l /run/lab-sys" EXIT; \\
-    mount --make-private /run/lab-sys; mount --bind /run/lab-sys/devices/virtual/block /sys/devices/virtual/block; \\
+    mount --make-private /run/lab-sys; mount -o remount,rw /run/lab-sys; \\
+    mount --bind /run/lab-sys/devices/virtual/block /sys/devices/virtual/block; \\
     test -d /sys/fs/btrfs || unshare --mount sh -c "mount -o remount,bind,rw /sys; mkdir /sys/fs/btrfs"; \\
     mount --bind -o ro /run/lab-sys/fs/btrfs /sys/fs/btrfs'
 [Install]
