@@ -122,8 +122,8 @@ def run_replicator(path: Path) -> None:
         listener.close()
     for job in looks:
         job.join(LOOK_S)  # or it would mount its volume again
-    apply_spools(node, mine)
     space.end()
+    apply_spools(node, mine)
     replicator.end()
     journal.close()
 
@@ -133,7 +133,7 @@ def apply_spools(node: LocalNode, volumes: Iterable[Volume]) -> None:
 
     def apply(volume: Volume) -> None:
         try:
-            node.files.apply_spool(volume)
+            node.files.end_spooling(volume)
         except VolumeError as error:
             node.log(f"{volume.name}: {error}")
 

@@ -38,7 +38,7 @@ from picluster.volumes.rules.messages import (
     Snapshots,
     TakeSnapshot,
 )
-from picluster.volumes.rules.misfits import Misfits
+from picluster.volumes.rules.misfits import FAILURES_BEFORE_CLEARING, Misfits
 from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.send_streams import unpack_pieces
 from picluster.volumes.rules.snapshots import is_nearly_all, obsolete, sorted_names, turn_of
@@ -275,11 +275,13 @@ class SnapshotCopies:
             node.files.flush(volume)  # which frees what has arrived
             count = self._misfits.get(volume.name, Misfits()).count + 1
             misfits = Misfits(count, node.now_ns(), free_bytes, request.used_bytes)
-            if misfits.clears_old_copy and not request.parent and node.name not in self._record.read(volume).current:
+            is_in_the_way = not request.parent and bool(node.files.position(volume))
+            if misfits.clears_old_copy and is_in_the_way and node.name not in self._record.read(volume).current:
                 with self._locks[volume.name]:
                     self._yield_to(volume, request.turn)
                     if node.lease_ns(volume.name) <= node.now_ns():  # or a user may just have accepted it
                         self._set_copy_aside(volume)
+                        misfits = replace(misfits, count=FAILURES_BEFORE_CLEARING)
             self._misfits[volume.name] = misfits
             raise
         self._misfits.pop(volume.name, None)
@@ -348,9 +350,9 @@ class SnapshotCopies:
         """Empty, since every reason why a service cannot use the copy here is raised as a VolumeError."""
         with self._locks[volume.name]:
             self._node.files.prepare(volume)
-            self._share_card(volume)
             if self._node.files.has_damaged_spool(volume):
                 self._apply_spool(volume)
+        self._share_card(volume)  # it waits for the card, so the lock is left to the end of a lease
         self._node.files.tidy(volume)
         self._announce_last_changes(volume)
         received_ns = self._received_ns.get(volume.name)
@@ -362,8 +364,9 @@ class SnapshotCopies:
         return ""
 
     def _share_card(self, volume: Volume) -> None:
-        is_open = self.is_open(volume)
-        if is_open and self._node.now_ns() < self._senders[volume.name].opened_ns + STARTING_S * NS_PER_S:
+        sender = self._senders.get(volume.name)
+        is_open = sender is not None and sender.is_open
+        if sender is not None and is_open and self._node.now_ns() < sender.opened_ns + STARTING_S * NS_PER_S:
             return
         try:
             self._node.files.limit_card_share(volume, is_open)

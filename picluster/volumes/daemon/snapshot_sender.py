@@ -52,6 +52,8 @@ NOTE_S = 10
 LITTLE_BYTES, SHORT_S = 1_000_000, 1
 """After a round that sent less or was shorter, little is left to send."""
 TEND_S = 1.0
+URGENT_PERCENT = 85
+"""Below this, a copy that is still current keeps its snapshots through a failed round."""
 UNWRITTEN_S = 50
 """Without a snapshot for so long, as when the other nodes are away, changes are written to the card all the same."""
 NEVER_NS = -(1 << 62)
@@ -368,13 +370,15 @@ class Sender:
                 self._unchanged = (self._latest, now_ns)
                 return
             regular_ns = min((copy.due_ns for copy in self._copies.values() if not copy.problem), default=now_ns)
-            if self._prompt_rounds.note_change(now_ns, regular_ns):
+            # An update waits until its data is on the other nodes.
+            is_updated = bool(self._latest) and not files.have_same_version(self._volume, self._latest, "live")
+            if self._prompt_rounds.note_change(now_ns, regular_ns) or is_updated:
                 self._prompt_round()
         space = files.space(self._volume)
         unwritten_bytes = min(files.unwritten_bytes(self._volume), space.free_bytes)
         space = replace(space, used_bytes=space.used_bytes + unwritten_bytes, free_bytes=space.free_bytes - unwritten_bytes)
         if self._copies and self._room.needs_room(now_ns, space):
-            self._make_room()
+            self._make_room(is_urgent=space.percent >= URGENT_PERCENT)
         elif now_ns > max(self._latest_ns, self._flushed_ns) + UNWRITTEN_S * NS_PER_S:
             self._flushed_ns = now_ns
             files.flush(self._volume)
@@ -384,13 +388,14 @@ class Sender:
             self._prompted_ns = self._node.now_ns()
             self._change.notify_all()
 
-    def _make_room(self) -> None:
+    def _make_room(self, *, is_urgent: bool) -> None:
         """Snapshots hold the space of files that the service has deleted. So the nodes that answer get a new one now, and
         the others a whole copy later. Raises VolumeError."""
         with self._snapshots:
             self._prompt_round()
             for peer, copy in self._copies.items():
-                if copy.problem and not copy.in_transfer and (copy.snapshot or self._bases):
+                is_away = bool(copy.problem) and (is_urgent or peer not in self.writer.current)
+                if is_away and not copy.in_transfer and (copy.snapshot or self._bases):
                     self._node.log(f"{self._volume.name}: space is short, so {peer} will get a whole copy when it is back")
                     self._forget_copy(copy)
                     self._bases = ()
@@ -441,7 +446,8 @@ class Sender:
             if problem:
                 longest_s = min(max(SILENT_RETRY_S, copy.vain_snapshots), REFUSED_RETRY_S)
                 longest_s = LONGEST_RETRY_S if copy.sent_bytes > LITTLE_BYTES else longest_s
-                copy.due_ns = now_ns + min(RETRY_S << min(copy.failures, 10), longest_s) * NS_PER_S
+                failures = copy.vain_snapshots - 1 if copy.vain_snapshots else copy.failures  # silence writes nothing
+                copy.due_ns = now_ns + min(RETRY_S << min(failures, 10), longest_s) * NS_PER_S
             else:
                 if copy.finished_round_ns != NEVER_NS and not copy.problem:  # catching up tells nothing of later rounds
                     copy.slow_rounds.note(now_ns, copy.took_ns)
@@ -509,7 +515,7 @@ class Sender:
         if not is_recent or is_awaited or self._latest_ns < self._prompted_ns:
             name = self._node.files.snapshot(self._volume, self.writer.turn)
             self._prompt_rounds.note_snapshot(now_ns, is_new=name != self._latest)
-            self._spool_base = "" if is_awaited or not self.is_open else self._choose_spool_base(name)
+            self._spool_base = "" if is_awaited or self._wants_room or not self.is_open else self._choose_spool_base(name)
             self._latest = name
             self._latest_ns = now_ns
         return self._latest, self._latest_ns

@@ -26,7 +26,7 @@ class Misfits:
 
     @property
     def clears_old_copy(self) -> bool:
-        return self.count == FAILURES_BEFORE_CLEARING
+        return self.count >= FAILURES_BEFORE_CLEARING
 
     def allows_attempt(self, now_ns: int, free_bytes: int, sender_bytes: int) -> bool:
         """After several failures, it waits until space was freed on either side."""

@@ -173,6 +173,9 @@ class VolumeFiles:
     def apply_spool(self, volume: Volume) -> None:
         self._spool(volume).apply()
 
+    def end_spooling(self, volume: Volume) -> None:
+        self._spool(volume).end()
+
     def has_damaged_spool(self, volume: Volume) -> bool:
         return self._spool(volume).is_damaged()
 
@@ -371,7 +374,7 @@ class VolumeFiles:
     def snapshot(self, volume: Volume, turn: int) -> str:
         """The name of a snapshot with the present data. There is a new one only if something has changed; or if that is
         likely, since making sure writes as much to the card as the snapshot does."""
-        top, names, changes = self._top(volume), self.snapshots(volume), self._changes.pop(volume.name, 0)
+        top, names, changes = self._top(volume), list_applied(self._top(volume)), self._changes.pop(volume.name, 0)
         is_continued = bool(names) and turn_of(names[-1]) == turn
         if is_continued:
             guess = self.guess_change(volume, names[-1])
@@ -410,6 +413,7 @@ class VolumeFiles:
             if unspooled is None:
                 return
             pieces = unspooled
+        replaces_damaged_spool = self.has_damaged_spool(volume)
         (top / "spare").unlink(missing_ok=True)  # a copy of a full volume needs it
         with self._making(volume, name):
             receive_stream(top, name, pieces)
@@ -419,6 +423,8 @@ class VolumeFiles:
             sync_file_system(top)
             (top / f"{name}.done").touch()
         force_names(top)
+        if replaces_damaged_spool:
+            self.discard_spool(volume)
 
     def delete(self, volume: Volume, names: Iterable[str]) -> None:
         top = self._top(volume)

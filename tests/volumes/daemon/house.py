@@ -83,7 +83,9 @@ class Disk:
         return 0
 
     def have_same_version(self, _volume, name, other):
-        return self.copies[name].count("update") == self.copies[other].count("update")
+        return self.copies[name].count("update") == ((self.live or []) if other == "live" else self.copies[other]).count(
+            "update"
+        )
 
     def size_mb(self, _volume):
         return 150

@@ -247,7 +247,7 @@ def test_a_transfer_may_take_longer_than_keep(house):
     assert house.disks["pi1"].copies == during, "what is being sent stays, and no more snapshots are taken"
     go_on.set()
     house.until_current("pi1", "pi2")
-    until(lambda: list(house.disks["pi1"].copies.values()) == [["large", "later"]])
+    until(lambda: list(house.disks["pi1"].copies.values()) == [[], ["large", "later"]])  # the first is the spool's base
 
 
 def test_a_copy_is_struck_out_while_a_snapshot_hangs(house):

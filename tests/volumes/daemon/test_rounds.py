@@ -207,3 +207,27 @@ def test_a_copy_that_does_not_fit_sets_the_old_one_aside_and_then_waits_for_spac
     home.disks[freed_on].used_percent = 20
     home.play(50)
     assert home.is_copied()
+
+
+def test_the_data_of_an_update_is_sent_at_once_even_for_a_steady_writer():
+    home = Home()
+    home.play(20, write_every_s=1)
+    home.write("update")
+    home.play(1)
+    assert home.is_copied()
+
+
+def test_one_failed_round_costs_no_whole_copy_and_a_round_for_room_keeps_no_base():
+    home = Home()
+    disk = home.disks["pi1"]
+    disk.used_percent = 72
+    home.world.cut("pi2")
+    home.play(4, write_every_s=1)
+    disk.used_percent = 80
+    home.play(2, write_every_s=1)
+    home.world.boot("pi2")
+    home.play(10)
+    assert disk.whole_copies == 1
+    disk.used_percent = 99
+    home.play(1, write_every_s=1)
+    assert len(disk.copies) == 1

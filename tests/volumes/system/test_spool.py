@@ -215,3 +215,37 @@ def test_the_holder_still_has_the_confirmed_snapshot_after_a_power_cut(pair):
     pi = pair.holder.after_a_power_cut()
     pi.files.prepare(pi.volume)
     assert pi.files.snapshots(pi.volume)[-1] == pair.confirmed
+
+
+@pytest.mark.parametrize("is_readable", [True, False])
+def test_a_damaged_spool_stays_known_after_a_restart_until_a_snapshot_replaces_it(pair, is_readable):
+    pi = pair.successor
+    assert pair.copy(b"confirmed")
+    if is_readable:
+        pair.damage_block(0)
+        with pytest.raises(VolumeError):
+            pi.files.apply_spool(pi.volume)
+    else:
+        pair.spool.unlink()
+        pair.spool.symlink_to(pair.top)
+    pi.files = VolumeFiles(pi.place, "pi1")
+    with pytest.raises(VolumeError, match="cannot be used"):
+        pi.open(2)
+    with pytest.raises(OSError, match=r"diary\.spool"):
+        find_newest_data(pair.top)
+    assert [pair.copy(b"sent again"), pair.copy(b"spooled again")] == [False, True]
+    assert pi.open(2).file.read_bytes() == b"spooled again"
+
+
+def test_a_record_that_lands_after_a_takeover_means_nothing(pair):
+    pi = pair.successor.open(2)
+    pair.copy(b"too late")
+    assert pi.open(2).file.read_bytes() == b"base"
+    assert pi.files.snapshot(pi.volume, 2) == "2-1"
+
+
+def test_a_replicator_that_ends_leaves_nothing_in_the_spool(pair):
+    assert pair.copy(b"before")
+    pair.successor.files.end_spooling(pair.successor.volume)
+    assert list_applied(pair.top)[-1] == pair.confirmed
+    assert not pair.copy(b"meanwhile")

@@ -11,7 +11,8 @@ spool has records, each of which begins at a new block:
                 the stream of `btrfs send`, compressed by zlib
 
 Only the last sound record counts whose base is the newest applied snapshot. So applying a record empties the spool without a
-write, and a record that a power cut has torn, which was never confirmed, is passed over.
+write, and a record that a power cut has torn, which was never confirmed, is passed over. If a confirmed record cannot be
+applied, the file `unapplied` in the volume gets its name, so that nobody takes the base for the newest data.
 """
 
 from __future__ import annotations
@@ -64,6 +65,8 @@ def find_newest_data(top: Path, spool: Path | None = None, *, applies: bool = Tr
         if not applies:
             return NewestData(top / record.name, record.name, record.time_s)
         apply_spool(top, spool)
+    if applies and read_unapplied(top):
+        raise OSError(errno.EIO, "its newest copy is damaged; see picluster services", str(spool))
     name = "".join(list_applied(top)[-1:])
     last_turn, number = _order(name)
     time_s = 0.0
@@ -92,6 +95,21 @@ def list_applied(top: Path) -> list[str]:
     return sorted((name for name in names if f"{name}.done" in names and SNAPSHOT_NAME.fullmatch(name)), key=_order)
 
 
+def is_waiting(top: Path, applied: list[str]) -> bool:
+    """Tell whether the newest data was received. Otherwise a service has gone on here, and the spool means nothing."""
+    return bool(applied) and _order(applied[-1])[0] > _read_turn(top)
+
+
+def read_unapplied(top: Path) -> str:
+    """Return the name of a confirmed snapshot that could not be applied and is still missing, or an empty one."""
+    applied = list_applied(top)
+    with suppress(FileNotFoundError):
+        name = (top / "unapplied").read_text(encoding="ascii")
+        if is_waiting(top, applied) and _order(name) > _order(applied[-1]):
+            return name
+    return ""
+
+
 def locate_spool(top: Path) -> Path:
     return top.with_name(f"{top.name}.spool")
 
@@ -100,7 +118,7 @@ def read_spool(top: Path, spool: Path) -> SpoolRecord | None:
     """Return the record that waits to be applied. Raises OSError."""
     applied = list_applied(top)
     try:
-        if not applied or not spool.exists():
+        if not is_waiting(top, applied) or not spool.exists():
             return None
         base_uuid = _read_uuid(top / applied[-1])
         content = spool.read_bytes()

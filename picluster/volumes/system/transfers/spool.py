@@ -20,7 +20,8 @@ from picluster.core.system.files import force_names
 from picluster.errors import VolumeError
 from picluster.provision.remote.edits import copies
 from picluster.volumes.rules.send_streams import count_freed_bytes
-from picluster.volumes.rules.snapshots import is_before
+from picluster.volumes.rules.snapshots import is_before, next_name, turn_of
+from picluster.volumes.system.btrfs_kernel import sync_file_system
 
 APPLYING_BYTES = 400_000
 LONGEST_STREAM_BYTES = 2_000_000
@@ -57,6 +58,7 @@ class Spool:
         self._file = copies.locate_spool(top)
         self._pending: _Pending | None = None
         self._is_loaded = False
+        self._has_ended = False
 
     def list_snapshots(self) -> tuple[list[str], str]:
         """Return the names of the applied snapshots, and that of the spooled one, which is empty if none is usable."""
@@ -99,13 +101,27 @@ class Spool:
             except OSError as error:
                 pending.problem = error.strerror or str(error)
             pending.retry_s = time.monotonic() + RETRY_S
+            with self._translating(), copies.open_descriptor(self._top / "unapplied", os.O_WRONLY | os.O_CREAT) as note:
+                os.ftruncate(note, os.write(note, pending.name.encode()))
+                os.fsync(note)
         raise VolumeError(f"the snapshot {pending.name} in {self._file} cannot be used: {pending.problem}")
+
+    def end(self) -> None:
+        """Apply the spool, and store nothing more in it."""
+        self._has_ended = True
+        if self._top.is_mount():
+            with self._translating(), copies.lock_spool(self._top):
+                pass  # a record that was being written is complete now
+            self.apply()
 
     def discard(self) -> None:
         with self._translating(), copies.lock_spool(self._top):
             if self._file.exists():
                 self._file.unlink()
                 force_names(self._file.parent)
+            if (self._top / "unapplied").exists():
+                (self._top / "unapplied").unlink()
+                sync_file_system(self._top)
             self._pending = None
 
     def _look(self) -> tuple[list[str], _Pending | None]:
@@ -114,22 +130,34 @@ class Spool:
             self._load()
         pending = self._pending
         applied = copies.list_applied(self._top)
-        is_waiting = pending is not None and bool(applied) and is_before(applied[-1], pending.name)
+        is_waiting = pending is not None and copies.is_waiting(self._top, applied) and is_before(applied[-1], pending.name)
         return applied, pending if is_waiting else None
 
     def _load(self) -> None:
         with copies.lock_spool(self._top):
-            if not self._is_loaded and (record := copies.read_spool(self._top, self._file)) is not None:
-                with copies.open_descriptor(self._file) as file:
-                    os.fsync(file)  # the process that wrote it may have ended before it could
-                self._pending = _Pending(record.name, copies.list_applied(self._top)[-1], record.end)
+            applied = copies.list_applied(self._top)
+            if not self._is_loaded and applied:
+                self._pending = self._read_pending(applied[-1])
             self._is_loaded = True
+
+    def _read_pending(self, base: str) -> _Pending | None:
+        if name := copies.read_unapplied(self._top):
+            return _Pending(name, base, end=0, problem="it has failed before")
+        try:
+            record = copies.read_spool(self._top, self._file)
+        except OSError as error:  # it may hold a confirmed snapshot
+            return _Pending(next_name([base], turn_of(base)), base, end=0, problem=str(error))
+        if record is None:
+            return None
+        with copies.open_descriptor(self._file) as file:
+            os.fsync(file)  # the process that wrote it may have ended before it could
+        return _Pending(record.name, base, record.end)
 
     def _append(self, name: str, base: str, stream: bytes) -> bool:
         """Return whether that was cheaper than applying, and is done. Raises OSError."""
         applied, pending = self._look()
         pending = pending or _Pending(base, base, end=0, records=0)
-        if applied[-1:] != [base] or not is_before(pending.name, name):
+        if self._has_ended or applied[-1:] != [base] or not is_before(pending.name, name):
             return False
         record = copies.encode_record(self._top / base, name, time.time(), zlib.compress(stream, 1))
         cost_bytes = max(len(record), len(stream) // STREAM_SHARE)
