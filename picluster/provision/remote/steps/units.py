@@ -31,7 +31,7 @@ UNKNOWN = {"LoadState": "not-found", "UnitFileState": "", "ActiveState": "inacti
 def look_at_units(node: Node, names: Iterable[str]) -> dict[str, dict[str, str]]:
     """The properties of each unit, with one command; empty without systemd."""
     asked = list(names)
-    said = node.commands.ask("systemctl", "show", PROPERTIES, "--", *asked) if asked else None
+    said = node.commands.ask("systemctl", "show", PROPERTIES, "--", *asked, most_s=60.0) if asked else None
     if said is None:
         return {}
     blocks = [dict(line.split("=", 1) for line in block.splitlines() if "=" in line) for block in said.split("\n\n")]
