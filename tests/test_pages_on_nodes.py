@@ -42,9 +42,8 @@ def test_every_folder_with_data_is_said_to_stay_unless_reset_deletes_it():
 
 
 @pytest.mark.parametrize("file", sorted((ROOT / "inventory/services").glob("*.toml")), ids=lambda file: file.stem)
-def test_every_recipe_has_its_space_on_the_card(file):
+def test_every_recipe_has_its_memory_listed_and_reserves_no_size(file):
     text = "\n".join(value for value in tomllib.loads(file.read_text(encoding="utf-8")).values() if isinstance(value, str))
-    sizes = [int(size) for size in re.findall(r"(?m)^size_mb = ([\d_]+)", text)]
-    reserved_mb = sum(sizes) or 4_000 * bool(re.search(r"(?m)^keep = ", text))
+    assert not re.search(r"(?m)^size(_mb)? = ", text)
     [row] = [line for line in page("start/install.md").splitlines() if line.startswith("| ") and f"`{file.stem}`" in line]
-    assert row.split(" | ")[2].removesuffix(" |") == (f"{reserved_mb / 1_000:g} GB" if reserved_mb else "none")
+    assert row.split(" | ")[1].removesuffix(" |")

@@ -29,5 +29,6 @@ def test_a_layer_counts_once_and_not_if_the_node_has_it():
     def said(**facts):
         return too_full(SimpleNamespace(inventory=inventory, node=node, facts=replace(BOOKWORM, **facts)), changes)
 
-    assert said(free_bytes=TIMES_UNPACKED * GB) == said(free_bytes=GB, blobs={layer.digest}) == ""
+    assert "MB are needed" in said(free_bytes=TIMES_UNPACKED * GB), "images leave a reserve"
+    assert said(free_bytes=TIMES_UNPACKED * GB + GB // 4) == said(free_bytes=GB, blobs={layer.digest}) == ""
     assert "MB are needed" in said(free_bytes=GB)
