@@ -29,6 +29,7 @@ from picluster.lab.booted import control_groups, disk, root_system
 from picluster.lab.booted.card_storage import CardStorage
 from picluster.lab.booted.control_groups import UNLIMITED, ControlGroup
 from picluster.lab.booted.hardware import SLOW_BYTES_PER_S, USUAL, Hardware
+from picluster.lab.booted.loop_queues import reset_loop_queues
 from picluster.lab.booted.machine import REBOOTS, Machine
 from picluster.lab.cluster_files import SERVICE_PORT, Stack
 from picluster.lab.namespaces import NamespaceWorld
@@ -211,6 +212,7 @@ class MachineWorld(NamespaceWorld):
         super().close()
         for pi in self._pis.values():
             pi.close()
+        reset_loop_queues()
 
     def _boot(self, name: str) -> list[subprocess.Popen[bytes]]:
         pi = self.stack.pi(name)
