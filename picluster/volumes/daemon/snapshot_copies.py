@@ -63,6 +63,7 @@ class SnapshotCopies:
         self._last_changes = LastChanges(node)
         self._checks = CopyChecks(node, self._last_changes.settle)
         self._pause_notes = PauseNotes(node)
+        self._spool_problems: dict[str, str] = {}
         self._misfits: dict[str, Misfits] = {}
         self._received_ns: dict[str, int] = {}
         """By volume, when another node last confirmed that the copy here is current."""
@@ -111,7 +112,9 @@ class SnapshotCopies:
         try:
             self._node.files.apply_spool(volume)
         except VolumeError as error:
-            if self._received_ns.pop(volume.name, None) is not None:
+            self._received_ns.pop(volume.name, None)
+            if str(error) != self._spool_problems.get(volume.name):
+                self._spool_problems[volume.name] = str(error)
                 self._node.log(f"{volume.name}: {error}")
             raise DataElsewhereError(reason(Code.NEWEST_DATA_LOST, self._node.name, volume.name)) from error
 

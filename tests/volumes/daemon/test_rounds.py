@@ -231,3 +231,14 @@ def test_one_failed_round_costs_no_whole_copy_and_a_round_for_room_keeps_no_base
     disk.used_percent = 99
     home.play(1, write_every_s=1)
     assert len(disk.copies) == 1
+
+
+def test_the_cause_of_a_damaged_spool_is_logged_once_also_after_a_boot():
+    world = Home().world
+    world.disks["pi2"].is_damaged = True
+    lines = []
+    copies = world.copies_kind(replace(world.copies["pi2"]._node, log=lines.append), world.majorities["pi2"])
+    for _ in range(2):
+        with pytest.raises(DataElsewhereError):
+            copies.note(world.volume)
+    assert lines == ["diary: its record is damaged"]
