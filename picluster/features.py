@@ -22,6 +22,7 @@ from typing import TypeVar
 
 FEATURES: tuple[str, ...] = (
     "picluster.services",
+    "picluster.apps",
     "picluster.volumes",
     "picluster.power",
     "picluster.lights",

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from picluster.apps.recipes.commands.catalogue import recipe_named
 from picluster.cards.commands.card_commands import passphrase
 from picluster.core.secret_files import value_of
 from picluster.errors import PiclusterError
@@ -14,7 +15,6 @@ from picluster.inventory.files import read_document, read_inventory
 from picluster.notifications.commands.new_receiver import Kind, new_receiver
 from picluster.power.outlets import read_secret
 from picluster.power.system.device_secrets import options_of
-from picluster.services.recipes.commands.catalogue import recipe_named
 from picluster.services.system.registry_logins import Logins
 from picluster.sites.acme.settings import read_credentials
 from picluster.sites.vpn.devices import Device, Keys, device_configuration, setting

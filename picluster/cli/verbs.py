@@ -82,6 +82,7 @@ EVERYDAY = {
 """The verbs of `picluster --help`, which has to fit one screen."""
 PACKAGES = {
     "agent": ("agent", "companion", "reload"),
+    "apps": ("services",),
     "backup": ("backup", "restore", "rehearse"),
     "cards": ("image",),
     "controller": (
@@ -98,7 +99,7 @@ PACKAGES = {
     "notifications": ("notify", "notifier"),
     "power": ("power", "reboot", "shutdown", "drill", "system-update"),
     "provision": ("run", "ssh", "forget-host"),
-    "services": ("services", "logs", "edit", "maintenance", "executor"),
+    "services": ("logs", "edit", "maintenance", "executor"),
     "sites": ("certificates",),
     "volumes": ("volumes", "replicator"),
 }

@@ -3,7 +3,7 @@
     inventory              their keys; `placement_checks` finds nodes that could not run them
     rules, daemon          when a service starts and has to end, and the executor that does it as root
     install, containers    what `picluster up` brings for them
-    compose, recipes       two ways to add them to an inventory
+    updates, rehearsals    new versions that undo themselves, and tried takeovers
     worker, checks         health checks on the nodes, and findings for `picluster doctor`
 
 The agent's side, which holds the lease, is `picluster.agent.hosting`.

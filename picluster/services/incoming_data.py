@@ -25,7 +25,7 @@ def free_space(path: str) -> str:
 
 
 def unpacking(path: str, number: int) -> str:
-    """Reads a tar file from its input, with a folder or a single file (`picluster.services.system.old_data.PACK`)."""
+    """Reads a tar file from its input, with a folder or a single file (`picluster.apps.moves.system.old_data.PACK`)."""
     names = f"--transform='s,^[.]/,{number}/,S;s,^[^/]*$,{number},SH'"
     return in_volume(path, f"mkdir -p {INCOMING}", f"tar -x --numeric-owner --same-owner -p -f - {names} -C {INCOMING}")
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import Any
 from urllib.parse import urlsplit
 
 from picluster.core.model.containers import Port, Volume, health_file, unit_of
@@ -15,7 +14,7 @@ from picluster.core.model.timing import LONGEST_LEASE_MS, Timing, own_timing
 from picluster.inventory.app_parts import apps_in
 from picluster.inventory.apps import part_name
 from picluster.inventory.failover import SHORTEST_LEASE_MS
-from picluster.inventory.section import Expansion, Section
+from picluster.inventory.section import Section
 from picluster.inventory.system import SECRET, read_packages
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.services.containers.inventory import (
@@ -412,34 +411,9 @@ def complete(root: Table, inventory: Inventory) -> Inventory:
     return with_dhcp(replace(inventory, configuration=configuration, services=services), sections)
 
 
-def expand(root: Table, content: Mapping[str, Any], text: str) -> Expansion:
-    from picluster.services.compose.apps import expand_apps  # noqa: PLC0415  nodes read no YAML
-
-    return expand_apps(root, content, text)
-
-
 PART = Section(
     keys={
-        "": ("services", "apps"),
-        "apps.*": (
-            "compose",
-            "address",
-            "nodes",
-            "keep",
-            "size",
-            "disks",
-            "shares",
-            "volume",
-            "was",
-            "folders",
-            "volumes",
-            "main",
-            "rehearse",
-            "from",
-            "without",
-            "priority",
-            "services",
-        ),
+        "": ("services",),
         "services.*": (
             *("unit", "run", "address", "packages", "files", "secrets", "after", "devices", "check"),
             *("node_files", "local_domain", "dhcp_range", "memory_mb", "start_s", "stop_s", "watch_s"),
@@ -449,5 +423,4 @@ PART = Section(
         "services.*.check": ("tcp", "http", "dns", "command", "inside", "every_s", "timeout_s", "failures"),
     },
     complete=complete,
-    expand=expand,
 )

@@ -9,7 +9,7 @@ import pytest
 from picluster.backup.inventory import KINDS
 from picluster.errors import InventoryError
 from picluster.inventory.loader import warnings_of
-from tests.services.compose.folder import HOME
+from tests.apps.compose.folder import HOME
 
 ENDINGS = ("", "/a", ":a", ":/a")
 PLACES = [

@@ -6,11 +6,11 @@ from contextlib import chdir
 
 import pytest
 
+from picluster.apps.commands.services import respelled
 from picluster.cli.main import main, meant, parser_of
 from picluster.cli.verbs import COMPOSE_WORDS, VERBS
 from picluster.monitoring.commands.logs import journal
-from picluster.services.commands.services import respelled
-from tests.services.compose.test_apps import Desk
+from tests.apps.compose.test_apps import Desk
 
 OF_COMPOSE = """attach build config cp create down events exec images kill logs ls pause port ps pull push restart rm
 scale start stats stop top unpause up wait remove update rollback restrat stpo exce updaet"""

@@ -4,7 +4,7 @@
     story.py        what their owner does, with either
     docker.py       Docker as a machine of the lab; `python -m tests.docker_judge.docker` records its answers
     answers.json    Docker's answers
-    expected.py     where picluster answers otherwise, each time for a reason in `picluster.services.compose.differences`
+    expected.py     where picluster answers otherwise, each time for a reason in `picluster.apps.compose.differences`
 
 `tests/machines/apps/test_as_under_docker.py` has Pis play the story, and asks Docker again in the release check.
 """

@@ -1,6 +1,6 @@
 """Where picluster's answer is not Docker's, and why."""
 
-from picluster.services.compose.differences import Difference
+from picluster.apps.compose.differences import Difference
 
 OTHERWISE = {
     "own_files": ("gone", Difference.OWN_FILES),

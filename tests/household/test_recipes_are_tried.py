@@ -15,7 +15,7 @@ IN_NAMESPACES = (
 )
 """Its test on booted Pis is rare."""
 DHCP = (
-    "tests.services.recipes.test_dhcp_recipe",
+    "tests.apps.recipes.test_dhcp_recipe",
     "test_a_device_is_told_the_floating_address_and_keeps_its_lease_after_a_takeover",
 )
 TESTED_BY = {

@@ -10,10 +10,10 @@ from random import Random
 
 import pytest
 
+from picluster.apps.recipes.recipe import parse_service_recipe
 from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.inventory.loader import warnings_of
-from picluster.services.recipes.recipe import parse_service_recipe
 from picluster.sites.haproxy import CONFIGURATION, OVERVIEW
 from tests.needs import program
 

@@ -89,9 +89,7 @@ TARGETS = {
     "outages": Target(
         "power/drill/outage.py lab/client_log.py", "power/drill lab/test_client_log*.py lab/demo/test_report.py"
     ),
-    "services/compose": Target(
-        "services/compose", "services/compose", "services/commands/test_app*.py services/commands/test_import_*.py"
-    ),
+    "apps/compose": Target("apps/compose", "apps/compose", "apps/commands/test_app*.py apps/commands/test_import_*.py"),
     "services/rehearsals": Target(
         "services/rehearsals/schedule.py services/rehearsals/system/stage.py", "services/rehearsals"
     ),

@@ -17,7 +17,7 @@ PACKAGES = (
     "failover",
     "monitoring/doctor",
     "provision/trust",
-    "services/compose",
+    "apps/compose",
     "services/updates",
 )
 

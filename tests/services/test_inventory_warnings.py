@@ -7,7 +7,7 @@ import pytest
 from picluster.cli.main import main
 from picluster.inventory import load
 from picluster.inventory.loader import warnings_of
-from tests.services.compose.folder import HOME
+from tests.apps.compose.folder import HOME
 
 ADDRESSES = '[addresses.web]\naddress = "192.168.1.200"\n[addresses.app]\naddress = "192.168.1.201"\n'
 APP = f'{HOME}{ADDRESSES}[services.app]\nimage = "app:1"\naddress = "app"\n'

@@ -1,4 +1,4 @@
-"""The part of `picluster up` that moves apps in from Docker. `picluster.services.moves.commands.move_in` has one move."""
+"""The part of `picluster up` that moves apps in from Docker. `picluster.apps.moves.commands.move_in` has one move."""
 
 from __future__ import annotations
 
@@ -8,6 +8,10 @@ from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 
+from picluster.apps.moves.commands.hosts import host_and_rest, logged_in
+from picluster.apps.moves.commands.move_in import MoveIn, arriving, old_project
+from picluster.apps.moves.commands.old_versions import pin_images
+from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.controller.edits.guard import ask_holdings
 from picluster.controller.edits.holdings import Situation
 from picluster.controller.edits.service_rules import judge_origins
@@ -16,10 +20,6 @@ from picluster.errors import PiclusterError
 from picluster.inventory.apps import AppSource
 from picluster.inventory.files import read_inventory
 from picluster.provision.commands.ssh_session import Session
-from picluster.services.moves.commands.hosts import host_and_rest, logged_in
-from picluster.services.moves.commands.move_in import MoveIn, arriving, old_project
-from picluster.services.moves.commands.old_versions import pin_images
-from picluster.services.moves.system.docker_host import DockerHost
 
 ASK_S = 60.0
 

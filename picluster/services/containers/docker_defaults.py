@@ -1,4 +1,4 @@
-"""What Docker gives every container unasked, as options of Podman. `picluster.services.compose.differences` has what stays
+"""What Docker gives every container unasked, as options of Podman. `picluster.apps.compose.differences` has what stays
 different."""
 
 from __future__ import annotations

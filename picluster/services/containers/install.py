@@ -20,10 +20,9 @@ from picluster.provision.plan import Change
 from picluster.provision.resources import HEADING
 from picluster.provision.restarts import Effect
 from picluster.services.containers import docker_defaults
-from picluster.services.containers.container_mounts import STARTER, device_option, earlier_places, mounts_of, option_values
 from picluster.services.containers.inventory import IMAGE_CHECK
 from picluster.services.containers.limits import limits_of
-from picluster.services.containers.name_server import has_name_server, with_name_server
+from picluster.services.containers.podman_command import PODMAN, build_run_command
 from picluster.services.install.container_firewall import CLOSE_UNPUBLISHED, door_rules
 
 PACKAGES = ("podman", "crun", "netavark", "iptables", "nftables")
@@ -31,7 +30,6 @@ PACKAGES = ("podman", "crun", "netavark", "iptables", "nftables")
 Debian 12, and nft on 13."""
 INIT = "catatonit"
 """Podman runs it for `--init`."""
-PODMAN = "/usr/bin/podman"
 UNKNOWN = NodeImage("", "", b"", "", ())
 """Stands for an image that has not been looked up yet, in questions to the node."""
 PLAIN_WORD = re.compile(r"[A-Za-z0-9_@+=:,./-]+")
@@ -39,7 +37,6 @@ WORDS_FILE = "/run/secrets/picluster-words"
 SECRET_WORD = re.compile(r"\$\{PICLUSTER_WORD_[0-9]+\}")
 """Stands for a word of a command with a password. systemd takes it from the secret at `WORDS_FILE`, since every user of a
 node can read its inventory and its units."""
-IPV4 = re.compile(r"[0-9]{1,3}(?:\.[0-9]{1,3}){3}")
 STOPPED = "129 130 141 143"
 """The exit codes of a program that SIGHUP, SIGINT, SIGPIPE or SIGTERM has ended. For units without a container systemd
 counts these signals as success (man 5 systemd.service, SuccessExitStatus=)."""
@@ -198,7 +195,7 @@ def unit_text(
     """The unit that runs the container. `number` is the ID of its image, which declares volumes at the paths `declared`, and
     has the health check `health`. `log` is a file that takes its output in place of the journal."""
     limits = limits_of(container.options)
-    run = _run_command(service, replace(container, options=limits.options), number, declared, log)
+    run = build_run_command(service, replace(container, options=limits.options), number, declared, log)
     ready = health if container.ready == IMAGE_CHECK else container.ready
     everywhere = service.run is Run.EVERYWHERE
     lines = [
@@ -275,58 +272,6 @@ def _health_lines(service: Service, command: Sequence[str]) -> Iterator[str]:
         watch = (*SHELL, WATCH_HEALTH, service.name, file, *times, *command) if command else ("/usr/bin/touch", file)
         yield f"ExecStartPost={_line(*watch)}"
         yield f"ExecStopPost=-{_line('/bin/rm', '-f', file)}"
-
-
-def _network_options(service: Service, container: Container) -> Iterator[str]:
-    if container.host_network or container.network_of:
-        yield "--network=host" if container.host_network else f"--network=container:{container.network_of}"
-        return
-    yield f"--hostname={service.name}"
-    for port in service.ports:
-        yield f"--publish={f'{port.at}:' if port.at else ''}{port.number}:{port.inside}/{port.protocol}"
-    fixed = ["", *option_values(container.options, "--ip")][-1]
-    if IPV4.fullmatch(fixed) and not option_values(container.options, "--mac-address"):
-        # With a new MAC address at each start, the others would use the old one until their ARP entry expires.
-        yield f"--mac-address=02:70:{':'.join(f'{int(number):02x}' for number in fixed.split('.'))}"
-
-
-def _run_command(service: Service, container: Container, number: str, declared: Sequence[str], log: str) -> tuple[str, ...]:
-    mounts = mounts_of(service, container, declared)
-    user = ["", *option_values(container.options, "--user", "-u")][-1]
-    moved = [mount for mount in mounts.filled if service.app and mount.target in declared]
-    folders = [
-        path for mount in moved for earlier in earlier_places(service, mount) for path in (mount.source, f"from:{earlier}")
-    ]
-    folders += [path for mount in mounts.filled for path in (mount.source, mount.target)]
-    folders += [path for mount in mounts.parts for path in (mount.source, "")]
-    asks_podman = service.check is not None and "healthcheck" in " ".join(service.check.target).split()
-    uses_health = asks_podman or any(option.startswith("--health") for option in container.options)
-    waiting = ("--sdnotify=ignore",) if container.oneshot else ("--detach", "--sdnotify=conmon")
-    driver = "none" if container.oneshot else "k8s-file" if log else "journald"  # in the foreground its output is the unit's
-    options = with_name_server(container.options) if has_name_server(service) else container.options
-    return (
-        *([STARTER, service.name, number, user, *folders, "--"] if folders else []),
-        *(
-            PODMAN,
-            "run",
-            f"--name={service.name}",
-            "--replace",
-            *(() if service.restart else ("--rm",)),
-            *waiting,
-            "--cgroups=disabled",
-        ),
-        *("--pull=never", f"--log-driver={driver}", "--image-volume=ignore"),
-        *([f"--log-opt=path={log}", "--log-opt=max-size=4mb"] if driver == "k8s-file" else []),
-        # Podman would run the image's check by a timer, and write each result to the card.
-        *([] if uses_health else ["--no-healthcheck"]),
-        *_network_options(service, container),
-        *(f"--volume={mount.source}:{mount.target}{':ro' if mount.read_only else ''}" for mount in mounts.bound),
-        *map(device_option, service.devices),
-        *(f"--env={name}={value}" for name, value in container.environment),
-        *(docker_defaults.with_defaults(container, options) if service.app else options),
-        number,
-        *container.command,
-    )
 
 
 def _line(*words: str) -> str:

@@ -12,7 +12,7 @@ from picluster.core.model.service_notes import end_note
 from picluster.inventory import load
 from picluster.inventory.app_parts import apps_in
 from picluster.services.daemon.daemon import Executor, World
-from tests.services.compose.folder import HOME
+from tests.apps.compose.folder import HOME
 from tests.support.tables import cases
 
 S, NEVER = 1_000_000_000, None

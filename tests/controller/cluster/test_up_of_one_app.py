@@ -3,7 +3,7 @@
 from picluster.controller.cluster.installed_inventory import installed_but
 from picluster.controller.edits.holdings import Holdings, read_installed
 from picluster.inventory.files import read_for_nodes
-from tests.services.compose.test_apps import Desk
+from tests.apps.compose.test_apps import Desk
 
 OTHERS = '[addresses.web]\naddress = "192.168.1.50"\n[apps.wiki]\ncompose = "wiki"\naddress = "192.168.1.61"\n'
 SITES = '[sites."news.home"]\nservice = "news"\n[sites."wiki.home"]\nservice = "wiki"\n'

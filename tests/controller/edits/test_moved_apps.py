@@ -7,8 +7,8 @@ import pytest
 from picluster.controller.edits.holdings import Holdings, Situation
 from picluster.controller.edits.verdict import judge, needs_up
 from picluster.inventory.files import read_inventory
+from tests.apps.compose.test_apps import Desk
 from tests.controller.edits.house import NAMES
-from tests.services.compose.test_apps import Desk
 
 
 @pytest.fixture

@@ -9,24 +9,24 @@ from functools import partial
 
 import pytest
 
+from picluster.apps.compose.proxy_labels import routes_of
+from picluster.apps.moves.commands.transfer import Transfer
+from picluster.apps.moves.estimates import with_guards
+from picluster.apps.moves.folders import FolderPair, paired_folders
+from picluster.apps.moves.system.docker_host import DockerHost
+from picluster.apps.moves.system.old_data import OldMachine
+from picluster.apps.moves.traefik import read_traefik
 from picluster.core.model.containers import Volume
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
 from picluster.inventory.files import read_inventory
-from picluster.services.compose.proxy_labels import routes_of
-from picluster.services.moves.commands.transfer import Transfer
-from picluster.services.moves.estimates import with_guards
-from picluster.services.moves.folders import FolderPair, paired_folders
-from picluster.services.moves.system.docker_host import DockerHost
-from picluster.services.moves.traefik import read_traefik
-from picluster.services.system.old_data import OldMachine
+from tests.apps.compose.test_apps import Desk
+from tests.apps.moves.test_transfer import Node
+from tests.apps.moves.traefik_cases import APP_LABELS, OPEN, WITH_LOGIN
 from tests.docker_judge import images
 from tests.docker_judge.docker import docker_machine
 from tests.machines.support.stage import refused
 from tests.own_network import outside
-from tests.services.compose.test_apps import Desk
-from tests.services.moves.test_transfer import Node
-from tests.services.moves.traefik_cases import APP_LABELS, OPEN, WITH_LOGIN
 
 pytestmark = [pytest.mark.machine, pytest.mark.rare, pytest.mark.needs("root", "dnsmasq")]
 PREPARE = """mkdir -p /home/ssd/a /home/ssd/b /home/ssd/c /home/ssd/d/inner /home/lower /home/upper /home/work

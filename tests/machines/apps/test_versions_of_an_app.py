@@ -4,7 +4,7 @@ import json
 import re
 import time
 
-from picluster.services.commands.services import VERB_PARTS
+from picluster.apps.commands.services import VERB_PARTS
 from tests.docker_judge import images
 from tests.machines.apps.test_data_of_an_app import APP, begin
 from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure

@@ -11,7 +11,7 @@ from picluster.provision.remote.delete_volume import delete
 from picluster.provision.remote.edits.holdings import LEFT, PLACE, RECORDS, look
 from picluster.provision.remote.node import Node
 from picluster.services.commands.left_data import left_volumes, own_folder, places
-from tests.services.compose.folder import HOME
+from tests.apps.compose.folder import HOME
 
 STAYS = """
 [addresses.web]

@@ -12,8 +12,8 @@ import pytest
 from picluster.errors import InventoryError
 from picluster.inventory import load
 from picluster.inventory.loader import warnings_of
+from tests.apps.compose.folder import HOME
 from tests.podman import ONE_HIERARCHY, own_podman, unit_of, words
-from tests.services.compose.folder import HOME
 
 APP = '[services.app]\nimage = "app:1"\naddress = "web"\n'
 

@@ -5,12 +5,12 @@ import subprocess
 
 import pytest
 
+from picluster.apps.moves.system.old_data import OldMachine
 from picluster.errors import PiclusterError, UseUnknownError
 from picluster.provision.remote.edits.kept import swap_in
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.services import incoming_data
-from picluster.services.system.old_data import OldMachine
 
 pytestmark = pytest.mark.needs("root", "unshare")
 

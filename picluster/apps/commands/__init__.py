@@ -1,0 +1,1 @@
+"""`picluster services`, and those of its commands that add and remove apps."""

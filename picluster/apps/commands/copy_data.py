@@ -1,0 +1,138 @@
+"""`picluster services copy`: brings the data that an app had under Docker into its volume."""
+
+from __future__ import annotations
+
+import argparse
+import posixpath
+import re
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import closing
+from pathlib import Path
+
+from picluster.apps.compose.draft import project_name
+from picluster.apps.compose.mounts import DOCKER
+from picluster.apps.moves.system.old_data import Found, OldMachine
+from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.model.containers import Volume
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.readable_sizes import size
+from picluster.core.portable.console import has_keyboard
+from picluster.core.texts.copies import advise_on_room
+from picluster.errors import PiclusterError, ProvisionError, UseUnknownError
+from picluster.inventory.apps import AppSource, DataFolder, apps_of, services_named
+from picluster.inventory.value_reader import suggestion
+from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.console import watcher_for
+from picluster.provision.commands.ssh_session import alone, open_session
+from picluster.provision.nodes.shell import Shell
+from picluster.provision.secrets import open_secrets
+from picluster.services import incoming_data
+from picluster.services.commands.data_swap import must, swap_data
+from picluster.services.commands.in_container import ssh_words
+
+REMOTE = re.compile(r"((?:[\w.][\w.-]*@)?\w[\w.-]+):(.*)")
+"""As for scp. One letter before the colon is a drive of Windows."""
+PROGRESS_S = 5.0
+
+
+def copy_data(arguments: argparse.Namespace) -> int:
+    path, inventory = opened(arguments)
+    app = _app_named(inventory, arguments.service, path)
+    services = services_named(inventory, app.name)
+    machine, folder = _old_machine(arguments.source or app.folder, inventory, path)
+    try:
+        found = _find(machine, app, folder, asks_docker=not arguments.stopped)
+    except UseUnknownError as error:
+        risk = f"{error}. A copy of a running database may be unusable"
+        if arguments.yes or not has_keyboard() or not confirmed(f"{risk}. Have you stopped it?", arguments):
+            raise PiclusterError(f"{risk}. Run docker compose stop there, then add --stopped") from error
+        found = _find(machine, app, folder, asks_docker=False)
+    volumes = {volume.name: volume for service in services for volume in service.volumes}
+    used = {volumes[data.volume] for data in found}
+    if len(used) > 1 or not all(volume.is_copied for volume in used) or not all(data.path for data in found):
+        problem = f"the key volumes of [apps.{app.name}] puts some of this data into other volumes"
+        raise PiclusterError(f"{problem}. Copy it with `picluster ssh` and tar")
+    [volume] = used
+    show_lines(*(f"{old.path}  {size(old.size_bytes)}  → {volume.path}/{data.path}" for data, old in found.items()))
+    if arguments.dry_run:
+        return 0
+    if not confirmed(f"Replace these folders of {app.name}? It stops meanwhile, and its present data is kept.", arguments):
+        show_message("nothing was done")
+        return 0
+    with alone(path, "services copy"), open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
+        return swap_data(session, volume, [data.path for data in found], _Staging(volume, machine, found).on_node)
+
+
+def _app_named(inventory: Inventory, name: str, path: Path) -> AppSource:
+    apps = apps_of(inventory)
+    if name not in apps:
+        fix = suggestion(name, tuple(apps)) if apps else "Add one: picluster services add FOLDER"
+        raise PiclusterError(f"there is no app {name} in {path}. {fix}")
+    if not any(data.origin for data in apps[name].data):
+        raise PiclusterError(f"the Compose file of {name} has no folder and no named volume, so there is nothing to copy")
+    return apps[name]
+
+
+def _old_machine(source: str, inventory: Inventory, path: Path) -> tuple[OldMachine, str]:
+    """And the folder that had the Compose file there."""
+    if (remote := REMOTE.fullmatch(source)) is None:
+        folder = str(Path(source).expanduser().resolve())
+        return OldMachine("this machine", (), folder), folder
+    host, folder = remote[1], remote[2] or "~"
+    node = inventory.node(host)
+    words = ["ssh", "--", host] if node is None else ssh_words(inventory, open_secrets(path), node)
+    return OldMachine(host, words, folder), folder
+
+
+def _find(machine: OldMachine, app: AppSource, folder: str, *, asks_docker: bool) -> dict[DataFolder, Found]:
+    """Docker names volumes after the Compose file's folder, which may have had another name there."""
+    projects = list(dict.fromkeys((project_name(posixpath.basename(folder.rstrip("/"))) or app.project, app.project)))
+    own = f"{DOCKER}/{app.project}_"
+    wanted = {
+        (data, data.origin.replace(own, f"{DOCKER}/{project}_", 1)): None
+        for data in app.data
+        for project in projects
+        if data.origin
+    }
+    found: dict[DataFolder, Found] = {}
+    for (data, _), old in zip(
+        wanted, machine.find([path for _, path in wanted], projects if asks_docker else ()), strict=True
+    ):
+        if old is not None:
+            found.setdefault(data, old)
+    for data in app.data:
+        if data not in found:
+            why = f"there is no {data.origin}" if data.origin else "its volume has no name in Docker"
+            show_message(f"! {data.path or data.volume} stays as it is, since {why}")
+    if not found:
+        raise PiclusterError(
+            f"no data of {app.name} is there. Name the folder of its Compose file: --from [USER@HOST:]FOLDER"
+        )
+    return found
+
+
+class _Staging:
+    """On the node that holds the app's address, while the app is stopped."""
+
+    def __init__(self, volume: Volume, machine: OldMachine, found: Mapping[DataFolder, Found]) -> None:
+        self._volume, self._machine, self._found = volume, machine, found
+        self._total = sum(old.size_bytes for old in found.values())
+        self._sent, self._told_s = 0, time.monotonic()
+
+    def on_node(self, shell: Shell) -> None:
+        path = self._volume.path
+        if (free := int(must(shell, incoming_data.free_space(path))[-1])) < self._total:
+            problem = f"it has {size(self._total)}, and its volume has room for {size(free)}"
+            raise ProvisionError(f"{problem}. {advise_on_room(self._volume)}")
+        for number, old in enumerate(self._found.values()):
+            with closing(self._machine.archive(old.path)) as pieces:
+                must(shell, incoming_data.unpacking(path, number), self._counted(pieces))
+
+    def _counted(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
+        for piece in pieces:
+            yield piece
+            self._sent += len(piece)
+            if time.monotonic() >= self._told_s + PROGRESS_S:
+                self._told_s = time.monotonic()
+                show_message(f"copied {size(self._sent)} of about {size(max(self._sent, self._total))}")

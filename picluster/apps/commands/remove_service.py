@@ -1,0 +1,144 @@
+"""`picluster services remove`: takes an app or a service out of the inventory, with all that only it needs."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from picluster.apps.compose.apps import address_keys
+from picluster.apps.compose.inventory_text import section_text
+from picluster.apps.recipes.commands.catalogue import recipes
+from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.model.containers import Volume
+from picluster.core.model.inventory import Inventory
+from picluster.core.system.files import replace_file
+from picluster.errors import InventoryError, PiclusterError
+from picluster.inventory import load
+from picluster.inventory.apps import services_named
+from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.inventory.files import read_document
+from picluster.inventory.toml.editor import TomlEditor
+from picluster.inventory.toml.positions import KeyPath
+from picluster.inventory.toml.syntax import parse, plain
+from picluster.inventory.value_reader import spelled_out, suggestion
+from picluster.volumes.install.volume_space import COPIES
+
+
+def remove_service(arguments: argparse.Namespace) -> int:
+    path, name = find_inventory(arguments.inventory), arguments.service
+    document = read_document(path)
+    content = parse(plain(document.text), str(path))
+    before = _readable(document.text, str(path), is_app=name in _sections(content, "apps"))
+    paths = _own_sections(content, name, before, str(path))
+    recipe = recipes().get(name) if name in _sections(content, "services") else None
+    companions = [other for other in (recipe.companions if recipe else ()) if other in _sections(content, "services")]
+    paths += [("services", other) for other in companions]
+    draft = TomlEditor(document.text)
+    for section in paths:
+        draft.remove_named(section)
+    stopping = [service.name for service in services_named(before, name)] if before else [name]
+    stopping += companions
+    for service in stopping:
+        draft.remove_item(("backup", "without"), service)
+    if name in _sections(content, "apps") and before and (address := _shared_address(before, name, content["apps"][name])):
+        draft.text += f"\n{address}"
+    after = _checked(draft.text, str(path), name)
+    kept = {volume.name for service in after.services for volume in service.volumes}
+    volumes = (volume for service in (before.services if before else ()) for volume in service.volumes)
+    left = [volume for volume in dict.fromkeys(volumes) if volume.name not in kept]
+    backups = ", and their backups end" if after.backup and left else ""
+    if not arguments.json:
+        show_lines(
+            f"{path} loses {', '.join(f'[{spelled_out(section)}]' for section in paths)}",
+            f"The next picluster up stops {', '.join(stopping)}{backups}.",
+            *(map(_describe_data, left) if before else [f"Its data stays on its nodes, in {COPIES}."]),
+        )
+    if not arguments.dry_run:
+        if not confirmed("Remove it?", arguments):
+            show_message("nothing was done")
+            return 0
+        old = replace_file(path, document.encode(draft.text))
+        if not arguments.json:
+            show_lines(f"✓ {name} is out of the inventory (as it was before: {old.name})", "Next:", "  picluster up")
+            for volume in left:
+                show_lines(
+                    f"  picluster services remove {volume.name} --delete-data     then deletes its data, if you want that"
+                )
+    if arguments.json:
+        data = [{"volume": volume.name, "nodes": list(volume.nodes)} for volume in left]
+        print(json.dumps({"sections": list(map(spelled_out, paths)), "services": stopping, "data": data}, indent=2))
+    return 0
+
+
+def _readable(text: str, source: str, *, is_app: bool) -> Inventory | None:
+    """An app can also be removed after its Compose file."""
+    try:
+        return load(text, source)
+    except InventoryError:
+        if is_app:
+            return None
+        raise
+
+
+def _shared_address(inventory: Inventory, app: str, keys: Mapping[str, Any]) -> str:
+    """The section for the app's own address, if others follow it. They go on as they are."""
+    is_followed = any(service.app != app for service in inventory.services_of(app))
+    return section_text(("addresses", app), address_keys(keys)) if is_followed and address_keys(keys) else ""
+
+
+def _checked(text: str, source: str, name: str) -> Inventory:
+    try:
+        return load(text, source)
+    except InventoryError as error:
+        reasons = "".join(f"\n  {mistake.key}: {mistake.wrong}. {mistake.mend}." for mistake in error.mistakes)
+        raise PiclusterError(f"nothing was removed, since without {name} the inventory has mistakes:{reasons}") from None
+
+
+def _sections(content: Mapping[str, Any], kind: str) -> dict[str, Any]:
+    found = content.get(kind)
+    return {name: keys for name, keys in found.items() if isinstance(keys, dict)} if isinstance(found, dict) else {}
+
+
+def _own_sections(content: Mapping[str, Any], name: str, inventory: Inventory | None, source: str) -> list[KeyPath]:
+    """Raises PiclusterError if no section has that name."""
+    apps, services = _sections(content, "apps"), _sections(content, "services")
+    if name not in apps and name not in services:
+        if inventory and (part := services_named(inventory, name)) and part[0].app in apps:
+            raise PiclusterError(f"{name} is a part of {part[0].app}. Delete it in the Compose file, and run picluster up")
+        known = [*apps, *services]
+        raise PiclusterError(f"{source} has no app or service {name}{f'. {suggestion(name, known)}' if known else ''}")
+    own: KeyPath = ("apps" if name in apps else "services", name)
+    if inventory:
+        names = {service.name for service in services_named(inventory, name)}
+    else:
+        targets = {str(keys.get("service")) for keys in _sections(content, "sites").values()}
+        names = {target for target in targets - services.keys() if f"{target}-".startswith(f"{name}-")}
+    sites = _sections(content, "sites")
+    paths = [
+        own,
+        *(("sites", site) for site, keys in sites.items() if str(keys.get("service")).partition("/")[0] in {name, *names}),
+    ]
+    if sites and len(paths) > len(sites):
+        paths = [own, ("sites",)]
+    return [*paths, *(_unused(content, inventory, names, name) if inventory else ())]
+
+
+def _unused(content: Mapping[str, Any], inventory: Inventory, names: set[str], name: str) -> Iterator[KeyPath]:
+    """The volumes that only these services have, and the address with their name."""
+    others = [service for service in inventory.services if service.name not in names]
+    leaving = [service for service in inventory.services if service.name in names]
+    for volume in dict.fromkeys(volume for service in leaving for volume in service.volumes):
+        if volume.name in _sections(content, "volumes") and not any(volume in other.volumes for other in others):
+            yield "volumes", volume.name
+    is_theirs = name in _sections(content, "addresses") and any(service.address == name for service in leaving)
+    if is_theirs and not any(other.address == name for other in others):
+        yield "addresses", name
+
+
+def _describe_data(volume: Volume) -> str:
+    place = COPIES if volume.is_copied else volume.path
+    if volume.disks:
+        place = f"its disk, or {place}"
+    return f"The data of {volume.name} stays on {' and '.join(volume.nodes)}, in {place}."

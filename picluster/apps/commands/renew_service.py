@@ -1,0 +1,97 @@
+"""`picluster services renew`: brings the fixes of a recipe to a service that was added earlier."""
+
+from __future__ import annotations
+
+import argparse
+import difflib
+import os
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from picluster.apps.recipes.commands.answers import collect_answers, given_answers, may_ask
+from picluster.apps.recipes.commands.catalogue import added_recipes
+from picluster.apps.recipes.commands.files import OPEN, SALT_BYTES, facts, new_secrets, write
+from picluster.apps.recipes.recipe import ServiceRecipe
+from picluster.apps.recipes.renewal import Renewal, recovered_answers, renewed
+from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.model.inventory import Inventory
+from picluster.core.system.files import create_file, renew_file, replace_file
+from picluster.errors import PiclusterError
+from picluster.inventory import load
+from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.inventory.files import read_document, read_file
+from picluster.inventory.toml.syntax import plain
+from picluster.provision.secrets import place_of
+
+
+def renew_service(arguments: argparse.Namespace) -> int:
+    """Without a name: all services that have a recipe."""
+    path = find_inventory(arguments.inventory)
+    if arguments.set and arguments.service is None:
+        raise PiclusterError("--set answers a question of one recipe. Name it: picluster services renew NAME --set …")
+    changed = [_renew(recipe, path, arguments) for recipe in added_recipes(path, arguments.service)]
+    if not changed:
+        show_lines(f"{path} has no service from a recipe")
+    if any(changed):
+        show_lines("Next:", "  picluster up     brings it to the Pis")
+    return 0
+
+
+def _renew(recipe: ServiceRecipe, path: Path, arguments: argparse.Namespace) -> bool:
+    """Returns whether something was written."""
+    document, folder, secrets = read_document(path), path.resolve().parent, place_of(path)
+    inventory = load(document.text, str(path))
+    names = [name for name in (*recipe.files, *recipe.programs) if (folder / name).exists()]
+    files = {name: plain(read_file(folder / name, "Make it readable").text) for name in names}
+    answers = _answers(recipe, inventory, recovered_answers(recipe, document.text, files), secrets, arguments)
+    filled = recipe.filled({**facts(inventory), **answers}, os.urandom(SALT_BYTES))
+    renewal = renewed(recipe, filled, document.text, files, answers.get("address", ""))
+    load(renewal.inventory, f"{path} after the renewal")
+    private = new_secrets(recipe, filled, answers, secrets)
+    is_due = bool(renewal.files or private or renewal.inventory != document.text)
+    show_lines(
+        f"{recipe.key}: {'the recipe has changes' if is_due else 'nothing to renew'}",
+        *_differences(path.name, document.text, renewal.inventory),
+        *(f"  {name} {'is replaced' if name in files else 'is new'}" for name in renewal.files),
+        *(f"  {secret} is new" for secret in private),
+        *_kept(renewal),
+    )
+    if arguments.dry_run:
+        return False
+    if is_due and not confirmed(f"Renew {recipe.key}?", arguments):
+        show_message("nothing was done")
+        return False
+    write(secrets, private, {})
+    for name, text in {**renewal.files, **{f"{name}.new": text for name, text in renewal.kept_files.items()}}.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        if (folder / name).exists():
+            renew_file(folder / name, text.encode())
+        else:
+            create_file(folder / name, text, OPEN)
+    if renewal.inventory != document.text:
+        old = replace_file(path, document.encode(renewal.inventory))
+        show_lines(f"  the inventory as it was before: {old.name}")
+    return is_due
+
+
+def _answers(
+    recipe: ServiceRecipe, inventory: Inventory, found: Mapping[str, str], secrets: Path, arguments: argparse.Namespace
+) -> Mapping[str, str]:
+    """Only questions whose answers cannot be read back are asked again. A password is never made up anew."""
+    for question in recipe.questions:
+        if question.secret and not (secrets / question.secret).exists():
+            raise PiclusterError(f"{secrets / question.secret} is missing. Run: picluster services password {recipe.key}")
+    given = {question.name: found[question.name] for question in recipe.questions if question.name in found}
+    return collect_answers(recipe, inventory, secrets, given | given_answers(arguments), asks=may_ask(arguments))
+
+
+def _differences(name: str, old: str, new: str) -> Iterator[str]:
+    lines = difflib.unified_diff(old.splitlines(), new.splitlines(), n=0, lineterm="")
+    return (f"  {name}: {line[0]} {line[1:]}" for line in list(lines)[2:] if not line.startswith("@@") and line[1:])
+
+
+def _kept(renewal: Renewal) -> Iterator[str]:
+    for name in renewal.kept_files:
+        yield f"! {name} stays, since you have changed it. Compare it with the recipe's, {name}.new"
+    for key, value in renewal.kept_keys.items():
+        yield f"  {key} stays as it is; the recipe has {value}"

@@ -1,0 +1,405 @@
+"""The sections `[apps.NAME]`. Each stands for an address, a volume and the services of a Compose file, and is replaced by
+these whenever the controller reads the inventory. The result depends on nothing but the files."""
+
+from __future__ import annotations
+
+import ipaddress
+import posixpath
+import re
+import zlib
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import product
+from typing import Any
+
+from picluster.apps.compose.draft import FIXED_ADDRESS, Keys, Target, Volume
+from picluster.apps.compose.inventory_text import section_text, service_keys
+from picluster.apps.compose.project import ComposeProject, images_beside, project_beside
+from picluster.apps.compose.site_ports import door_ports
+from picluster.apps.compose.stack import Imported
+from picluster.core.model.containers import is_within
+from picluster.errors import InventoryError, PiclusterError
+from picluster.inventory.apps import ORIGIN, AppSource, DataFolder, Weight, compose_line
+from picluster.inventory.section import Expansion
+from picluster.inventory.survival import program_of
+from picluster.inventory.toml.positions import KeyPath, statements
+from picluster.inventory.value_reader import Table, quoted, suggestion
+from picluster.services.containers.inventory import IMAGE
+from picluster.volumes.inventory import is_path
+
+KEEP = "10 s"
+"""For an app without that key. Inventories rely on it, whatever `add` writes."""
+LEASE_MS = 3_000
+FIRST_ADDRESS, ADDRESSES = ipaddress.IPv4Address("10.88.144.0"), 111 * 256
+"""In Podman's default network, above those of `services import`."""
+VOLUME_KEYS = ("nodes", "keep", "size", "disks", "was")
+DOCKER_TOOLS = {
+    **dict.fromkeys(("traefik", "nginx-proxy", "caddy-docker-proxy"), "sites"),
+    **dict.fromkeys(("portainer", "portainer-ce", "portainer-ee", "dockge", "dozzle"), "picluster watch"),
+    **dict.fromkeys(("watchtower", "diun"), "picluster services update"),
+}
+"""Programs that are of no use without Docker, and what does their job here."""
+
+Sections = dict[KeyPath, dict[str, Any]]
+
+
+@dataclass(slots=True)
+class _Draft:
+    name: str
+    table: Table
+    keys: Mapping[str, Any]
+    """As they are written."""
+    project: ComposeProject
+    target: Target
+    imported: Imported
+    address: str
+    """The name of its floating address."""
+    ip_address: str
+
+
+class _ContainerAddresses:
+    """A container's address follows from its name, so that an edit of one app leaves the others as they are."""
+
+    def __init__(self, text: str) -> None:
+        self._owners = dict.fromkeys(FIXED_ADDRESS.findall(text), "")
+
+    def __call__(self, service: str) -> str:
+        number = zlib.crc32(service.encode())
+        while self._owners.setdefault(found := str(FIRST_ADDRESS + number % ADDRESSES), service) != service:
+            number += 1
+        return found
+
+
+def expand_apps(root: Table, content: Mapping[str, Any], text: str) -> Expansion:
+    """`root` reads `content`, the parsed `text`. Raises InventoryError."""
+    addresses, drafts = _ContainerAddresses(text), []
+    for name, table in root.named_sections("apps", "immich").items():
+        if draft := _read_app(name, table, content["apps"][name], addresses, content):
+            drafts.append(draft)
+    root.findings.raise_if_any()
+    written = {(kind, name) for kind, some in content.items() if isinstance(some, dict) for name in some}
+    origins: dict[KeyPath, KeyPath] = {}
+    apps: list[AppSource] = []
+    for draft in drafts:
+        _meet_neighbours(draft, drafts, root.findings.source)
+        _warn_of_idle_shares(draft)
+        data = _place_data(draft)
+        sections = _sections(draft, data, _usual_nodes(draft, content))
+        _open_to_the_door(draft, sections, list(_sites(content)))
+        for path in sections:
+            if path in written or path in origins:
+                fix = "Delete that section, or rename one of the two"
+                root.findings.add(draft.table.path, f"it needs the name of [{'.'.join(path)}]", fix)
+            origins |= _origins(path, draft)
+        apps.append(app := _app(draft, sections, tuple(data.values())))
+        _warn_of_split_folders(draft, app, apps[:-1])
+    root.findings.raise_if_any()
+    origins_told = [compose_line(draft.name, draft.keys["compose"]) for draft in drafts]
+    whole = "\n".join([_without_apps(text).rstrip("\n") + "\n", *(app.sections for app in apps), *origins_told])
+    left = (note for draft in drafts for note in draft.imported.left)
+    return Expansion(whole, origins, tuple(apps), (*left, *root.findings.warnings))
+
+
+def _read_app(
+    name: str, table: Table, keys: Mapping[str, Any], addresses: _ContainerAddresses, content: Mapping[str, Any]
+) -> _Draft | None:
+    path = table.text("compose", f'"{name}/compose.yml"', required=True)
+    address = table.text("address", '"192.168.1.60"', required=True)
+    shares = tuple(map(_plain_path, table.words("shares", '["/mnt/nas"]', is_path))) if keys.get("shares", []) != [] else ()
+    _check_own_keys(table, keys)
+    if path is None or address is None:
+        return None
+    ip_address = _written_address(address, content)
+    own_ports = ":" not in ip_address
+    target = Target(name, "", is_app=True, own_ports=own_ports, shares=shares, container_address=addresses)
+    site_ports = tuple(port for service, port in _sites(content) if service.partition("/")[0] == name)
+    target = replace(target, main=table.text("main", '"server"') or "", site_ports=site_ports)
+    target = replace(target, images=images_beside(table.findings.source), part_images=_part_images(keys))
+    try:
+        project = project_beside(table.findings.source, path)
+        imported = project.converted(target, table.findings.source)
+    except InventoryError as error:
+        table.findings.include(error.mistakes)
+    except PiclusterError as error:
+        wrong, _, fix = str(error).rpartition(". ")
+        table.add("compose", wrong, f"{fix}. To take the app out, run picluster services remove {name}")
+    else:
+        if target.main and target.main not in imported.names:
+            wrong = f"the Compose file has no service {quoted(target.main)}"
+            table.add("main", wrong, suggestion(target.main, imported.names))
+        return _Draft(name, table, keys, project, target, imported, name if address_keys(keys) else address, ip_address)
+    return None
+
+
+def _part_images(app: Mapping[str, Any]) -> dict[str, str]:
+    parts = app["services"].items() if isinstance(app.get("services"), dict) else ()
+    images = {name: keys.get("image") for name, keys in parts if isinstance(keys, dict)}
+    return {name: image for name, image in images.items() if isinstance(image, str) and IMAGE.fullmatch(image)}
+
+
+def _plain_path(path: str) -> str:
+    return posixpath.normpath(f"/{path.lstrip('/')}")
+
+
+def _check_own_keys(table: Table, keys: Mapping[str, Any]) -> None:
+    """Before they go into other sections, in which one mistake would cause others."""
+    if (origin := table.text("from", '"me@oldpi:immich"')) is not None and not ORIGIN.fullmatch(origin):
+        table.add("from", f"{quoted(origin)} names no machine with Docker", 'Write one with its project, "me@oldpi:immich"')
+    if "without" in keys:
+        table.names("without", '["database"]')
+    if not isinstance(keys.get("keep", ""), str):
+        table.text("keep", quoted(KEEP))
+    if isinstance(keys.get("address"), str) and address_keys(keys):
+        try:
+            ipaddress.ip_address(keys["address"])
+        except ValueError:
+            table.add("address", f"{quoted(keys['address'])} is not an IP address", 'Write one such as "192.168.1.60"')
+
+
+def _warn_of_idle_shares(draft: _Draft) -> None:
+    used = [path for service in draft.imported.services for path in service.shares]
+    for share in (share for share in draft.target.shares if not any(is_within(path, share) for path in used)):
+        folders = [volume.origin for volume in draft.imported.volumes if volume.origin.startswith("/")]
+        fix = f"So {folders[0]} goes into its volume. Correct the path" if folders else "Delete it"
+        draft.table.warn("shares", f"the Compose file mounts nothing in {share}", fix)
+
+
+def _sites(content: Mapping[str, Any]) -> Iterator[tuple[str, int]]:
+    """The service and the port of each."""
+    sites = content.get("sites")
+    for site in sites.values() if isinstance(sites, dict) else ():
+        if isinstance(site, dict) and type(site.get("port")) is int:
+            yield str(site.get("service")), site["port"]
+
+
+def _written_address(address: str, content: Mapping[str, Any]) -> str:
+    """The IP address behind the name of a floating address, or of another app."""
+    sections = (some.get(address) for kind in ("addresses", "apps") if isinstance(some := content.get(kind), dict))
+    return next((str(section.get("address")) for section in sections if isinstance(section, dict)), address)
+
+
+def _meet_neighbours(draft: _Draft, drafts: Sequence[_Draft], source: str) -> None:
+    """Gives it the names of the apps in its networks. Those at its address are always on its node; the others are reached
+    at their published ports."""
+    names: dict[tuple[str, str], str] = {}
+    for other in (other for other in drafts if other is not draft and other.imported.networks & draft.imported.networks):
+        if other.address == draft.address:
+            names |= other.imported.hosts
+        elif other.imported.published_hosts and ":" not in other.ip_address:
+            names = dict.fromkeys(other.imported.published_hosts, other.ip_address) | names
+        elif names_one_of(draft.imported, {alias for _, alias in other.imported.hosts}):
+            problem = f"{draft.name} is in its network, but has another address and so cannot reach it by name"
+            other.table.warn("address", problem, f'Write address = "{draft.address}", or publish a port as in "8080:8080"')
+    if names:
+        draft.imported = draft.project.converted(replace(draft.target, neighbours=names), source)
+
+
+def names_one_of(imported: Imported, hosts: Collection[str]) -> bool:
+    """Whether a variable or a command has one of these host names, other than those of its own containers."""
+    texts = (
+        str(text)
+        for keys in imported.services
+        for text in (*keys.environment.values(), *keys.passwords.values(), keys.others.get("command", ""))
+    )
+    data = {word for text in texts for word in re.findall(r"[\w.-]+", text)}
+    return not data.difference(alias for _, alias in imported.hosts).isdisjoint(hosts)
+
+
+def _warn_of_split_folders(draft: _Draft, app: AppSource, earlier: Sequence[AppSource]) -> None:
+    """With Docker, two apps that mount the same folder see the same files."""
+    others = [(other, theirs) for other in earlier for theirs in other.data]
+    for data, (other, theirs) in product(app.data, others):
+        place, outer = sorted((app.place_of(data), other.place_of(theirs)), key=len, reverse=True)
+        if data.origin and theirs.origin and data.volume != theirs.volume and is_within(place, outer):
+            problem = f"{other.name} mounts {place} too, but each has its own files there"
+            fix = (
+                f"Name it in shares if it is on a NAS. Otherwise give both one address, and use volumes for {theirs.volume}"
+            )
+            draft.table.warn("compose", problem, fix)
+            return
+
+
+def _weighed(draft: _Draft, sections: Sections) -> Iterator[tuple[Weight, str]]:
+    yield from draft.imported.weighed
+    for service in draft.imported.services:
+        program, mounts = program_of(service.image), str(sections["services", service.name].get("volumes"))
+        if service.name not in draft.imported.without_socket or "docker.sock" in mounts:
+            continue
+        if program in DOCKER_TOOLS:
+            yield (
+                Weight.DOES_NOT_WORK,
+                f"{program} needs Docker's socket, and nodes have none. Instead, use {DOCKER_TOOLS[program]}",
+            )
+        yield Weight.DOUBTFUL, f"{service.name} has no socket of Docker here. Look whether it works without"
+
+
+def _place_data(draft: _Draft) -> dict[str, DataFolder]:
+    """By the names that the translator gave to the volumes."""
+    table, own = draft.table, draft.table.text("volume", quoted(draft.name)) or draft.name
+    renamed = table.settings("folders", '{ "new-name" = "old-name" }')
+    apart = table.settings("volumes", '{ "library" = "photos" }')
+    known = [volume.folder for volume in draft.imported.volumes]
+    for key, named in (("folders", renamed), ("volumes", apart)):
+        for folder, place in named.items():
+            if folder not in known and not (
+                key == "folders" and any(folder == one.origin for one in draft.imported.volumes)
+            ):
+                fix = suggestion(folder, known) if known else "Delete it"
+                table.add(key, f"the Compose file mounts no folder {quoted(folder)}", fix)
+            elif not is_path(f"/{place}") or {"", "."} & set(place.split("/")):
+                table.add(
+                    key, f"{quoted(place)} is not a name of a {key[:-1]}", "Write it without dots or slashes around it"
+                )
+    data: dict[str, DataFolder] = {}
+    for volume in draft.imported.volumes:
+        folder = renamed.get(volume.origin) or renamed.get(volume.folder, volume.folder)
+        name, _, path = apart.get(volume.folder, f"{own}/{folder}").partition("/")
+        data[volume.name] = DataFolder(volume.origin, name, path)
+    _check_apart(table, draft.imported.volumes, data)
+    return data
+
+
+def _check_apart(table: Table, volumes: Sequence[Volume], data: Mapping[str, DataFolder]) -> None:
+    places = {volume: f"{data[volume.name].volume}/{data[volume.name].path}" for volume in volumes}
+    for volume, place in places.items():
+        for other in (other for other in volumes if other is not volume and is_within(place, places[other])):
+            example = quoted(volume.origin or other.origin)
+            problem = f"two mounts of the Compose file would share the folder {quoted(places[other])}"
+            table.add("folders", problem, f'Give the new one another, as in folders = {{ {example} = "other" }}')
+            return
+
+
+def address_keys(app: Mapping[str, Any]) -> dict[str, Any]:
+    """Of the floating address for an app with these keys; none if it names another one."""
+    candidates = {"candidates": app["nodes"]} if "nodes" in app else {}
+    return {"address": app["address"], **candidates, "lease_ms": LEASE_MS} if set(app["address"]) & set(".:") else {}
+
+
+def _usual_nodes(draft: _Draft, content: Mapping[str, Any]) -> list[str]:
+    """For the volume of an app without `nodes`, as when only its image has data: two that can hold its address."""
+    tables = {kind: some if isinstance(some := content.get(kind), dict) else {} for kind in ("nodes", "addresses", "apps")}
+    beside = [app for name, app in tables["apps"].items() if draft.address in (name, app.get("address")) and "nodes" in app]
+    members = [name for name, keys in tables["nodes"].items() if isinstance(keys, dict) and keys.get("role") != "witness"]
+    floating = tables["addresses"].get(draft.address)
+    found = beside[0]["nodes"] if beside else floating.get("candidates", members) if isinstance(floating, dict) else members
+    return list(found)[:2] if isinstance(found, list | dict) else []
+
+
+def _seeds(draft: _Draft, service: Keys, data: Mapping[str, DataFolder]) -> dict[str, str]:
+    """For the folders and files beside the Compose file of which it mounts anything. One with the inventory is left out."""
+    mounts, seeds = [mount for other in draft.imported.services for mount in other.volumes], {}
+    for name in dict.fromkeys(re.split("[/:]", mount)[0] for mount in service.volumes):
+        is_beside = name in data and data[name].origin.startswith(".") and data[name].path
+        if source := is_beside and draft.project.seen_from(draft.table.findings.source, data[name].origin):
+            is_written = any(re.split("[/:]", mount)[0] == name and not mount.endswith(":ro") for mount in mounts)
+            seeds[f"{data[name].volume}/{data[name].path}"] = source if is_written else f"{source}:ro"
+    return seeds
+
+
+def _sections(draft: _Draft, data: Mapping[str, DataFolder], usual_nodes: list[str]) -> Sections:
+    keys, sections = draft.keys, Sections()
+    own = keys.get("volume", draft.name)
+    if address := address_keys(keys):
+        sections["addresses", draft.name] = address
+    if any(folder.volume == own for folder in data.values()):
+        sections["volumes", own] = {"keep": KEEP} | {key: keys[key] for key in VOLUME_KEYS if key in keys}
+        sections["volumes", own].setdefault("nodes", usual_nodes)
+    changes, is_rehearsed = _read_changes(draft), draft.table.flag("rehearse", default=True)
+    for name, service in zip(draft.imported.names, draft.imported.services, strict=True):
+        found = {**service_keys(_in_folders(service, data), draft.address), "app": draft.name}
+        found |= {"seeds": seeds} if (seeds := _seeds(draft, service, data)) else {}
+        found |= {"priority": draft.table.whole("priority", 0, 100, 0)} if "priority" in keys else {}
+        found |= {"held": True} if "from" in keys else {}
+        found |= {} if is_rehearsed else {"rehearse": False}
+        for key, value in changes.get(name, {}).items():
+            before = found.get(key)
+            if isinstance(before, list) and isinstance(value, list) and key in ("options", "volumes", "after"):
+                found[key] = [*before, *value]
+            else:
+                found[key] = (
+                    before | value if isinstance(before, dict) and isinstance(value, dict) and key != "check" else value
+                )
+        if found.get("oneshot") and "restart" not in changes.get(name, {}):
+            found.pop("restart", None)
+        sections["services", service.name] = found
+    return sections
+
+
+def _open_to_the_door(draft: _Draft, sections: Sections, sites: Sequence[tuple[str, int]]) -> None:
+    """A site names a container; or the app, if that has only one, or one with its name."""
+    services = draft.imported.services
+    published = {port for keys in services for port in keys.published.values()}
+    for part, keys in zip(draft.imported.names, services, strict=True):
+        wanted = [port for service, port in sites if service == f"{draft.name}/{part}" or service == keys.name != draft.name]
+        is_meant = len(services) == 1 or keys.name == draft.name
+        wanted += [port for service, port in sites if service == draft.name and is_meant and port not in published]
+        if (ports := [str(port) for port in door_ports(keys, wanted)]) and draft.target.own_ports:
+            sections["services", keys.name]["door_ports"] = ports
+
+
+def _read_changes(draft: _Draft) -> Mapping[str, Mapping[str, Any]]:
+    """`[apps.NAME.services.PART]`: keys that a Compose file cannot express. They are checked with the service."""
+    changes, names = draft.keys.get("services", {}), draft.imported.names
+    if not isinstance(changes, dict) or not all(isinstance(keys, dict) for keys in changes.values()):
+        draft.table.add("services", "expected sections", f"Write [apps.{draft.name}.services.{names[0]}], and keys below it")
+        return {}
+    for name in changes.keys() - set(names):
+        place = (*draft.table.path, "services", name)
+        draft.table.findings.add(place, f"the Compose file has no service {quoted(name)}", suggestion(name, names))
+    return changes
+
+
+def _in_folders(service: Keys, data: Mapping[str, DataFolder]) -> Keys:
+    def placed(mount: str) -> str:
+        source, _, rest = mount.partition(":")
+        name, _, inner = source.partition("/")
+        return f"{'/'.join(filter(None, (data[name].volume, data[name].path, inner)))}:{rest}" if name in data else mount
+
+    return replace(service, volumes=[placed(mount) for mount in service.volumes])
+
+
+def _origins(path: KeyPath, draft: _Draft) -> dict[KeyPath, KeyPath]:
+    """Where mistakes in a section that nobody wrote are shown."""
+    app = draft.table.path
+    if path[0] == "services":
+        names = [service.name for service in draft.imported.services]
+        return {path: (*app, "services", draft.imported.names[names.index(path[1])]), (*path, "address"): (*app, "address")}
+    return {path: app, (*path, "candidates"): (*app, "nodes")}
+
+
+def _app(draft: _Draft, sections: Sections, data: tuple[DataFolder, ...]) -> AppSource:
+    imported, project = draft.imported, draft.project
+    return AppSource(
+        draft.name,
+        imported.project,
+        str(project.folder),
+        tuple(project.files.used),
+        "\n".join(section_text(path, keys) for path, keys in sections.items()),
+        data,
+        imported.changed,
+        imported.files,
+        tuple(imported.executables),
+        imported.secrets,
+        next((path[1] for path in sections if path[0] == "volumes"), ""),
+        draft.target.main,
+        max(_weighed(draft, sections), key=lambda note: note[0], default=None),
+        dict(zip(imported.names, (keys.name for keys in imported.services), strict=True)),
+        draft.keys.get("from", ""),
+        tuple(draft.keys.get("without", ())),
+        tuple(project.names),
+        tuple(imported.hosts),
+    )
+
+
+def _without_apps(text: str) -> str:
+    """All other lines keep their numbers."""
+
+    def pieces() -> Iterator[str]:
+        at = 0
+        for statement in statements(text):
+            if statement.path[:1] == ("apps",):
+                yield text[at : statement.begin] + "\n" * text.count("\n", statement.begin, statement.end)
+                at = statement.end
+        yield text[at:]
+
+    return "".join(pieces())

@@ -1,0 +1,240 @@
+"""What an import has found so far: the keys of each service, and the volumes, files and secrets that they share."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field
+from ipaddress import IPv4Address
+from itertools import chain, count
+from typing import Protocol
+
+from picluster.apps.compose.section import Notes
+from picluster.core.model import containers
+from picluster.inventory.apps import LONGEST_NAME, part_name
+from picluster.inventory.toml.positions import KeyPath
+
+Value = str | bool | int | list[str] | Mapping[str, str | int | list[str]]
+FIRST_CONTAINER = IPv4Address("10.88.128.1")
+"""In the middle of Podman's default network, 10.88.0.0/16. Containers without a fixed address get the lowest ones."""
+FIXED_ADDRESS = re.compile(r"--ip=(10\.88\.\d{1,3}\.\d{1,3})\b")
+"""In the text of an inventory."""
+
+
+class Files(Protocol):
+    """The files beside the compose file. Paths are relative to it, or begin with `~`."""
+
+    def is_file(self, path: str) -> bool | None:
+        """None where nothing has that name."""
+
+    def is_private(self, path: str) -> bool:
+        """Whether only its owner may read this file."""
+
+    def is_executable(self, path: str) -> bool: ...
+
+    def text(self, path: str) -> str | None:
+        """None where it is missing, too long, or no text."""
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """Where the services go."""
+
+    name: str
+    """Of the floating address, and the beginning of all other names."""
+    node: str
+    """It gets the data."""
+    project: str = ""
+    """The name by which Docker keeps the volumes: that of the compose file's folder."""
+    folder: str = ".."
+    """The folder of the compose file, relative to that of the inventory."""
+    services: Collection[str] = ()
+    """Names that the inventory has already."""
+    volumes: Collection[str] = ()
+    first_container: IPv4Address = FIRST_CONTAINER
+    """Containers get addresses from this one on."""
+    place: str = "/compose"
+    """The absolute path of the compose file's folder."""
+    folders: Collection[containers.Volume] = ()
+    """The volumes that the inventory has already."""
+    is_app: bool = False
+    """Whether the file is read again at each `up`. Then no name depends on how many services it has."""
+    main: str = ""
+    """The service of the file that has the app's own name."""
+    own_ports: bool = False
+    """Whether ports can be open at the floating address alone."""
+    shares: Collection[str] = ()
+    """Folders that each node mounts."""
+    container_address: Callable[[str], str] | None = None
+    """By the service's name, instead of `first_container`."""
+    neighbours: Mapping[tuple[str, str], str] = field(default_factory=dict)
+    """The addresses of the containers of other files, by Docker's name of a network, and their host name in it. A
+    network without a name stands for any that the file declares."""
+    site_ports: Collection[int] = ()
+    """Ports to which the front door forwards. It runs on other nodes too, so the loopback is not enough for them."""
+    images: Mapping[str, str] = field(default_factory=dict)
+    """The list of images, with what they declare."""
+    part_images: Mapping[str, str] = field(default_factory=dict)
+    """By service of the file, the image that the inventory gives it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Volume:
+    name: str
+    path: str
+    """On the node."""
+    origin: str
+    """Where the data is now, on the machine that has it; empty where that cannot be told."""
+    folder: str = ""
+    """Its place where all data of an app is in one volume. It depends on no other mount."""
+
+
+@dataclass(frozen=True, slots=True)
+class Declared:
+    """A volume that the compose file declares."""
+
+    name: str
+    """In Docker."""
+    path: str = ""
+    """Where the file says that the data is in a certain directory."""
+    external: bool = False
+    share: str = ""
+    """If the data is on a file server, which each node mounts at `path`: the type of its file system."""
+
+
+@dataclass(frozen=True, slots=True)
+class Shared:
+    """A file that the compose file declares below `configs` or `secrets`."""
+
+    file: str
+    """Its path, beside the compose file; empty where the content is in there."""
+    content: str = ""
+
+
+@dataclass(slots=True)
+class Keys:
+    """Of one `[services.NAME]`."""
+
+    name: str
+    image: str = ""
+    host_network: bool = False
+    ports: list[str] = field(default_factory=list)
+    published: dict[tuple[int, str], int] = field(default_factory=dict)
+    """Ports of the node, by port in the container and protocol."""
+    volumes: list[str] = field(default_factory=list)
+    devices: list[str] = field(default_factory=list)
+    environment: dict[str, str] = field(default_factory=dict)
+    passwords: dict[str, str] = field(default_factory=dict, repr=False)
+    """The variables that are kept among the secrets."""
+    files: dict[str, str] = field(default_factory=dict)
+    secrets: dict[str, str] = field(default_factory=dict)
+    options: list[str] = field(default_factory=list)
+    shares: list[str] = field(default_factory=list)
+    packages: list[str] = field(default_factory=list)
+    writable_files: list[tuple[KeyPath, str, str]] = field(default_factory=list)
+    """Mounts that may be settings or data: where each is written, its source and its target."""
+    others: dict[str, Value] = field(default_factory=dict)
+    """`command`, `after`, `check`, and numbers."""
+    plain_command: list[str] = field(default_factory=list, repr=False)
+    """The entry point and the command, before passwords are taken out of them."""
+
+
+class Stack:
+    """All services of a compose file."""
+
+    def __init__(self, notes: Notes, files: Files, target: Target) -> None:
+        self.notes = notes
+        self.files = files
+        self.target = target
+        self.project = project_name(target.project)
+        """By which Docker keeps the volumes."""
+        self.names: dict[str, str] = {}
+        """Of the services that are imported: by their name in the compose file."""
+        self.containers: dict[str, str] = {}
+        """The addresses of their containers, where they have networks of their own."""
+        self.aliases: dict[str, tuple[str, ...]] = {}
+        """By which others reach them."""
+        self.joins: dict[str, frozenset[str]] = {}
+        """By service with a network of its own, Docker's names of the networks that it is in."""
+        self.internal: set[str] = set()
+        """Those that lead nowhere."""
+        self.networks: set[str] = set()
+        """Docker's names of the networks that other compose files may use too."""
+        self.joined: dict[str, str] = {}
+        """For services in the network of another one, the name of that one in the compose file."""
+        self.replaced: dict[str, str] = {}
+        """Fixed addresses of the compose file, and what stands for them."""
+        self.after: dict[str, list[str]] = {}
+        """For each service, the names in the inventory of those that it waits for."""
+        self.awaited: set[str] = set()
+        """Services for whose health check others wait."""
+        self.oneshots: set[str] = set()
+        """Services for whose end others wait."""
+        self.without_socket: list[str] = []
+        """The names in the inventory of services that had Docker's socket."""
+        self.restarts = False
+        """Whether any service has the key `restart`."""
+        self.declared: dict[str, Declared] = {}
+        """Volumes, by their name in the compose file."""
+        self.shared: dict[str, dict[str, Shared]] = {"configs": {}, "secrets": {}}
+        self.volumes: dict[str, Volume] = {}
+        """By origin."""
+        self.copies: dict[str, str] = {}
+        """Files to write beside the inventory, by their path there."""
+        self.executables: dict[str, int] = {}
+        """The modes of those that are programs."""
+        self.private: dict[str, str] = {}
+        """The same for the directory of secrets."""
+
+    def volume(self, origin: str, word: str, path: str = "", *, known: bool = True, folder: str = "") -> str:
+        """The name of the volume for the data that is there now, or would be (`known`)."""
+        if origin not in self.volumes:
+            taken = {*self.target.volumes, *(volume.name for volume in self.volumes.values())}
+            name = unused(joined(self.target.name, word), taken)
+            parts = [part for part in (folder or origin).split("/") if part not in ("", ".", "..", "~")]
+            self.volumes[origin] = Volume(
+                name, path or f"/srv/{name}", origin if known else "", "/".join(parts) or "project"
+            )
+        return self.volumes[origin].name
+
+    def add_service(self, name: str, *, alone: bool) -> None:
+        """Choose its name in the inventory."""
+        whole = self.target.name
+        wanted = part_name(whole, name, self.target.main) if self.target.is_app else joined(whole, "" if alone else name)
+        self.names[name] = unused(wanted, {*self.target.services, *self.names.values()})
+
+    def beside_inventory(self, path: str) -> str:
+        """Where a file of the compose file's folder is, seen from the inventory; one that is elsewhere is copied."""
+        there = posixpath.normpath(posixpath.join(self.target.folder, path))
+        if not there.startswith(("../", "/")) and not path.startswith(("/", "~")):
+            return there
+        inside = "/".join(part for part in path.split("/") if part not in ("", ".", "..", "~"))
+        copy = f"{self.target.name}/{inside}"
+        if (text := self.files.text(path)) is not None:
+            self.copies[copy] = text
+            if self.files.is_executable(path):
+                self.executables[copy] = 0o700 if self.files.is_private(path) else 0o755
+        return copy
+
+
+def project_name(name: str) -> str:
+    """Docker's own spelling of a folder's name."""
+    return re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-")
+
+
+def unused(name: str, taken: Collection[str]) -> str:
+    """The name, or one like it that nothing has."""
+    numbers = (f"{name[: LONGEST_NAME - 1 - max(3, len(str(number)))]}-{number}" for number in count(2))
+    return next(choice for choice in chain([name], numbers) if choice not in taken)
+
+
+def joined(name: str, word: str) -> str:
+    """Both as one valid name, without saying a thing twice."""
+    word, name = _plain(word), _plain(name) or "stack"
+    whole = word if word == name or word.startswith(f"{name}-") else f"{name}-{word}".strip("-")
+    return whole[:LONGEST_NAME].strip("-")
+
+
+def _plain(text: str) -> str:
+    return re.sub(r"[^a-z0-9]+", "-", text.lower()).strip("-")

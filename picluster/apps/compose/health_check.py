@@ -1,0 +1,147 @@
+"""The health check of a service. Compose runs a command in the container, picluster asks from the node: so a request to the
+container itself can be carried over where its port is open on the node. A check that other services wait for also runs in
+the container, until it first passes. The check of an app always runs in its container."""
+
+from __future__ import annotations
+
+import math
+import re
+import shlex
+from collections.abc import Mapping
+from urllib.parse import urlsplit
+
+from picluster.apps.compose.amounts import seconds
+from picluster.apps.compose.differences import Difference
+from picluster.apps.compose.draft import Keys, Stack
+from picluster.apps.compose.environment import has_password, has_secret
+from picluster.apps.compose.section import Section
+from picluster.services.containers.image_facts import facts_in
+from picluster.services.containers.inventory import IMAGE_CHECK, is_argument
+
+HERE = ("localhost", "127.0.0.1", "::1", "0.0.0.0")  # noqa: S104  an address to ask, not to listen on
+END = re.compile(r"\|\|\s*(?:exit\s+\d+|false|kill\s.*)\s*$|[12&]?>\s*(?:/dev/null|&[12])")
+"""What scripts do with the answer."""
+SHELL = re.compile(r"[|&;`$<>]")
+FAILS = re.compile(r"-[a-zA-Z]*f[a-zA-Z]*|--fail(?:-with-body)?")
+"""Options of curl by which it fails at 404 and the like. Without them any answer counts."""
+PORTS = {"http": 80, "https": 443}
+TIMES = ("interval", "timeout", "start_period", "retries")
+"""Each that the file lacks comes from the image."""
+DEFAULT_S, DEFAULT_RETRIES = 30.0, 3
+"""Docker's own (docs.docker.com/reference/dockerfile, HEALTHCHECK)."""
+START_S, LONGEST_START_S = 300, 3_600
+"""The first start of many services takes minutes on a Pi."""
+PLAIN_OPTIONS = {
+    "curl": re.compile(
+        r"-[fsSLkIiv46g]*(?:[omw].*)?|--(?:fail(?:-with-body)?|silent|show-error|location|insecure|head|output|max-time"
+        r"|connect-timeout|retry[a-z-]*|noproxy|ipv4|write-out|verbose)"
+    ),
+    "wget": re.compile(
+        r"-[qS4]*(?:[OTtY].*)?|-nv|--(?:quiet|spider|no-verbose|no-check-certificate|tries|timeout|output-document"
+        r"|(?:no-)?proxy|server-response)(?:=.*)?"
+    ),
+}
+"""Options that do not change the request, unlike a login or a header."""
+BY_SOCKET = re.compile(r"^(?!.*\s(?:-h|--host)).*\b(?:pg_isready|(?:mysql|mariadb-)admin)\b")
+READY = "/run/secrets/picluster-ready"
+
+
+def read_health_check(name: str, section: Section, keys: Keys, stack: Stack) -> None:
+    inner = section.section("healthcheck")
+    inner.skip("start_interval")
+    test, disabled = inner.texts("test"), inner.flag("disable")
+    of_image = facts_in(stack.target.images, keys.image).health
+    *times, retries = (inner.text(key) or (of_image or {}).get(key, "") for key in TIMES)
+    every_s, timeout_s, start_s = map(seconds, times)
+    failures = int(retries) if retries.isdecimal() and len(retries) < 4 else DEFAULT_RETRIES
+    every = min(3_600, max(5, round(every_s or DEFAULT_S)))
+    timing = {"every_s": every, "timeout_s": min(60, max(1, round(timeout_s or DEFAULT_S)))}
+    timing["failures"] = min(100, max(1, failures))
+    if name in stack.oneshots:
+        return
+    if disabled or test[:1] == ("NONE",):
+        if name in stack.awaited:
+            inner.notes.mistake(inner.path, "it is disabled, but another service waits for it", "Change one of the two")
+    elif test:
+        command = [*test[1:]] if test[0] == "CMD" else ["/bin/sh", "-c", " ".join(test[test[0] == "CMD-SHELL" :])]
+        if name in stack.awaited:
+            keys.others["ready"] = _without_password(command, inner, keys, stack)
+        found: Mapping[str, str | int | list[str]] | None = _asked(command if test[0] == "CMD" else _words(command[2]), keys)
+        if stack.target.is_app:
+            found = {"inside": _without_password(command, inner, keys, stack)}
+        if found:
+            keys.others["check"] = {**found, **timing}
+        else:
+            problem = "this check runs only until it first passes" if name in stack.awaited else "this check does not run"
+            fix = "picluster notices when the container ends. For more, add check = { inside = […] } with this command"
+            inner.notes.change(inner.at("test"), problem, fix)
+    else:
+        if name in stack.awaited:
+            keys.others["ready"] = [*IMAGE_CHECK]
+        if stack.target.is_app and (name in stack.awaited or inner.keys or of_image is not None):  # such as `disable: false`
+            keys.others["check"] = {"inside": [*IMAGE_CHECK], **timing}
+    if keys.ports or "ready" in keys.others or "check" in keys.others:
+        keys.others["start_s"] = min(LONGEST_START_S, max(START_S, math.ceil(start_s or 0) + every * failures))
+    if "ready" in keys.others:
+        _note_waiting(section, " ".join(test), keys, stack)
+
+
+def _note_waiting(section: Section, test: str, keys: Keys, stack: Stack) -> None:
+    if stack.target.is_app and BY_SOCKET.search(test):
+        section.notes.differ(section.at("healthcheck"), Difference.EARLY_CHECKS)
+    elif not stack.target.is_app:
+        problem = f"it is restarted if its health check has not passed {keys.others['start_s']} s after its start"
+        section.notes.change(section.path, problem, "If it needs longer, raise its start_s in the inventory")
+
+
+def _without_password(command: list[str], inner: Section, keys: Keys, stack: Stack) -> list[str]:
+    """A command with a password becomes a script among the secrets."""
+    if not command or not all(map(is_argument, command)):
+        inner.notes.mistake(inner.at("test"), "it is empty, or has control characters", "Write a script, and mount that")
+    elif has_password(command) or has_secret(" ".join(command), {**stack.notes.variables, **keys.passwords}):
+        keys.secrets[READY] = f"{keys.name}-ready.sh"
+        stack.private[keys.secrets[READY]] = f"exec {shlex.join(command)}\n"
+        return ["/bin/sh", READY]
+    return command
+
+
+def _words(line: str) -> list[str]:
+    """Of a shell line that is one command; else none."""
+    plain = END.sub("", END.sub("", line)).strip()
+    try:
+        return [] if SHELL.search(plain) else shlex.split(plain)
+    except ValueError:
+        return []
+
+
+def _asked(words: list[str], keys: Keys) -> dict[str, str | int] | None:
+    """The check that asks the same from the node."""
+    program = words[0].rpartition("/")[2] if words else ""
+    if program in ("nc", "ncat", "netcat") and len(words) > 2 and words[-2] in HERE and words[-1].isdecimal():
+        return _port(int(words[-1]), keys)
+    if program not in ("curl", "wget"):
+        return None
+    if not all(PLAIN_OPTIONS[program].fullmatch(word) for word in words if word.startswith("-")):
+        return None
+    urls = [word for word in words[1:] if re.match(r"https?://|(?:localhost|127\.0\.0\.1)(?:[:/]|$)", word)]
+    if len(urls) != 1:
+        return None
+    url = urls[0] if "://" in urls[0] else f"http://{urls[0]}"
+    try:
+        parts = urlsplit(url)
+        port = parts.port or PORTS[parts.scheme]
+    except (ValueError, KeyError):
+        return None
+    if parts.hostname not in HERE or "@" in parts.netloc or has_password([url]):
+        return None
+    plain = program == "curl" and not any(FAILS.fullmatch(word) for word in words[1:])
+    if plain:
+        return _port(port, keys)
+    number = keys.published.get((port, "tcp"))
+    rest = f"{parts.path or '/'}{f'?{parts.query}' if parts.query else ''}"
+    return None if number is None else {"http": f"{parts.scheme}://127.0.0.1:{number}{rest}"}
+
+
+def _port(inside: int, keys: Keys) -> dict[str, str | int] | None:
+    number = keys.published.get((inside, "tcp"))
+    return None if number is None else {"tcp": number}

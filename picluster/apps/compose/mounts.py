@@ -1,0 +1,268 @@
+"""The data of a service: volumes, directories and files that its container sees."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+
+from picluster.apps.compose.amounts import file_mode
+from picluster.apps.compose.differences import Difference
+from picluster.apps.compose.draft import Keys, Stack, joined
+from picluster.apps.compose.section import Section
+from picluster.core.model.containers import is_within
+from picluster.inventory.apps import Weight
+from picluster.inventory.toml.positions import KeyPath
+from picluster.inventory.value_reader import quoted
+from picluster.services.containers.limits import megabytes
+from picluster.volumes.inventory import is_path
+
+SYSTEM = re.compile(
+    r"""/(?:etc|etc/default|home|home/[^/]+|opt|root|srv|var|var/cache|var/lib|var/spool)?
+    | (?:/(?:bin|boot|dev|lib|lib32|lib64|proc|run|sbin|sys|tmp|usr|opt/picluster|var/(?:lock|log|run|tmp))
+        | /(?:root|home/[^/]+)/\.ssh
+        | /var/lib/(?:apt|bluetooth|containers|dbus|docker(?!/volumes/)|dpkg|NetworkManager|picluster[^/]*|systemd)
+        | /var/spool/cron
+        | /etc/(?:apt|ca-certificates|containers|cron[^/]*|dbus-1|fstab|group|gshadow|hostname|hosts|localtime|machine-id
+            |modprobe\.d|network|NetworkManager|os-release|pam\.d|passwd|picluster|pki|resolv\.conf|security|shadow|ssh|ssl
+            |sudoers[^/]*|sysctl[^/]*|systemd|udev)
+    )(?:/.*)?""",
+    re.VERBOSE,
+)
+"""Paths that belong to each node's own system, and are never treated as data: folders that only hold others, and whole
+trees. People keep data elsewhere below /etc, /home and /var/lib."""
+DATA_IN_SYSTEM = re.compile(
+    r"/run/media/.+|/usr/(?:share|local|local/share)/"
+    r"(?!(?:s?bin|ca-certificates|etc|fonts|hwdata|include|lib\w*|share|X11|zoneinfo)(?:/|$)).+"
+)
+"""Data, if an app may write there. An import would make the node's own folder a volume, so it only warns."""
+MAY_HAVE_DATA = re.compile(r"/(?:usr|tmp|run/media|var/(?:log|tmp))(?:/|$)")
+REMOVABLE = re.compile(r"/(?:mnt|media|nas|net|nfs|smb|run/media)(?:/|$)")
+"""Where people mount shares and disks."""
+VOLUME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
+MOST_VOLUMES = 200
+DOCKER = "/var/lib/docker/volumes"
+SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
+ENABLE = "picluster run --root -- systemctl enable --now podman.socket"
+FILE = re.compile(
+    r".*\.(?:ya?ml|toml|json|ini|conf|config|cfg|cnf|env|txt|xml|properties|sh|sql|pem|crt|key|js|py|php|html?|lua|acl|csv"
+    r"|db|sqlite3?|log|sock|cert?|pub|jar|mmdb|hcl|rules|list|ico|png|jpe?g|svg|css|htaccess|htpasswd)"
+    r"|(?:.*/)?(?:[A-Z][a-z]+file|crontab|authorized_keys|known_hosts|htpasswd|id_(?:rsa|ecdsa|ed25519))"
+)
+"""Names of files, where nothing of that name is there to look at."""
+WRITTEN = re.compile(r".*\.(?:db|sqlite3?|log|dat|bolt|rdb|json|xml|csv)")
+"""Names of files in which programs keep data."""
+NEVER_WRITTEN = re.compile(r".*\.(?:sh|sql|py|js|lua|pem|crt|key|cert?|pub|html?|css|template)")
+MOUNT_HELPERS = {"nfs": "nfs-common", "nfs4": "nfs-common", "cifs": "cifs-utils", "smb3": "cifs-utils"}
+WITHOUT_MEANING = ("rw", "z", "Z", "cached", "delegated", "consistent", "nocopy", "copy", "volume-nocopy")
+"""SELinux and macOS, neither of which a Pi has; and the first content of a volume."""
+SHARE = "If services of another compose file use it too, give them the same volume in the inventory"
+PROPAGATION = ("shared", "slave", "private", "rshared", "rslave", "rprivate")
+
+
+def read_mounts(section: Section, keys: Keys, stack: Stack) -> None:
+    _read_each(section, keys, stack)
+    has_data = any(not mount.startswith("/") and not mount.endswith(":ro") for mount in keys.volumes)
+    for path, source, target in keys.writable_files:
+        if has_data and stack.target.is_app and source[0] not in "/~" and not NEVER_WRITTEN.fullmatch(source):
+            _data(keys, stack, path, (source, target, False))
+        else:
+            _file(keys, stack, source, target)
+            stack.notes.differ(path, Difference.READ_ONLY_FILES)
+
+
+def _read_each(section: Section, keys: Keys, stack: Stack) -> None:
+    for number, item in enumerate(section.items("volumes")):
+        path = (*section.at("volumes"), str(number))
+        if len(stack.volumes) > MOST_VOLUMES:
+            stack.notes.mistake(path, f"the file has more than {MOST_VOLUMES} volumes", "Split it into several files")
+            stack.notes.raise_if_any()
+        if isinstance(item, str):
+            source, target, how = _parts(item)
+            if item.startswith(":"):
+                stack.notes.mistake(path, "there is nothing before the colon", 'Write "./config:/config"')
+            _mount(keys, stack, path, (source, target, how))
+        else:
+            _read_long(item, keys, stack, path)
+
+
+def _parts(text: str) -> tuple[str, str, tuple[str, ...]]:
+    source, colon, rest = text.partition(":")
+    target, _, how = rest.partition(":")
+    return (source, target, tuple(how.split(",")) if how else ()) if colon else ("", source, ())
+
+
+def _read_long(item: Section, keys: Keys, stack: Stack, path: KeyPath) -> None:
+    kind, source, target = item.text("type") or "volume", item.text("source") or "", item.text("target") or ""
+    read_only = item.flag("read_only")
+    item.skip("consistency")
+    if kind == "tmpfs":
+        inner = item.section("tmpfs")
+        size, mode = megabytes(inner.text("size") or ""), file_mode(inner.text("mode") or "")
+        settings = ",".join(filter(None, (f"size={size}m" if size else "", "" if mode is None else f"mode={mode:o}")))
+        keys.options.append(f"--tmpfs={target}:{settings}".removesuffix(":"))
+    elif kind in ("bind", "volume"):
+        bind = item.section("bind")
+        bind.skip("create_host_path", "selinux", "recursive")
+        spread = bind.text("propagation")
+        if kind == "bind" and not source.startswith(("/", ".", "~")):
+            source = f"./{source}"
+        volume = item.section("volume")
+        volume.skip("labels")
+        how = filter(None, ("ro" if read_only else "", "nocopy" if volume.flag("nocopy") else "", spread))
+        _mount(keys, stack, path, (source, target, tuple(how)), volume.text("subpath") or "")
+    else:
+        item.skip("image", "npipe", "cluster")
+        stack.notes.leave(path, f"picluster has no mounts of the type {kind}", "Use a volume", Weight.DOUBTFUL)
+
+
+def _mount(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, tuple[str, ...]], subpath: str = "") -> None:
+    """`subpath` is a folder within a named volume."""
+    source, target, how = words
+    target = posixpath.normpath(target) if target.startswith("/") else target
+    if not is_path(target) or target == "/":
+        stack.notes.mistake(path, f"{quoted(target)} is not a path in the container", 'Write "./config:/config"')
+        return
+    if unknown := [word for word in how if word not in (*WITHOUT_MEANING, *PROPAGATION, "ro", "U")]:
+        stack.notes.leave(path, f"picluster does not know {quoted(unknown[0])}", "Look whether the service works without")
+    if "nocopy" in how and "ro" not in how:
+        stack.notes.change(path, "an empty volume gets the image's files in spite of nocopy", "Put a file into it first")
+    read_only = ":ro" if "ro" in how else ""
+    if source.startswith("/"):
+        _absolute(keys, stack, path, (posixpath.normpath(f"/{source.lstrip('/')}"), target, read_only, how))
+    elif source.startswith((".", "~")):
+        _relative(keys, stack, path, (posixpath.normpath(source), target, bool(read_only)))
+    elif not is_path(f"/{subpath}"):
+        stack.notes.mistake(
+            path, f"{quoted(subpath)} is not a folder in a volume", "Write it without .. and special characters"
+        )
+    elif source in stack.declared and (stack.declared[source].share or _is_share(stack.declared[source].path, stack)):
+        if (helper := MOUNT_HELPERS.get(stack.declared[source].share)) and helper not in keys.packages:
+            keys.packages.append(helper)
+        _share(keys, posixpath.normpath(f"{stack.declared[source].path}/{subpath}"), f"{target}{read_only}")
+    else:
+        if source in stack.declared and SYSTEM.fullmatch(stack.declared[source].path):
+            _warn_of_node_folder(stack, path, stack.declared[source].path, read_only=bool(read_only))
+        keys.volumes.append(f"{posixpath.normpath(f'{_named(stack, source, target, path)}/{subpath}')}:{target}{read_only}")
+
+
+def _is_share(path: str, stack: Stack) -> bool:
+    return any(is_within(path, share) for share in stack.target.shares)
+
+
+def _share(keys: Keys, source: str, target: str) -> None:
+    keys.volumes.append(f"{source}:{target}")
+    if source not in keys.shares:
+        keys.shares.append(source)
+
+
+def _named(stack: Stack, source: str, target: str, path: KeyPath) -> str:
+    """A volume that Docker keeps. One without a name gets that of its directory."""
+    if source and not VOLUME.fullmatch(source):
+        stack.notes.mistake(path, f"{quoted(source)} is neither a path nor a volume", "Write a path, such as ./data")
+    elif source and source not in stack.declared:
+        stack.notes.mistake(path, f"the file has no volume {quoted(source)}", f"Add it below volumes:, or write ./{source}")
+    declared = stack.declared.get(source)
+    if declared is not None and SYSTEM.fullmatch(declared.path):
+        return declared.path
+    if declared is not None and declared.path:
+        return stack.volume(declared.path, source, declared.path, folder=source)
+    if declared is None:
+        return stack.volume(f"{path[1]}{target}", f"{path[1]}-{posixpath.basename(target)}", known=False)
+    if declared.external:
+        stack.notes.change(("volumes", source), "it becomes a volume of these services alone", SHARE)
+    return stack.volume(f"{DOCKER}/{declared.name}/_data", source, folder=source)
+
+
+def _looks_like_file(source: str, target: str) -> bool:
+    return any(FILE.fullmatch(name) and not name.endswith("/.config") for name in (f"/{source}", target))
+
+
+def _relative(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, bool]) -> None:
+    """A directory beside the compose file becomes a volume, and a file of settings one that `up` brings."""
+    source, target, read_only = words
+    is_file = stack.files.is_file(source)
+    is_folder = is_file is False or (is_file is None and not _looks_like_file(source, target))
+    is_binary = bool(is_file) and stack.files.text(source) is None
+    is_near = stack.target.is_app and source[0] not in "/~"
+    if is_folder or (is_near and (is_binary or (WRITTEN.fullmatch(source) and not read_only))):
+        _data(keys, stack, path, words)
+    elif is_file is None:
+        keys.files[target] = stack.beside_inventory(source)
+        fix = f"Put the file at {keys.files[target]} beside the inventory. If it is a folder, create it first"
+        stack.notes.leave(path, f"there is no {source}", fix, Weight.DOUBTFUL)
+    elif is_binary:
+        weight = Weight.DOUBTFUL if read_only else Weight.LOSES_DATA
+        stack.notes.leave(path, f"{source} is not text, or too long", "Put it into a directory, and mount that", weight)
+    elif read_only:
+        _file(keys, stack, source, target)
+    else:
+        keys.writable_files.append((path, source, target))
+
+
+def _data(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, bool]) -> None:
+    source, target, read_only = words
+    if source.startswith(("../", "~")):
+        stack.notes.change(path, f"{source} becomes a volume of these services alone", SHARE)
+    words_of = re.sub(r"^[./~]+", "", source)
+    origin = source if source.startswith((".", "~")) else f"./{source}"
+    if not is_path(f"/{words_of}") and stack.target.is_app:
+        stack.notes.mistake(path, f"{quoted(source)} is not a path for Podman", "Use one without special characters")
+    keys.volumes.append(f"{stack.volume(origin, words_of)}:{target}{':ro' if read_only else ''}")
+
+
+def _file(keys: Keys, stack: Stack, source: str, target: str) -> None:
+    if stack.files.is_private(source) and not stack.files.is_executable(source):
+        keys.secrets[target] = joined(stack.target.name, source)
+        stack.private[keys.secrets[target]] = stack.files.text(source) or ""
+    else:
+        keys.files[target] = stack.beside_inventory(source)
+
+
+def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, str, tuple[str, ...]]) -> None:
+    """Data gets a volume at the same path, which ties the service to the node that has it."""
+    source, target, read_only, how = words
+    notes = stack.notes
+    if source in SOCKETS:
+        fix = f'If it needs one, add "/run/podman/podman.sock:{target}" to its volumes, and run `{ENABLE}`'
+        notes.leave(path, Difference.NO_SOCKET.what, fix)
+        stack.without_socket.append(keys.name)
+    elif _is_share(source, stack) and is_path(source) and not set(how) & set(PROPAGATION):
+        _share(keys, source, f"{target}{read_only}")
+    elif is_within(source, "/var/lib/docker") and not source.startswith(f"{DOCKER}/"):
+        notes.leave(path, "nodes run Podman, and have no such directory", "Podman has /var/lib/containers", Weight.DOUBTFUL)
+    elif source == "/etc/timezone":
+        notes.change(path, "Debian 13 has no such file", "The node's time zone comes with --tz=local")
+        keys.options.append("--tz=local")
+    elif not is_path(source):
+        fix = "Use one without .. and special characters"
+        notes.leave(
+            path, f"{quoted(source)} is not a path for Podman", fix, Weight.DOUBTFUL if read_only else Weight.LOSES_DATA
+        )
+    elif spread := [word for word in how if word in PROPAGATION]:
+        keys.options.append(f"--volume={source}:{target}:{'ro,' if read_only else ''}{','.join(spread)}")
+    elif SYSTEM.fullmatch(source) and not (stack.target.is_app and not read_only and DATA_IN_SYSTEM.fullmatch(source)):
+        _warn_of_node_folder(stack, path, source, read_only=bool(read_only))
+        keys.volumes.append(f"{source}:{target}{read_only}")
+    elif stack.target.is_app and stack.files.text(source) is not None:
+        _relative(keys, stack, path, (source, target, bool(read_only)))
+    elif (is_file := stack.files.is_file(source)) or (is_file is None and _looks_like_file(source, target)):
+        notes.change(
+            path,
+            f"{source} has to be on each node that may run it",
+            "Or bring it with the key files. If it is a folder, make it a volume",
+            Weight.LOSES_DATA if WRITTEN.fullmatch(source) and not read_only else Weight.DOUBTFUL,
+        )
+        keys.volumes.append(f"{source}:{target}{read_only}")
+    else:
+        if REMOVABLE.match(source) and not stack.target.is_app:
+            fix = f'If it is a share that all Pis mount, write this path in its volumes, and shares = ["{source}"]'
+            notes.change(path, f"{source} becomes a volume of one node", fix)
+        keys.volumes.append(f"{stack.volume(source, posixpath.basename(source), source)}:{target}{read_only}")
+
+
+def _warn_of_node_folder(stack: Stack, path: KeyPath, source: str, *, read_only: bool) -> None:
+    """Warn if a folder of the node's own system may have the service's data."""
+    if re.fullmatch(r"/(?:home|root|opt|srv)(?:/.*)?", source) or (MAY_HAVE_DATA.match(source) and not read_only):
+        problem = f"{source} is the folder of whichever node runs the service, and is not copied or backed up"
+        weight = Weight.DOUBTFUL if read_only or MAY_HAVE_DATA.match(source) else Weight.LOSES_DATA
+        stack.notes.change(path, problem, "If it has data, mount the folder with the data instead", weight)

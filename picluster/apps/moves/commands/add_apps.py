@@ -1,0 +1,255 @@
+"""`picluster services add` for many apps: the Compose projects of a Docker, or the stacks in a folder."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import shutil
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+
+from picluster.apps.commands.add_app import PROXIES, Added, Known, added_app, answers_of
+from picluster.apps.commands.import_services import notes_of
+from picluster.apps.compose.apps import DOCKER_TOOLS
+from picluster.apps.compose.draft import joined
+from picluster.apps.compose.mounts import SYSTEM
+from picluster.apps.compose.project import OUTSIDE, ComposeProject, compose_file, stacks_in
+from picluster.apps.moves.commands.hosts import host_and_rest, logged_in
+from picluster.apps.moves.commands.old_versions import BUILT
+from picluster.apps.moves.estimates import spread, with_guards
+from picluster.apps.moves.projects import OldProject
+from picluster.apps.moves.system.docker_host import THIS_MACHINE, DockerHost
+from picluster.apps.moves.system.fetched_folder import FetchedFolder
+from picluster.apps.moves.traefik import TraefikSettings, read_traefik
+from picluster.apps.recipes.commands.usual_keep import describe_keep, find_ssd_nodes
+from picluster.core.console.dialogue import show_lines, show_message, typed
+from picluster.core.model.containers import is_within
+from picluster.core.model.readable_sizes import size
+from picluster.core.system.files import replace_file
+from picluster.errors import InventoryError, PiclusterError
+from picluster.inventory import load
+from picluster.inventory.apps import Weight, apps_of, services_named
+from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.inventory.files import read_document
+from picluster.inventory.survival import describe_survival, program_of, survives
+from picluster.services.containers.limits import megabytes
+
+MEASURE = r"""for path; do
+    case $(findmnt --noheadings --output=FSTYPE --target "$path" | tail -n 1) in
+    nfs*|cifs|smb*|fuse.sshfs|fuse.rclone|glusterfs|fuse.glusterfs|ceph) echo share ;;
+    *) bytes=$(du -sbH "$path" 2>/dev/null); echo "0${bytes%%[!0-9]*}" ;;
+    esac
+done"""
+MEMORY = "docker stats --no-stream --format '{{.Name}} {{.MemUsage}}'"
+
+
+@dataclass
+class _Found:
+    name: str
+    added: Added | None = None
+    why_not: str = ""
+
+
+@dataclass
+class _Survey:
+    """Each app is added to the text of those before it."""
+
+    path: Path
+    text: str
+    arguments: argparse.Namespace
+    host: DockerHost | None = None
+    projects: Sequence[OldProject] = ()
+    traefiks: Sequence[TraefikSettings] = ()
+    ssd_nodes: frozenset[str] = frozenset()
+    memory_mb: dict[str, int] = field(default_factory=dict)
+    fetched: dict[str, Path] = field(default_factory=dict)
+    _read: dict[str, tuple[ComposeProject, Known]] = field(default_factory=dict)
+
+    def of(self, sources: Sequence[OldProject | Path]) -> Iterator[_Found]:
+        text = self.text
+        for source in sources:
+            name = joined(source.name, "")
+            try:
+                if name not in self._read:
+                    self._read[name] = (
+                        (ComposeProject(compose_file(source)), Known())
+                        if isinstance(source, Path)
+                        else self._of(source, name)
+                    )
+                project, known = self._read[name]
+                known = replace(known, nodes=spread(load(text, str(self.path)), self.memory_mb), ssd_nodes=self.ssd_nodes)
+                given = {**answers_of(self.arguments), "name": name} if len(sources) == 1 else {"name": name}
+                added = added_app(project, text, self.path, given, known, asks=False)
+            except PiclusterError as error:
+                yield _Found(name, why_not=str(error.mistakes[0] if isinstance(error, InventoryError) else error))
+                continue
+            weight, note = apps_of(added.after)[name].heaviest or (None, "")
+            yield _Found(name, why_not=note) if weight is Weight.DOES_NOT_WORK else _Found(name, added)
+            text = text if weight is Weight.DOES_NOT_WORK else added.text
+
+    def _of(self, old: OldProject, name: str) -> tuple[ComposeProject, Known]:
+        assert self.host is not None
+        project = self._files_of(old, name, self.host)
+        services = project.whole.content.get("services")
+        built = [part for part, keys in services.items() if "build" in (keys or ())] if isinstance(services, dict) else []
+        sources = sorted(
+            {mount.source for one in old.containers for mount in one.mounts if not SYSTEM.fullmatch(mount.source)}
+        )
+        sources = [path for path in sources if not any(is_within(path, outer) for outer in sources if outer != path)]
+        found = dict(zip(sources, self.host.output(MEASURE, *sources).split(), strict=True))
+        return project, Known(
+            f"{self.host.name}:{old.name}",
+            [path for path, answer in found.items() if answer == "share" and not is_within(path, "/var/lib/docker")],
+            sum(int(answer) for answer in found.values() if answer != "share"),
+            {part: f"{BUILT}{joined(name, part)}:built" for part in built if old.container(part)},
+            {one.part: one.exposed for one in old.containers},
+            partial(with_guards, projects=self.projects, traefiks=self.traefiks),
+            read_file=partial(_read_in_container, self.host, old),
+        )
+
+    def _files_of(self, old: OldProject, name: str, host: DockerHost) -> ComposeProject:
+        if name in apps_of(load(self.text, str(self.path))):
+            raise PiclusterError("the inventory has it already")
+        if not old.files:
+            raise PiclusterError("Docker does not know its Compose file")
+        if host.name == THIS_MACHINE:
+            return ComposeProject(Path(old.folder, old.files[0]))
+        if (folder := self.path.parent / name).exists():
+            raise PiclusterError(f"its files would go into {folder}, which exists. Move that away")
+        self.fetched[name] = folder
+        files = FetchedFolder(folder, host, old, host.output('printf %s "$HOME"', as_login=True))
+        if not files.is_file(old.files[0]) or "/" in old.files[0]:
+            problem = f"{old.files[0]} is not in {old.folder}"
+            raise PiclusterError(f"{problem}. Put it there, and run docker compose up -d in that folder")
+        if (project := ComposeProject(folder / old.files[0], files)).names != list(old.files):
+            with files.place(".env").open("a", encoding="utf-8") as variables:
+                variables.write(f"\nCOMPOSE_FILE={':'.join(old.files)}\n")
+            project = ComposeProject(folder / old.files[0], files)
+        return project
+
+
+def _read_in_container(host: DockerHost, project: OldProject, part: str, path: str) -> str:
+    """Return nothing if the file cannot be read: the owner is then warned of the program's defaults."""
+    container = project.container(part)
+    with suppress(PiclusterError):
+        return b"".join(host.read_files(container.id, path).values()).decode(errors="replace") if container else ""
+    return ""
+
+
+def add_apps(arguments: argparse.Namespace) -> int:
+    path = find_inventory(arguments.inventory)
+    document = read_document(path)
+    survey, taken = _Survey(path, document.text, arguments), list[_Found]()
+    with ExitStack() as stack:
+        stack.callback(lambda: _tidy(survey, [] if arguments.dry_run else [one.name for one in taken]))
+        sources = _sources(survey, stack)
+        survey.ssd_nodes = find_ssd_nodes(load(document.text, str(path)), path)
+        found = list(survey.of(sources))
+        show_lines(*_table(found), *_loose(survey.projects)) if not arguments.json else None
+        wanted = _chosen([one.name for one in found if one.added], arguments)
+        chosen = [one for one in survey.of([one for one in sources if joined(one.name, "") in wanted]) if one.added]
+        if chosen and not arguments.dry_run:
+            assert chosen[-1].added is not None
+            replace_file(path, document.encode(chosen[-1].added.text))
+        taken += chosen
+    if arguments.json:
+        print(json.dumps([_fields(next((own for own in taken if own.name == one.name), one)) for one in found], indent=2))
+    elif taken:
+        show_lines(*_describe_projects(taken, path, arguments))
+    return 0 if taken or any(one.added for one in found) else 1
+
+
+def _sources(survey: _Survey, stack: ExitStack) -> Sequence[OldProject | Path]:
+    """Proxies come first, since other apps may have to share their address; then those with the most memory."""
+    arguments = survey.arguments
+    if not arguments.source:
+        folders = stacks_in(Path(arguments.service))
+        return sorted(folders, key=lambda folder: not any(word in folder.name for word in ("proxy", "npm", *PROXIES)))
+    name, only = host_and_rest(arguments.source)
+    host = survey.host = stack.enter_context(logged_in(name, load(survey.text, str(survey.path)), survey.path))
+    survey.projects, only = host.projects(), only or arguments.service
+    projects = [project for project in survey.projects if project.name and (not only or project.name == only)]
+    if not projects:
+        names = ", ".join(project.name for project in survey.projects if project.name) or "none"
+        raise PiclusterError(f"Docker on {name} has no Compose project{f' {only}' * bool(only)}. It has: {names}")
+    survey.traefiks = [
+        read_traefik(container, partial(host.read_files, container.id))
+        for project in survey.projects
+        for container in project.containers
+        if program_of(container.image) == "traefik"
+    ]
+    with suppress(PiclusterError):  # a kernel may count none
+        used = {
+            words[0]: megabytes(words[1].replace("iB", "")) for words in map(str.split, host.output(MEMORY).splitlines())
+        }
+        survey.memory_mb = {joined(one.name, ""): sum(used.get(x.name) or 0 for x in one.containers) for one in projects}
+
+    def order(project: OldProject) -> tuple[bool, int]:
+        is_proxy = any(program_of(one.image) in PROXIES[:4] for one in project.containers)
+        return not is_proxy, -survey.memory_mb.get(joined(project.name, ""), 0)
+
+    return sorted(projects, key=order)
+
+
+def _chosen(names: Sequence[str], arguments: argparse.Namespace) -> Sequence[str]:
+    if arguments.yes or arguments.dry_run or arguments.json or not names:
+        return names
+    while True:
+        answer = typed("Which of them? Names, or none [all]: ", secret=False).replace(",", " ").split()
+        if not (unknown := [word for word in answer if word not in (*names, "none", "all")]):
+            return names if answer in ([], ["all"]) else answer
+        show_message(f"{unknown[0]} is none of {', '.join(names)}")
+
+
+def _table(found: Sequence[_Found]) -> Iterator[str]:
+    width = max(len(name) for name in ("found", *(one.name for one in found)))
+    yield f"{'found':<{width}}  would become"
+    for one in found:
+        if (added := one.added) is None:
+            tools = [job for program, job in DOCKER_TOOLS.items() if one.why_not.startswith(f"{program} ")]
+            fate = "not needed: its routes become sites" if "sites" in tools else f"stays: {one.why_not}"
+            yield f"{one.name:<{width}}  {fate}"
+            continue
+        parts = services_named(added.after, one.name)
+        places = ", ".join([str(added.keys["address"]), *(site for part in parts for site in part.sites)])
+        nodes = "".join(f" on {' and '.join(volume.nodes)}" for volume in {v for part in parts for v in part.volumes})
+        facts = [size(added.data_bytes)] if added.data_bytes else []
+        facts += [f"{share} stays where it is" for part in parts if part.container for share in part.container.shares]
+        facts += [] if survives(added.after, one.name, parts) else [describe_survival(added.after, one.name, parts)]
+        yield f"{one.name:<{width}}  {places}{nodes}   {'; '.join(dict.fromkeys(facts))}".rstrip()
+
+
+def _loose(projects: Sequence[OldProject]) -> Iterator[str]:
+    if names := [one.name for project in projects if not project.name for one in project.containers]:
+        yield f"Without a Compose file, and so left with Docker: {', '.join(names)}"
+
+
+def _describe_projects(taken: Sequence[_Found], path: Path, arguments: argparse.Namespace) -> Iterator[str]:
+    apps = [one.added for one in taken if one.added]
+    for added in apps:
+        yield from ("", *(f"    {line}" for line in added.sections.splitlines()), *notes_of(added.imported), *added.notes)
+    yield from ("", f"{path}  {'would get' if arguments.dry_run else 'has'} {', '.join(one.name for one in taken)}")
+    yield from describe_keep(part for app in apps if app.is_keep_chosen for part in services_named(app.after, app.name))
+    if not arguments.dry_run:
+        how = "copies their data while they run, asks, and moves them in" if arguments.source else "brings them to the Pis"
+        yield from ("Next:", f"  picluster up     {how}")
+    yield from (describe_survival(apps[-1].after, one.name, services_named(apps[-1].after, one.name)) for one in taken)
+
+
+def _fields(found: _Found) -> dict[str, object]:
+    if (added := found.added) is None:
+        return {"app": found.name, "why_not": found.why_not}
+    parts = services_named(added.after, found.name)
+    sites = [site for part in parts for site in part.sites]
+    return {"app": found.name, "keys": added.keys, "sites": sites, "survives": survives(added.after, found.name, parts)}
+
+
+def _tidy(survey: _Survey, kept: Sequence[str]) -> None:
+    for name, folder in survey.fetched.items():
+        if name not in kept:
+            shutil.rmtree(folder, ignore_errors=True)
+        elif not any((folder / OUTSIDE).iterdir()):
+            (folder / OUTSIDE).rmdir()

@@ -1,0 +1,137 @@
+"""A machine with Docker: this one, or one over OpenSSH. Commands run there as root if the login may become that."""
+
+from __future__ import annotations
+
+import io
+import json
+import re
+import shlex
+import shutil
+import sys
+import tarfile
+import tempfile
+import threading
+from collections.abc import Callable, Generator, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import IO, Any
+
+from picluster.apps.moves.projects import OldProject, local_volume_names, projects_in
+from picluster.core.portable.processes import Done, capture, start
+from picluster.errors import PiclusterError
+
+THIS_MACHINE = "localhost"
+PIECE_BYTES = 1 << 18
+NO_SUCH_FILE = re.compile(r"could not find the file|no such container:path|no (?:such )?file", re.IGNORECASE)
+CONTAINERS = 'ids=$(docker ps --all --quiet) || exit; [ -n "$ids" ] && docker container inspect $ids || [ -z "$ids" ]'
+
+
+class DockerHost:
+    """Scripts are for sh, and get the words as their arguments. Every method raises PiclusterError."""
+
+    def __init__(self, name: str, ssh: Sequence[str]) -> None:
+        self.name, self._ssh = name, tuple(ssh)
+        self._sudo: tuple[str, ...] = ()
+        self._password = b""
+
+    def become_root(self, ask_password: Callable[[], str] | None) -> None:
+        """Without a way to that, it goes on as the login."""
+        answer = self.output('[ "$(id -u)" = 0 ] && echo root || { command -v sudo && sudo -n true && echo free; } || :')
+        if answer.split()[-1:] == ["free"]:
+            self._sudo = ("sudo", "-n")
+        elif "sudo" in answer and ask_password:
+            self._sudo, self._password = ("sudo", "-k", "-S", "-p", ""), f"{ask_password()}\n".encode()
+            self.output("true")
+
+    def output(self, script: str, *words: str, fed: bytes = b"", as_login: bool = False) -> str:
+        return b"".join(self.stream(script, *words, fed=fed, as_login=as_login)).decode(errors="replace")
+
+    def stream(self, script: str, *words: str, fed: bytes = b"", as_login: bool = False) -> Generator[bytes, None, None]:
+        """Its output. It raises after the last piece."""
+        with (
+            tempfile.TemporaryFile() as errors,
+            start(self._command(script, words, as_login), fed=True, errors=errors) as process,
+        ):
+            assert process.stdin is not None
+            assert process.stdout is not None
+            threading.Thread(target=_write, args=(process.stdin, self._password * (not as_login) + fed), daemon=True).start()
+            process.stdin = None  # only that thread closes it: a script may end without reading its input
+            try:
+                while piece := process.stdout.read(PIECE_BYTES):
+                    yield piece
+            except BaseException:
+                process.kill()
+                raise
+            self._check(process.wait(), errors)
+
+    @contextmanager
+    def fed(self, script: str, *words: str) -> Iterator[Callable[[bytes], object]]:
+        """A function that gives input to a script which says little."""
+        with tempfile.TemporaryFile() as errors:
+            with suppress(BrokenPipeError), start(self._command(script, words, False), fed=True, errors=errors) as process:
+                assert process.stdin is not None
+                process.stdin.write(self._password)
+                yield process.stdin.write
+            self._check(process.wait(), errors)
+
+    def projects(self) -> list[OldProject]:
+        try:
+            containers = json.loads(self.output(CONTAINERS) or "[]")
+            names = local_volume_names(containers)
+            volumes = json.loads(self.output('docker volume inspect "$@"', *names)) if names else []
+            return projects_in(containers, {volume["Name"]: volume for volume in volumes})
+        except (ValueError, LookupError, TypeError) as error:
+            raise PiclusterError(f"Docker's answer on {self.name} is not understood: {error!r}") from None
+
+    def project(self, name: str) -> OldProject | None:
+        return next((project for project in self.projects() if project.name == name), None)
+
+    def image(self, image: str) -> dict[str, Any]:
+        """As `docker image inspect` describes it."""
+        return dict(json.loads(self.output('docker image inspect "$1"', image))[0])
+
+    def read_files(self, container: str, path: str) -> dict[str, bytes]:
+        """Read a file of a container, or all files in a folder of it, by name. There are none if the path is missing."""
+        try:
+            archive = b"".join(self.stream('docker cp -L "$1:$2" -', container, path))
+        except PiclusterError as error:
+            if NO_SUCH_FILE.search(str(error)):
+                return {}
+            raise
+        try:
+            with tarfile.open(fileobj=io.BytesIO(archive)) as members:
+                return {member.name: file.read() for member in members.getmembers() if (file := members.extractfile(member))}
+        except (tarfile.TarError, KeyError) as error:  # KeyError: a link leads out of the folder
+            raise PiclusterError(f"{path} of a container on {self.name} cannot be read: {error}") from error
+
+    def _check(self, code: int, errors: IO[bytes]) -> None:
+        errors.seek(0)
+        if code:
+            raise PiclusterError(
+                f"on {self.name}: {Done(code, '', errors.read().decode(errors='replace')).reason.rstrip('.')}"
+            )
+
+    def _command(self, script: str, words: Sequence[str], as_login: bool) -> list[str]:
+        command = [*(() if as_login else self._sudo), "sh", "-c", script, "-", *words]
+        return [*self._ssh, shlex.join(command)] if self._ssh else command
+
+
+def _write(pipe: IO[bytes], data: bytes) -> None:
+    with suppress(OSError, ValueError), pipe:  # its exit code tells the cause
+        pipe.write(data)
+
+
+@contextmanager
+def docker_host(name: str, ssh: Sequence[str], ask_password: Callable[[], str] | None) -> Iterator[DockerHost]:
+    """`ssh` are the words that log in there. All commands share one login, except from Windows. Raises PiclusterError."""
+    if not shutil.which(program := ssh[0] if ssh else "sh"):
+        raise PiclusterError(f"this machine has no {program}. Install OpenSSH's client, and name the machine as USER@HOST")
+    with tempfile.TemporaryDirectory(dir=None if sys.platform == "win32" else "/tmp") as place:  # noqa: S108  a socket's path has to be short
+        is_shared = bool(ssh) and sys.platform != "win32"
+        options = ("ControlMaster=auto", f"ControlPath={place}/login", "ControlPersist=600", "ServerAliveInterval=15")
+        words = [program, *(f"-o{option}" for option in options), *ssh[1:]] if is_shared else ssh
+        try:
+            (host := DockerHost(name, words)).become_root(ask_password)
+            yield host
+        finally:
+            with suppress(OSError):
+                capture([program, "-Oexit", *words[1:]], 10.0) if is_shared else None

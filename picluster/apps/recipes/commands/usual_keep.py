@@ -1,0 +1,76 @@
+"""The `keep` that `picluster services add` writes: a long one on cards, which each copy wears, and a short one on SSDs."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Sequence
+from pathlib import Path
+
+from picluster.apps.recipes.question import members
+from picluster.apps.recipes.recipe import CARD_KEEP_S, SSD_KEEP_S
+from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.services import Service
+from picluster.errors import AccessError, PiclusterError
+from picluster.provision.commands.console import Quiet
+from picluster.provision.commands.ssh_session import open_session
+from picluster.provision.nodes.shell import Shell
+from picluster.provision.secrets import open_secrets
+from picluster.provision.trust.known_hosts import KnownHosts
+from picluster.volumes.install.volume_space import COPIES
+
+COVERED = "what a program has written to its files"
+ANSWER_S = 4.0
+LIST_DEVICES = f"""place={COPIES}; [ -d "$place" ] || place=/var/lib
+lsblk --inverse --raw --noheadings --output TYPE,KNAME,RM "$(findmnt -nv --output SOURCE --target "$place" | tail -n 1)" """
+FIXED_DISK = re.compile(r"disk (?:nvme|sd|vd|xvd)\w+ 0")
+"""USB sticks and card readers call themselves removable. Many USB adapters call an SSD rotating, so hard disks count too."""
+
+
+class _NoQuestions(Quiet):
+    def answer(self, question: str, *, secret: bool) -> str:  # noqa: ARG002  the watcher's interface
+        raise AccessError("the node wants a password")
+
+
+def is_on_ssd(devices: Sequence[str]) -> bool:
+    """Judge the lines that `LIST_DEVICES` has printed."""
+    disks = [line for line in devices if line.startswith("disk ")]
+    return bool(disks) and all(map(FIXED_DISK.fullmatch, disks))
+
+
+def find_ssd_nodes(inventory: Inventory, path: Path) -> frozenset[str]:
+    """Ask the nodes on which this controller has logged in before. All others, and silent ones, are taken for cards."""
+
+    def has_ssd(_node: Node, shell: Shell) -> bool:
+        devices: list[str] = []
+        return shell.run(LIST_DEVICES, devices.append, timeout_s=ANSWER_S) == 0 and is_on_ssd(devices)
+
+    try:
+        known_hosts = KnownHosts.parse(open_secrets(path).known_hosts_path.read_text("utf-8-sig", errors="replace"))
+        nodes = [node for node in inventory.nodes if node.name in members(inventory) and known_hosts.keys_of(node.name)]
+        with open_session(path, inventory, _NoQuestions(nodes)) as session:
+            outcomes = session.pool.each(nodes, has_ssd, ANSWER_S, quietly=True)
+    except (PiclusterError, OSError):
+        return frozenset()  # `add` works before there is any Pi
+    return frozenset(name for name, outcome in outcomes.items() if outcome.value)
+
+
+def choose_keep(nodes: Collection[str], ssd_nodes: Collection[str]) -> str:
+    """One card among the nodes decides, since each of them may come to run the app."""
+    return f"{SSD_KEEP_S if nodes and set(nodes) <= set(ssd_nodes) else CARD_KEEP_S} s"
+
+
+def describe_keep(services: Iterable[Service]) -> list[str]:
+    """Say what the `keep` that was chosen for these services costs and saves."""
+    chosen_s = {volume.copy_s for service in services for volume in service.volumes if len(volume.nodes) > 1}
+    if CARD_KEEP_S in chosen_s:
+        return [
+            f'keep = "{CARD_KEEP_S} s" spares SD cards: a dead Pi costs up to a minute of {COVERED}.',
+            "  A change after a quiet time is copied within seconds. "
+            f'On SSDs write "{SSD_KEEP_S} s", which writes several times as much.',
+        ]
+    if SSD_KEEP_S in chosen_s:
+        return [
+            f'keep = "{SSD_KEEP_S} s" suits SSDs: a dead Pi costs up to {SSD_KEEP_S} s of {COVERED}.',
+            f'  It writes several times as much as "{CARD_KEEP_S} s", which is for SD cards.',
+        ]
+    return []

@@ -1,0 +1,66 @@
+"""A compose file with its neighbours, all in memory."""
+
+import tomllib
+
+from picluster.apps.compose.document import parse_document
+from picluster.apps.compose.draft import Target
+from picluster.apps.compose.inventory_text import written
+from picluster.apps.compose.stack import convert
+from picluster.apps.compose.variables import parse_environment_file
+from picluster.inventory import load
+
+HOME = """\
+[cluster]
+name = "home"
+[network]
+subnet = "192.168.1.0/24"
+[nodes.pi1]
+[nodes.pi2]
+[nodes.pi3]
+"""
+
+
+class Folder:
+    """Files by their paths; a name that ends with a slash is a directory."""
+
+    def __init__(self, **files):
+        self.files = files
+
+    def is_file(self, path):
+        return True if path in self.files else False if f"{path}/" in self.files else None
+
+    def is_private(self, path):
+        return path.endswith(".key")
+
+    def is_executable(self, path):
+        return path.endswith(".sh")
+
+    def text(self, path):
+        return self.files.get(path.removeprefix("./"))
+
+
+def converted(text, files=None, target=None):
+    folder = Folder(**(files or {}))
+    variables = parse_environment_file(folder.text(".env") or "", {})
+    return convert(parse_document(text, "compose.yml"), variables, folder, target or Target("app", "pi1", "app", "app"))
+
+
+def inventory_of(imported):
+    """As text, which an inventory accepts."""
+    for keys in imported.services:
+        keys.others |= {"app": "app"} if "restart" in keys.others else {}
+    text = written(imported, "app", "pi1", "192.168.1.50")
+    load(f"{HOME}{text}", "home.toml")
+    return text
+
+
+def service(keys, files=None, more=""):
+    """Of one service with these keys of a compose file: its keys in the inventory, and all that was found."""
+    lines = "".join(f"    {line}\n" for line in keys.splitlines())
+    imported = converted(f"services:\n  app:\n    image: app:1\n{lines}{more}", files)
+    found = tomllib.loads(inventory_of(imported))["services"]["app"]
+    return {key: value for key, value in found.items() if key not in ("image", "address", "start_s")}, imported
+
+
+def said(notes):
+    return [f"{note.line}: {note.key}: {note.wrong}" for note in notes]

@@ -1,0 +1,150 @@
+"""What an app gets from its images and its networks, and the list of differences."""
+
+import json
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from picluster.apps.compose.differences import Difference
+from picluster.inventory.apps import apps_of
+from picluster.inventory.files import read_inventory
+from picluster.services.containers.container_mounts import option_values
+from picluster.services.containers.image_facts import with_facts
+from picluster.services.containers.install import unit_text
+from tests.apps.compose.folder import HOME
+from tests.apps.compose.test_apps import Desk
+from tests.docker_judge import docker, expected, story
+from tests.support.tables import cases
+
+SETTINGS = {"Volumes": {"/www": {}, "/www/uploads": {}}, "Healthcheck": {"Test": ["CMD", "ask"], "Interval": 300 * 10**9}}
+SETTINGS["Healthcheck"] |= {"StartPeriod": 600 * 10**9, "Retries": 5}
+
+
+def desk_with(tmp_path, keys):
+    notes = with_facts({}, "docker.io/library/blog:1", json.dumps({"config": SETTINGS}).encode())
+    files = {"news/compose.yml": f"services: {{web: {{image: 'blog:1', {keys}}}}}", "home.images.json": json.dumps(notes)}
+    return Desk(tmp_path).write(files)
+
+
+@cases(
+    "keys, mounts",
+    {
+        "nothing mounts it": ("", {"/www": "/srv/news/_images/web/www"}),
+        "the file does": ("volumes: ['./site:/www']", {"/www": "/srv/news/site"}),
+        "only the inner one": (
+            "volumes: ['./up:/www/uploads']",
+            {"/www/uploads": "/srv/news/up", "/www": "/srv/news/_images/web/www"},
+        ),
+        "read-only": (
+            "volumes: ['./site:/www:ro']",
+            {"/www": "/srv/news/site", "/www/uploads": "/srv/news/_images/web/www/uploads"},
+        ),
+        "in memory": ("tmpfs: [/www, /www/uploads]", {}),
+    },
+)
+def test_a_volume_of_the_image_is_in_the_copied_volume(tmp_path, keys, mounts):
+    assert desk_with(tmp_path, keys).mounts("news-web") == mounts
+
+
+def test_an_app_without_nodes_gets_two_for_the_volume_of_its_image(tmp_path):
+    desk = desk_with(tmp_path, "").write({"home.toml": f'{HOME}[apps.news]\ncompose = "news"\naddress = "192.168.1.60"\n'})
+    assert [(volume.nodes, volume.copy_s) for volume in desk.services()["news-web"].volumes] == [(("pi1", "pi2"), 10)]
+
+
+@cases(
+    "keys, times",
+    {
+        "the image's": ("", (300, 5, 2_100)),
+        "some of the file": ("healthcheck: {retries: 2}", (300, 2, 1_200)),
+        "the file's command": ("healthcheck: {test: other, interval: 10s}", (10, 5, 650)),
+        "disabled": ("healthcheck: {disable: true}", None),
+    },
+)
+def test_the_health_check_of_the_image_runs_with_its_times(tmp_path, keys, times):
+    web = desk_with(tmp_path, keys).services()["news-web"]
+    assert (web.check and (web.check.every_s, web.check.failures, web.start_s)) == times
+
+
+@cases(
+    "keys, policy",
+    {
+        "unless-stopped": ("restart: unless-stopped", "always"),
+        "no, as YAML reads it": ("restart: no", "no"),
+        "a number": ("restart: 'on-failure:3'", "on-failure:3"),
+        "none": ("", "on-failure"),
+        "none, with a port": ("ports: ['80:80']", "always"),
+    },
+)
+def test_the_restart_policy(tmp_path, keys, policy):
+    assert desk_with(tmp_path, keys).services()["news-web"].restart == policy
+
+
+def test_a_container_has_the_names_of_those_in_its_networks(tmp_path):
+    networks = {"web": "[front, back]", "db": "[back]", "proxy": "[front]"}
+    lines = "".join(f"  {name}: {{image: a, networks: {some}}}\n" for name, some in networks.items())
+    desk = Desk(tmp_path).write({"news/compose.yml": f"services:\n{lines}networks: {{front: , back: {{internal: true}}}}"})
+    options = {name: service.container.options for name, service in desk.services().items()}
+    names = {
+        name: sorted(host.partition(":")[0] for host in option_values(some, "--add-host")) for name, some in options.items()
+    }
+    assert names == {"news-web": ["db", "proxy", "web"], "news-db": ["db", "web"], "news-proxy": ["proxy", "web"]}
+    assert [name for name, some in options.items() if option_values(some, "--annotation")] == ["news-db"]
+
+
+def test_only_folders_beside_the_file_are_seeds_and_never_that_of_the_inventory(tmp_path):
+    mounts = "['./conf:/a:ro', './data:/b', './data/in:/c:ro', '/opt/x:/d', '~/y:/e', './app.db:/f']"
+    seeds = desk_with(tmp_path, f"volumes: {mounts}").services()["news-web"].seeds
+    assert [(seed.source, seed.read_only) for seed in seeds] == [
+        ("news/conf", True),
+        ("news/data", False),
+        ("news/app.db", False),
+    ]
+    assert desk_with(tmp_path, "volumes: ['..:/all']").services()["news-web"].seeds == ()
+
+
+@pytest.mark.parametrize("line", ["OOMPolicy=continue", "TimeoutStartSec=infinity", "After=container-news-db.service"])
+def test_only_the_unit_of_an_app_has(tmp_path, line):
+    web = Desk(tmp_path).services()["news-web"]
+    texts = [unit_text(one, web.container, "id").splitlines() for one in (web, replace(web, app="", restart=""))]
+    assert [line in text for text in texts] == [True, False]
+
+
+def test_a_volume_on_a_file_server_brings_the_program_that_mounts_it(tmp_path):
+    compose = "services: {web: {image: a, volumes: ['f:/f']}}\nvolumes: {f: {driver_opts: {type: nfs, device: ':/f'}}}"
+    assert Desk(tmp_path).write({"news/compose.yml": compose}).services()["news-web"].packages == ("nfs-common",)
+
+
+def test_the_manual_and_the_comparison_with_docker_have_the_same_differences():
+    manual = " ".join(
+        (Path(__file__).parents[3] / "docs/guides/compose.md").read_text(encoding="utf-8").replace("`", "").split()
+    )
+    assert [one.name for one in Difference if f"- {one.what}.".lower() not in manual.lower()] == []
+    assert {why for _, why in expected.OTHERWISE.values()} | expected.UNSEEN == {*Difference}
+    of_docker = json.loads(docker.ANSWERS.read_text())
+    assert [name for name, (answer, _) in expected.OTHERWISE.items() if of_docker[name] == answer] == []
+
+
+def test_add_says_the_differences_that_the_files_of_the_comparison_show(tmp_path):
+    """The others concern every container."""
+    shutil.copytree(story.APPS, tmp_path, dirs_exist_ok=True)
+    apps = "".join(
+        f'[apps.{name}]\ncompose = "{name}"\naddress = "192.168.1.{60 + n}"\n' for n, name in enumerate(("sees", "lives"))
+    )
+    desk = Desk(tmp_path).write({"home.toml": HOME + apps, "sees/.env": "REGISTRY=a", "lives/.env": "REGISTRY=a"})
+    said = desk.warnings() + str([note.wrong for app in apps_of(read_inventory(desk.path)).values() for note in app.changed])
+    general = {Difference.OWN_FILES, Difference.NEW_FOLDERS, Difference.FREE_SPACE, Difference.NO_MKNOD}
+    assert {one for one in Difference if one.what not in said} == general | {Difference.SHARES, Difference.EARLY_CHECKS}
+
+
+def test_the_name_of_an_app_works_in_every_key_that_names_services(tmp_path):
+    more = '[services.job]\nimage = "a"\naddress = "news"\nafter = ["news", "news/db"]\n'
+    more += '[backup]\nto = "pi3"\nwithout = ["news"]\n'
+    more += '[addresses.web]\naddress = "192.168.1.9"\n[sites."news.home"]\nservice = "news"\n'
+    desk = Desk(tmp_path).keys(more)
+    assert (desk.services()["job"].after, desk.services()["news-web"].sites) == (
+        ("news-web", "news-db"),
+        ("http://news.home/",),
+    )
+    assert read_inventory(desk.path).backup.without == ("news-web", "news-db")

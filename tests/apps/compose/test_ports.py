@@ -1,0 +1,104 @@
+"""Which ports of a Compose file are opened, and to whom; also those that Traefik's labels name."""
+
+import pytest
+
+from picluster.apps.compose.draft import Target
+from picluster.errors import InventoryError
+from tests.apps.compose.folder import converted, said
+from tests.support.tables import cases
+
+
+def app(keys):
+    """A site names its port 8000."""
+    target = Target("app", "", is_app=True, own_ports=True, site_ports=(8000,))
+    return converted(f"services: {{web: {{image: a, {keys}}}}}", target=target)
+
+
+@cases(
+    "port, ports, published, note",
+    {
+        "the lowest and the highest": ("'1:65535'", ["1:65535"], [], ""),
+        "twice": ("'80:80', '[::]:80:80'", ["80"], [], ""),
+        "the long form": ("{target: 80, published: 81}", ["81:80"], [], ""),
+        "22 in the container": ("'2222:22'", ["2222:22"], [], ""),
+        "22 for UDP": ("'22:22/udp'", ["22/udp"], [], ""),
+        "any of a range": ("'21-23:80'", ["21:80"], [], "It is 21 now"),
+        "32 ports": ("'101-132:101-132'", [str(port) for port in range(101, 133)], [], ""),
+        "33 ports": ("'101-133:201-233'", [], ["101-133:201-233/tcp"], ""),
+        "another protocol": ("'81:80/sctp'", [], ["81:80/sctp"], ""),
+        "an address of the old machine": ("'192.168.1.5:80:80'", ["80"], [], "open at its floating address"),
+        "the loopback": ("'127.0.0.1:81:80'", [], ["127.0.0.1:81:80/tcp"], 'service = "app" and port = 81'),
+        "the loopback by name": ("'localhost:81:80'", [], ["127.0.0.1:81:80/tcp"], "Add a site"),
+        "the loopback of IPv6": ("'[::1]:81:80'", [], ["[::1]:81:80/tcp"], "Add a site"),
+        "the same in the long form": ("{host_ip: '::1', published: 81, target: 80}", [], ["[::1]:81:80/tcp"], "Add a site"),
+        "a site opens it": ("'127.0.0.1:8000:80'", ["8000:80"], [], ""),
+        "but not for UDP": ("'127.0.0.1:8000:80/udp'", [], ["127.0.0.1:8000:80/udp"], "remove 127.0.0.1"),
+        "and no range": ("'127.0.0.1:8000-8001:80-81'", [], ["127.0.0.1:8000-8001:80-81/tcp"], "remove 127.0.0.1"),
+    },
+)
+def test_a_port(port, ports, published, note):
+    imported = app(f"ports: [{port}]")
+    [keys] = imported.services
+    options = [option.removeprefix("--publish=") for option in keys.options if option.startswith("--publish=")]
+    assert (keys.ports, options) == (ports, published)
+    assert [note in found.mend for found in imported.changed] == ([True] if note else [])
+
+
+@pytest.mark.parametrize(
+    ("keys", "wrong"),
+    [
+        ("ports: ['65536:80']", "not a port"),
+        ("ports: ['80:0']", "not a port"),
+        ("ports: ['81-80:81-80']", "not a port"),
+        ("ports: ['21-23:121-123']", "SSH"),
+        ("ports: ['2222:22'], network_mode: host", "SSH"),
+    ],
+)
+def test_a_port_is_refused(keys, wrong):
+    with pytest.raises(InventoryError, match=wrong):
+        app(keys)
+
+
+RULE, PORT = "traefik.http.routers.a.rule=Host(`News.home`)", "traefik.http.services.a.loadbalancer.server.port=80"
+
+
+@cases(
+    "labels, keys, ports, site_port",
+    {
+        "its port is opened": ([RULE, PORT], "", ["80"], 80),
+        "two names": ([f"{RULE} || Host(`b.home`)", PORT], "", ["80"], 80),
+        "its port is open already": ([RULE, PORT], "ports: ['81:80']", ["81:80"], 81),
+        "the network of the Pi": ([RULE, PORT], "network_mode: host", [], 80),
+        "its port is for the loopback": ([RULE, PORT], "ports: ['127.0.0.1:81:80']", [], None),
+        "that number is taken": ([RULE, PORT], "ports: ['80:90']", ["80:90"], None),
+        "the port of SSH": ([RULE, PORT.replace("80", "22")], "", [], None),
+        "no port": ([RULE], "", [], None),
+        "two ports": ([RULE, PORT, PORT.replace(".a.", ".b.") + "80"], "", [], None),
+        "a rule for a path": ([f"{RULE} && PathPrefix(`/public`)", PORT], "", [], None),
+        "a middleware may ask for a password": ([RULE, PORT, "traefik.http.routers.a.middlewares=login"], "", [], None),
+    },
+)
+def test_an_import_opens_the_port_of_a_plain_rule_only(labels, keys, ports, site_port):
+    imported = converted(f"services: {{app: {{image: a, labels: {labels}, {keys}}}}}")
+    assert imported.services[0].ports == ports
+    site = f'[sites."news.home"], service = "app" and port = {site_port}'
+    assert any(note.mend.endswith(site) for note in imported.changed) is (site_port is not None)
+    assert ("no proxy reads its labels" in str(said(imported.left))) is (site_port is None)
+
+
+def test_a_container_that_traefik_was_to_ignore_is_not_opened():
+    imported = app(f"labels: {[RULE, PORT, 'traefik.enable=false']}")
+    assert (imported.services[0].ports, imported.left) == ([], ())
+
+
+@cases(
+    "neighbour, at",
+    {
+        "as usual": ("", "address"),
+        "another container is in the network of the Pi": ("network_mode: host", None),
+        "another one may ask the Pi": ("extra_hosts: ['pi:host-gateway']", None),
+    },
+)
+def test_whether_ports_are_open_only_at_the_address_of_the_app(neighbour, at):
+    text = f"services: {{web: {{image: a, ports: ['80:80']}}, other: {{image: b, {neighbour}}}}}"
+    assert converted(text, target=Target("app", "", is_app=True, own_ports=True)).services[0].others.get("ports_at") == at
