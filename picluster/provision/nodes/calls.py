@@ -10,22 +10,30 @@ import json
 import math
 import shlex
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from picluster.core.model.inventory import Node
-from picluster.core.model.serialization import rebuilt
 from picluster.errors import ProvisionError
 from picluster.provision.lock import busy
 from picluster.provision.nodes.pool import NodePool, Outcome
-from picluster.provision.nodes.privileges import inspect
+from picluster.provision.nodes.privileges import NOT_ENOUGH, Rights, inspect
 from picluster.provision.nodes.progress import Kind, Progress
+from picluster.provision.nodes.requests import NO_RESULT as NO_RESULT  # noqa: PLC0414
+from picluster.provision.nodes.requests import PICLUSTER as PICLUSTER  # noqa: PLC0414
+from picluster.provision.nodes.requests import (
+    CommandRequest,
+    NodeRequest,
+    RelayedRequest,
+    RemoteRequest,
+    SoftwareRequest,
+    UploadRequest,
+)
+from picluster.provision.nodes.requests import Reply as Reply  # noqa: PLC0414
 from picluster.provision.nodes.shell import Answer, Shell
 
-PICLUSTER = ("/opt/picluster/bin/picluster",)
-NO_RESULT = "the program there ended without a result; run this again"
 Value = TypeVar("Value")
 Report = Callable[[str], None]
 
@@ -39,28 +47,104 @@ class Call:
     timeout_s: float | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Reply:
-    code: int
-    result: dict[str, Any] | None = None
-    """The last JSON object that was not `{"say": …}`."""
-    lines: tuple[str, ...] = ()
-    """What it wrote beside JSON."""
-
-    @property
-    def problem(self) -> str:
-        """Why there is no result."""
-        return self.lines[-1] if self.lines else f"exit code {self.code}" if self.code else NO_RESULT
-
-    def read(self, kind: type[Value]) -> Value:
-        """Raises ProvisionError."""
-        with suppress(TypeError, ValueError):
-            return rebuilt(kind, self.result)
-        raise ProvisionError(self.problem)
-
-
 def _ignore(_text: str) -> None:
     return
+
+
+def send(shell: Shell, request: NodeRequest[Value], on_line: Report = _ignore, on_progress: Report = _ignore) -> Value:
+    """Send a request, and return its answer.
+
+    `on_line` gets each line of text as it comes, and `on_progress` what the node is waiting for. This raises AccessError if
+    the connection fails, and ProvisionError if the node refuses or fails.
+    """
+    answer: Value
+    if isinstance(request, SoftwareRequest):
+        answer = _ask_software(shell, request, on_line, on_progress)
+    elif isinstance(request, RemoteRequest):
+        answer = _ask_remote_program(shell, request, on_progress)
+    else:
+        assert isinstance(request, CommandRequest)
+        answer = _run_command(shell, request, on_line)
+    return answer
+
+
+def send_each(
+    pool: NodePool, nodes: Iterable[Node], request: NodeRequest[Value], silence_s: float = math.inf
+) -> dict[str, Outcome[Value]]:
+    """Send a request to nodes side by side. The pool's watcher gets their lines of text, and their failures."""
+
+    def task(node: Node, shell: Shell) -> Value:
+        return send(shell, request, lambda line: pool.prompts.emit(Progress(node.name, Kind.OUTPUT, line)))
+
+    return pool.each(nodes, task, silence_s)
+
+
+def send_quietly(
+    pool: NodePool, nodes: Iterable[Node], request: NodeRequest[Value], silence_s: float = math.inf
+) -> dict[str, Outcome[Value]]:
+    """Send a request to nodes side by side, and show nothing."""
+    return pool.each(nodes, lambda _node, shell: send(shell, request), silence_s, quietly=True)
+
+
+def _ask_software(shell: Shell, request: SoftwareRequest[Value], on_line: Report, on_progress: Report) -> Value:
+    if request.only_reads() and (reply := _inspect(shell, request, on_line)):
+        return request.read(reply)
+    output = _Output(on_line, on_progress)
+    command = f"{shlex.join((*request.program, *request.arguments()))} 2>&1"
+    code = shell.run(command, output.hear, root=True, timeout_s=request.timeout_s)
+    return request.read(_reply(code, output))
+
+
+def _inspect(shell: Shell, request: SoftwareRequest[Any], on_line: Report) -> Reply | None:
+    """Ask without a password. Returns None if the node does not answer so, as before its first `up` with this version."""
+    output = _Output(on_line, _ignore)
+    code = inspect(shell, request.arguments(), output.hear, request.timeout_s)
+    return None if code is None else _reply(code, output)
+
+
+def _ask_remote_program(shell: Shell, request: RemoteRequest[Value], on_progress: Report) -> Value:
+    question = request.inspection()
+    if question and (reply := _inspect(shell, question, _ignore)) and (inspected := question.read(reply)) is not None:
+        return inspected
+    answers = _receive_answers(shell, request, on_progress)
+    value = request.read(answers)
+    for _unread in answers:  # the work goes on until the last answer, which may be a failure
+        pass
+    return value
+
+
+def _receive_answers(shell: Shell, request: RemoteRequest[Any], on_progress: Report) -> Iterator[Answer]:
+    for answer in shell.talk({"do": request.do, **request.message()}, request.blobs()):
+        raise_if_refused(answer)
+        if answer.get("kind") == "wait":
+            on_progress(str(answer.get("text", "")))
+        else:
+            yield answer
+
+
+def _run_command(shell: Shell, request: CommandRequest[Value], on_line: Report) -> Value:
+    """Run it as the login user if that user's rights are enough, and otherwise as root."""
+    lines: list[str] = []
+
+    def hear(line: str) -> None:
+        on_line(line)
+        if not request.is_stream:
+            lines.append(line)
+
+    def run(command: str, *, root: bool) -> int:
+        if isinstance(request, UploadRequest):
+            return shell.feed(command, request.pieces(), hear)
+        if isinstance(request, RelayedRequest):
+            return shell.exchange(command, request.line(), hear, root=root, timeout_s=request.timeout_s)
+        return shell.run(command, hear, root=root, timeout_s=request.timeout_s)
+
+    if request.rights in (Rights.LOGIN, Rights.ROOT):
+        code = run(request.command(), root=request.rights is Rights.ROOT)
+    else:
+        code = run(f"{request.rights.value} || exit {NOT_ENOUGH}; {request.command()}", root=False)
+        if code == NOT_ENOUGH:
+            code = run(request.command(), root=True)
+    return request.read(Reply(code, lines=tuple(lines)))
 
 
 class _Output:

@@ -4,17 +4,58 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import ClassVar
 
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.inventory import Node
 from picluster.core.model.service_notes import start_check
 from picluster.core.model.services import Service
 from picluster.errors import ProvisionError
-from picluster.provision.nodes.calls import ask
+from picluster.provision.nodes.calls import ask, send
 from picluster.provision.nodes.pool import NodePool
+from picluster.provision.nodes.requests import RemoteRequest
 from picluster.provision.nodes.shell import Shell
 
 AWAITED = "/var/lib/picluster/awaited"
+
+
+class EditStep(RemoteRequest[None]):
+    """One step of `picluster.provision.remote.edits.carry`."""
+
+    do = "edit"
+    step: ClassVar[str]
+    who: str
+    """The node names this controller to others while it holds the lock."""
+
+    def message(self) -> Mapping[str, object]:
+        return {"step": self.step, **super().message()}
+
+
+class GiveUpFolders(EditStep):
+    """Let services start although these folders have lost their data."""
+
+    step = "give_up"
+    paths: tuple[str, ...]
+
+
+class AwaitRestores(EditStep):
+    """Keep some services from starting until their data is restored, and release others."""
+
+    step = "await"
+    held: tuple[Service, ...] = ()
+    released: tuple[Service, ...] = ()
+
+    def message(self) -> Mapping[str, object]:
+        return {"step": self.step, "who": self.who, **hold_request(self.held, self.released)}
+
+
+def run_edit_step(pool: NodePool, nodes: Sequence[Node], step_for: Callable[[str], EditStep], doing: str = "") -> None:
+    """Send each node the step that `step_for` returns for its name. Raises ProvisionError if any node fails."""
+    if not nodes:
+        return
+    outcomes = pool.each(nodes, lambda node, shell: send(shell, step_for(node.name)), math.inf, doing, quietly=True)
+    if failures := [f"{name}: {outcome.failure}" for name, outcome in outcomes.items() if not outcome.ok]:
+        raise ProvisionError("\n".join(failures))
 
 
 def edit_step(

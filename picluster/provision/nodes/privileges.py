@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Sequence
+from enum import Enum
 
 from picluster.provision.nodes.shell import Shell
 
@@ -20,6 +21,15 @@ NOT_ENOUGH = 77
 INSPECT = "/usr/local/libexec/picluster-inspect"
 INSPECTED = 100
 """`INSPECT` adds this to the exit code of a question, which tells it from sudo's own."""
+
+
+class Rights(Enum):
+    """What a command needs. The value is a shell line that succeeds if the login user has that right."""
+
+    LOGIN = "true"
+    AGENT = COMMANDS_AGENT
+    JOURNAL = READS_JOURNAL
+    ROOT = "false"
 
 
 def run_with_rights(

@@ -1,0 +1,163 @@
+"""The kinds of requests that the controller sends to a node, by `picluster.provision.nodes.calls.send`.
+
+A request is a frozen dataclass, and names the type of its answer. Its class alone knows how it is written for the node and
+how the answer is read, also for nodes of earlier releases. It stands in the package that needs it:
+
+    class GetBootId(CommandRequest[str]):
+        def command(self) -> str:
+            return "cat /proc/sys/kernel/random/boot_id"
+
+        def read(self, reply: Reply) -> str:
+            reply.check()
+            return reply.lines[-1]
+
+| kind | who answers |
+|---|---|
+| `SoftwareRequest` | picluster as it is installed there, which may be an earlier release |
+| `RemoteRequest` | `picluster.provision.remote`, which is sent along, and so always has the controller's version |
+| `CommandRequest` | a program of the operating system |
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, fields
+from typing import Any, ClassVar, Generic, TypeVar, cast, dataclass_transform
+
+from picluster.core.model.serialization import plain, rebuilt
+from picluster.errors import ProvisionError
+from picluster.provision.nodes.privileges import Rights
+from picluster.provision.nodes.shell import Answer
+from picluster.provision.steps import Blob
+
+PICLUSTER = ("/opt/picluster/bin/picluster",)
+NO_RESULT = "the program there ended without a result; run this again"
+Value = TypeVar("Value")
+
+
+@dataclass(frozen=True, slots=True)
+class Reply:
+    """What a program on a node has written, and its exit code."""
+
+    code: int
+    result: dict[str, Any] | None = None
+    """For a `SoftwareRequest`, this is the last JSON object that was not `{"say": …}`."""
+    lines: tuple[str, ...] = ()
+    """These are the other lines."""
+
+    @property
+    def problem(self) -> str:
+        """Say why there is no result."""
+        if self.lines:
+            return self.lines[-1]
+        return f"exit code {self.code}" if self.code else NO_RESULT
+
+    def check(self) -> None:
+        """Raise ProvisionError unless the program has succeeded."""
+        if self.code:
+            raise ProvisionError(self.problem)
+
+    def read(self, kind: type[Value]) -> Value:
+        """Return the result as a value of this kind, or raise ProvisionError."""
+        with suppress(TypeError, ValueError):
+            return rebuilt(kind, self.result)
+        raise ProvisionError(self.problem)
+
+
+@dataclass_transform(frozen_default=True)
+class NodeRequest(ABC, Generic[Value]):
+    """Each subclass is a frozen dataclass. Without a `read` of its own, its answer is None, and a failure raises."""
+
+    __dataclass_fields__: ClassVar[dict[str, Any]]
+
+    def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
+        dataclass(cls, frozen=True)
+
+
+class SoftwareRequest(NodeRequest[Value]):
+    """A request to the installed picluster, which runs as root."""
+
+    program: ClassVar[tuple[str, ...]] = PICLUSTER
+    timeout_s: ClassVar[float | None] = None
+
+    @abstractmethod
+    def arguments(self) -> tuple[str, ...]:
+        """Return the program's arguments, in a form that earlier releases understand too."""
+
+    def only_reads(self) -> bool:
+        """Tell whether `picluster.cli.inspection` may answer, which needs no password for sudo."""
+        return False
+
+    def read(self, reply: Reply) -> Value:
+        reply.check()
+        return cast("Value", None)
+
+
+class RemoteRequest(NodeRequest[Value]):
+    """A request to the program that is sent along, which runs as root."""
+
+    do: ClassVar[str]
+    """This is its key in `picluster.provision.remote.program.SERVES`."""
+
+    def message(self) -> Mapping[str, object]:
+        """Return what is sent beside `do`. By default, that is every field under its name."""
+        return {field.name: plain(getattr(self, field.name)) for field in fields(self)}
+
+    def blobs(self) -> Sequence[Blob]:
+        """Return the files that follow the message."""
+        return ()
+
+    def inspection(self) -> SoftwareRequest[Value | None] | None:
+        """Return the same question for `picluster.cli.inspection`, if there is one. That is asked first, since it needs no
+        password for sudo. Its answer counts unless it is None."""
+        return None
+
+    def read(self, answers: Iterable[Answer]) -> Value:  # noqa: ARG002  subclasses read them
+        """Turn the answers into one value. They arrive while this iterates over them."""
+        return cast("Value", None)
+
+
+class CommandRequest(NodeRequest[Value]):
+    """A request that a shell line answers. Unless root runs it, the line has to work in bash, zsh and fish."""
+
+    rights: ClassVar[Rights] = Rights.LOGIN
+    timeout_s: ClassVar[float | None] = None
+    is_stream: ClassVar[bool] = False
+    """The output of a stream may be endless, so it only goes to `on_line`, and the reply has no lines."""
+
+    @abstractmethod
+    def command(self) -> str:
+        """Return the shell line, in which every field is quoted."""
+
+    def read(self, reply: Reply) -> Value:
+        reply.check()
+        return cast("Value", None)
+
+
+class UploadRequest(CommandRequest[Value]):
+    """A command that reads data, as root."""
+
+    rights = Rights.ROOT
+
+    @abstractmethod
+    def pieces(self) -> Iterable[bytes]:
+        """Yield the command's input."""
+
+
+class RelayedRequest(CommandRequest[Value]):
+    """A request to a daemon. The command relays lines to it, and stays for the next request."""
+
+    @abstractmethod
+    def line(self) -> str:
+        """Return the line for the daemon."""
+
+
+def last_answer(answers: Iterable[Answer], kind: str) -> Answer:
+    """Return the last answer of this kind, or raise ProvisionError."""
+    matching = [answer for answer in answers if answer.get("kind") == kind]
+    if not matching:
+        raise ProvisionError(NO_RESULT)
+    return matching[-1]
