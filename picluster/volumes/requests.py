@@ -9,6 +9,10 @@ class GetVolumes(Request, do="state"):
     """The answer has `volumes`: by name, the state of this node's copy."""
 
 
+class ReloadInventory(Request, do="reload"):
+    """The replicator follows the inventory when it answers. It refuses an edit that needs a restart."""
+
+
 class OpenVolume(Request, do="open"):
     """The answer has `data`, which tells people what data that is."""
 

@@ -24,6 +24,7 @@ COVERED = {
     "apps/test_older_copy": "core/conditions services/commands",
     "apps/test_pauses": "agent failover services/daemon services/rules volumes/daemon",
     "apps/test_rehearsed_takeovers": "services/rehearsals services/daemon core/conditions",
+    "apps/test_small_edits": "controller/plan services/updates volumes/daemon",
     "apps/test_updates_of_an_app": "services/updates apps/compose backup",
     "apps/test_versions_of_an_app": "services/updates services/commands agent/hosting",
     "apps/test_zoo": "apps/compose services/containers services/rehearsals",

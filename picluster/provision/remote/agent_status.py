@@ -18,18 +18,23 @@ LONGEST_STATUS = 1 << 20
 
 def ask_status(node: Node) -> dict[str, Any] | None:
     """Its status; None if no agent answers in time."""
+    status = ask_daemon(node, SOCKET, "status", ANSWER_S).get("status")
+    return status if isinstance(status, dict) else None
+
+
+def ask_daemon(node: Node, path: str, request: str, timeout_s: float) -> dict[str, Any]:
+    """Return the answer of the daemon at this socket, or an empty one if it gives none."""
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
-            connection.settimeout(ANSWER_S)
-            connection.connect(str(node.at(SOCKET)))
-            connection.sendall(b'{"do": "status"}\n')
+            connection.settimeout(timeout_s)
+            connection.connect(str(node.at(path)))
+            connection.sendall(json.dumps({"do": request}).encode() + b"\n")
             answer = b""
             while not answer.endswith(b"\n") and len(answer) < LONGEST_STATUS:
                 chunk = connection.recv(1 << 16)
                 if not chunk:
                     break
                 answer += chunk
-        status = json.loads(answer)["status"]
-    except (OSError, ValueError, TypeError, LookupError):
-        return None
-    return status if isinstance(status, dict) else None
+        return dict(json.loads(answer))
+    except (OSError, ValueError, TypeError):
+        return {}

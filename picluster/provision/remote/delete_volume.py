@@ -18,9 +18,9 @@ from picluster.provision.remote.lock import alone
 from picluster.provision.remote.manifest import synced
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import Talk
+from picluster.provision.remote.replicator import REPLICATOR
 from picluster.provision.remote.steps.files import put_file
 
-REPLICATOR = "picluster-volumes.service"
 DETACH_S = 10.0
 """The kernel detaches a loop device when the last program has closed it, such as udev."""
 MEASURE_S = 120.0

@@ -40,6 +40,7 @@ from picluster.volumes.daemon.stalls import TICK_S, Stall
 from picluster.volumes.daemon.storage_watch import StorageWatch
 from picluster.volumes.daemon.warm_starts import WarmStarts
 from picluster.volumes.rules import messages
+from picluster.volumes.rules.assignment import Assignment, explain_restart
 from picluster.volumes.rules.mirror import mirror_port
 from picluster.volumes.space.system.watch import SpaceWatch
 from picluster.volumes.system.btrfs import PLACE, VolumeFiles
@@ -87,45 +88,90 @@ def run_replicator(path: Path) -> None:
     has_booted = not any(RUN_DIR.glob("*.note"))
     for old in (*RUN_DIR.glob(f"{copies_note('*')}.note"), *RUN_DIR.glob(f"{closing_note('*')}.note")):
         old.unlink()
-    reports, ended = Reports(place), threading.Event()
     journal = LineWriter()  # the threads that watch leases must not wait for it
-    node = replace(node_of(place, key, reports), log=journal.write)
-    mine = [volume for volume in node.volumes().values() if node.name in volume.nodes]
-    stalls = {volume.name: Stall(StorageProbe(volume, PLACE), node.now_ns) for volume in mine}
-    node = replace(node, failed_since_ns=lambda name: stalls[name].failed_since_ns, has_booted=has_booted)
-    starts = WarmStarts(
-        node, StartListFiles(PLACE / "start.lists", moving_services(place), partial(newest_copies, place, node))
-    )
-    space = SpaceWatch(PLACE, mine, journal.write)
-    space.start()
-    replicator = Replicator(node, starts, space)
-    storage = {volume.name: storage_watch(node, replicator, reports, volume, stalls[volume.name]) for volume in mine}
-    server = ReplicationServer(place.node.port + PORT_STEP, key, partial(answer, replicator, storage))
-    daemon.serve(callers, requests.KINDS, partial(handle, replicator, storage))
+    served = ServedVolumes(daemon, path, place, journal.write, has_booted=has_booted)
+    server = ReplicationServer(place.node.port + PORT_STEP, key, partial(answer, served.replicator, served.storage))
+    daemon.serve(callers, requests.KINDS, partial(handle, served))
     agent = ExecutorEnd(REPLICATOR_SOCKET)
-    daemon.watch(agent, partial(hand_over, agent, Handovers(replicator.send_to, agent.say)))
-    # Each is a job of its own, so that a slow disk delays no other volume, and not the watch on that disk.
-    unseen = {volume.name for volume in mine}
-    guard = WriteGuard(partial(has_data, node), log)
-    looks = [daemon.job(partial(look, replicator, guard, volume, unseen)) for volume in mine]
-    for job, watched in zip(looks, storage.values(), strict=True):
-        daemon.every(LOOK_S, job)
-        daemon.later(LOOK_S, partial(daemon.every, LOOK_S, daemon.job(watched.checks.look)))  # after `resume`
-    if mine:
-        daemon.every(TICK_S, partial(tick, storage.values(), reports, daemon.job(reports.deliver)))
-        Job(partial(starts.work, ended))()
+    daemon.watch(agent, partial(hand_over, agent, Handovers(served.replicator.send_to, agent.say)))
     daemon.every(ALIVE_S, daemon.supervisor.reset_watchdog)
     daemon.run()
-    ended.set()
-    guard.end()
     for listener in (agent, callers, server):
         listener.close()
-    for job in looks:
-        job.join(LOOK_S)  # or it would mount its volume again
-    space.end()
-    apply_spools(node, mine)
-    replicator.end()
+    served.end()
     journal.close()
+
+
+class ServedVolumes:
+    """The volumes of this node, with the watches and regular jobs of each. A reload may add more."""
+
+    def __init__(
+        self, daemon: Daemon, path: Path, place: Place, write_log: Callable[[str], None], *, has_booted: bool
+    ) -> None:
+        self.storage: dict[str, StorageWatch] = {}
+        self._daemon = daemon
+        self._path = path
+        self._assignment = Assignment(place.inventory, place.node.name)
+        self._reports = Reports(place)
+        self._node = replace(
+            node_of(place, lambda: self._assignment, path.with_name(KEY), self._reports),
+            log=write_log,
+            failed_since_ns=lambda name: self.storage[name].stall.failed_since_ns,
+            has_booted=has_booted,
+        )
+        lists = StartListFiles(PLACE / "start.lists", {}, lambda name: newest_copies(self._assignment, self._node, name))
+        self._starts = WarmStarts(self._node, lists)
+        self._space = SpaceWatch(PLACE, (), write_log)
+        self.replicator = Replicator(self._node, self._starts, self._space)
+        self._guard = WriteGuard(partial(has_data, self._node), log)
+        self._looks: list[Job] = []
+        self._ended = threading.Event()
+        self._reloading = threading.Lock()
+        self._follow(self._assignment)
+
+    def reload(self) -> None:
+        """Raises PiclusterError, and goes on as before, if the inventory is wrong or needs a restart."""
+        with self._reloading:
+            assignment = Assignment(read_place(self._path).inventory, self._node.name)
+            if reason := explain_restart(self._assignment, assignment):
+                log(f"needs a restart: {reason}")
+                raise VolumeError(f"the replicator needs a restart: {reason}")
+            self._follow(assignment)
+            log("has read the inventory again")
+
+    def end(self) -> None:
+        self._ended.set()
+        self._guard.end()
+        for job in self._looks:
+            job.join(LOOK_S)  # or it would mount its volume again
+        self._space.end()
+        apply_spools(self._node, self._assignment.local_volumes)
+        self.replicator.end()
+
+    def _follow(self, assignment: Assignment) -> None:
+        """A new volume gets its watches before any request can find it."""
+        added = [volume for volume in assignment.local_volumes if volume.name not in self.storage]
+        for volume in added:
+            stall = Stall(StorageProbe(volume, PLACE), self._node.now_ns)
+            self.storage[volume.name] = storage_watch(self._node, self.replicator, self._reports, volume, stall)
+        self._space.add(added)
+        self._space.start()
+        self._assignment = assignment
+        self._starts.follow_services(assignment.moving_services)
+        for volume in added:
+            self._daemon.soon(partial(self._start_jobs, volume))
+
+    def _start_jobs(self, volume: Volume) -> None:
+        """Each volume has jobs of its own, so that a slow disk delays no other volume, and not the watch on that disk."""
+        daemon = self._daemon
+        if not self._looks:
+            daemon.every(TICK_S, partial(tick, self.storage.values(), self._reports, daemon.job(self._reports.deliver)))
+            Job(partial(self._starts.work, self._ended))()
+        job = daemon.job(partial(look, self.replicator, self._guard, volume, {volume.name}))
+        self._looks.append(job)
+        daemon.every(LOOK_S, job)
+        check = daemon.job(self.storage[volume.name].checks.look)
+        daemon.later(LOOK_S, partial(daemon.every, LOOK_S, check))  # after `resume`
 
 
 def apply_spools(node: LocalNode, volumes: Iterable[Volume]) -> None:
@@ -176,7 +222,7 @@ def look(replicator: Replicator, guard: WriteGuard, volume: Volume, unseen: set[
 
 def tick(storage: Iterable[StorageWatch], reports: Reports, deliver: Job) -> None:
     """In the main thread, which never touches a volume's storage."""
-    for watched in storage:
+    for watched in list(storage):  # a reload may add one meanwhile
         watched.tick()
     if reports.are_waiting:
         deliver()
@@ -219,29 +265,20 @@ def watch_of(storage: Mapping[str, StorageWatch], volume: str) -> StorageWatch:
     return storage[volume]
 
 
-def moving_services(place: Place) -> dict[str, str]:
-    """By service that may run here and on another node, the name of one of its volumes."""
-    here = (service for service in place.inventory.services if not service.data_elsewhere(place.node.name))
-    return {service.name: service.moving_volumes[0] for service in here if service.moving_volumes}
-
-
-def newest_copies(place: Place, node: LocalNode, name: str) -> Iterator[Path]:
+def newest_copies(assignment: Assignment, node: LocalNode, name: str) -> Iterator[Path]:
     """Of each volume of that service that is copied to this node's card. Raises OSError."""
-    for volume in (volume for service in place.inventory.services if service.name == name for volume in service.volumes):
+    for volume in (volume for volume in assignment.local_volumes if name in assignment.users[volume.name]):
         if (PLACE / f"{volume.name}.btrfs").exists() and (PLACE / volume.name).is_mount() and not node.users(volume.name):
             yield from (PLACE / volume.name / snapshot for snapshot in list_applied(PLACE / volume.name)[-1:])
 
 
-def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
+def node_of(place: Place, get_assignment: Callable[[], Assignment], key: Path, reports: Reports) -> LocalNode:
     clock = BootClock()
     places = Endpoints(place.inventory, partial(ask_addresses, place), clock.now_ns)
-    volumes = {volume.name: volume for service in place.inventory.services for volume in service.volumes if volume.is_copied}
-    services = {
-        name: [service.name for service in place.inventory.services if volume in service.volumes]
-        for name, volume in volumes.items()
-    }
     processes = ServiceProcesses()
-    in_containers = {volume.name for service in place.inventory.services if service.container for volume in service.volumes}
+
+    def list_services(volume: str) -> list[str]:
+        return get_assignment().users.get(volume, [])
 
     def send(node: str, request: messages.Request[messages.AnswerKind], pieces: Iterable[bytes] = ()) -> messages.AnswerKind:
         answer_s = PATIENCE_S.get(type(request), ANSWER_S)
@@ -257,24 +294,26 @@ def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
         return messages.read_answer(request, answer)
 
     def lease_ns(volume: str) -> int:
-        return max(map(lease_end_ns, services.get(volume, ())), default=0)
+        return max(map(lease_end_ns, list_services(volume)), default=0)
 
     def users(volume: str) -> list[str]:
-        return [service for service in services.get(volume, ()) if processes.pids(service)]
+        return [service for service in list_services(volume) if processes.pids(service)]
 
     return LocalNode(
         place.node.name,
         lambda: place.inventory.configuration.voters,
-        lambda: volumes,
+        lambda: get_assignment().volumes,
         VolumeFiles(node=place.node.name),
-        DrbdDisks(PLACE, key, partial(find_mirror_ends, place, places), place.node.name),
+        DrbdDisks(
+            PLACE, key, lambda volume: find_mirror_ends(place, get_assignment().tcp_ports, places, volume), place.node.name
+        ),
         RecordFile(PLACE / "records.json"),
         send,
         lease_ns,
         clock.now_ns,
         log,
         write_note,
-        partial(fit, frozenset(in_containers)),
+        lambda volume: fit(get_assignment().container_volumes, volume),
         reset,
         users,
         reports.kept,
@@ -286,9 +325,9 @@ def node_of(place: Place, key: Path, reports: Reports) -> LocalNode:
         kill=processes.kill,
         report_pause=reports.pause,
         wall_s=time.time,
-        may_pause=lambda volume: may_pause(services.get(volume, ())),
+        may_pause=lambda volume: may_pause(list_services(volume)),
         is_frozen=lambda volume: all(map(processes.is_frozen, users(volume))),
-        is_unbroken=lambda volume, end_ns: is_unbroken(services.get(volume, ()), end_ns),
+        is_unbroken=lambda volume, end_ns: is_unbroken(list_services(volume), end_ns),
     )
 
 
@@ -349,22 +388,24 @@ def ask_addresses(place: Place) -> dict[str, str]:
     return {view.name: view.endpoint.rpartition(":")[0].strip("[]") for view in cluster.nodes if view.endpoint}
 
 
-def find_mirror_ends(place: Place, endpoints: Endpoints, volume: Volume) -> tuple[Endpoint, Endpoint]:
+def find_mirror_ends(place: Place, taken: set[int], endpoints: Endpoints, volume: Volume) -> tuple[Endpoint, Endpoint]:
     """Return the ends of the connection between the two disks: here, and on the other node. Raises VolumeError."""
     number = mirror_number(volume.name)
     address, port = endpoints.find(next(node for node in volume.nodes if node != place.node.name))
-    taken = {taken for service in place.inventory.services for taken in service.tcp_ports}
     here, there = (mirror_port(agent_port, number, taken) for agent_port in (place.node.port, port - PORT_STEP))
     return (own_address(address), here), (address, there)
 
 
-def handle(replicator: Replicator, storage: Mapping[str, StorageWatch], request: Request) -> Answer | None:
+def handle(served: ServedVolumes, request: Request) -> Answer | None:
     """For a program of this node. Raises VolumeError or OSError."""
+    replicator = served.replicator
     match request:
+        case requests.ReloadInventory():
+            served.reload()
         case requests.GetVolumes():
             return {"volumes": replicator.state()}
         case requests.CheckVolume(volume):
-            return {"damaged": watch_of(storage, volume).checks.check()}
+            return {"damaged": watch_of(served.storage, volume).checks.check()}
         case requests.OpenVolume(volume, service):
             return {"data": replicator.open(volume, service)}
         case requests.CloseVolume(volume, service):
@@ -384,7 +425,7 @@ def handle(replicator: Replicator, storage: Mapping[str, StorageWatch], request:
     return None
 
 
-def fit(in_containers: frozenset[str], volume: Volume) -> None:
+def fit(in_containers: set[str], volume: Volume) -> None:
     """The users of a container are not those of the node, and have the same numbers everywhere. Raises OSError."""
     if volume.name not in in_containers and (changed := fit_owners(Path(volume.path), own_accounts())):
         log(f"{volume.name}: {changed} files belong to users who have other numbers here")

@@ -8,7 +8,7 @@ ones of their copy of the volume. Nothing else depends on this.
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
 from picluster.core.units import NS_PER_S
@@ -34,6 +34,11 @@ class WarmStarts:
         """By service and node, when that has last confirmed the present list."""
         self._read_ns: int | None = None
         self._news = threading.Event()
+
+    def follow_services(self, volumes: Mapping[str, str]) -> None:
+        """Replace `StartLists.volumes` after an edit of the inventory."""
+        self._recording = {service: threading.Lock() for service in volumes} | self._recording
+        self._lists.volumes = volumes
 
     def starting(self, service: str) -> None:
         """Returns at once. Each recorder sees every file that the node opens, so where many services start, as in a
@@ -101,15 +106,17 @@ class WarmStarts:
 
     def _send(self, now_ns: int, service: str) -> None:
         long_ago_ns = now_ns - SEND_AGAIN_S * NS_PER_S
+        volume = self._lists.volumes.get(service, "")
         for peer in self._peers(service):
             if self._sent_ns.get((service, peer), long_ago_ns) <= long_ago_ns and (content := self._lists.load(service)):
                 pieces = (content[at : at + PIECE_BYTES] for at in range(0, len(content), PIECE_BYTES))
                 with suppress(VolumeError):  # it is off, or of release 0.2.0
-                    self._node.call(peer, TakeStartList(self._lists.volumes[service], service), pieces)
+                    self._node.call(peer, TakeStartList(volume, service), pieces)
                     self._sent_ns[service, peer] = now_ns
 
     def _peers(self, service: str) -> list[str]:
-        return [node for node in self._node.volumes()[self._lists.volumes[service]].nodes if node != self._node.name]
+        volume = self._node.volumes().get(self._lists.volumes.get(service, ""))
+        return [node for node in volume.nodes if node != self._node.name] if volume else []
 
     def _runs(self, service: str) -> bool:
-        return service in self._node.users(self._lists.volumes[service])
+        return service in self._node.users(self._lists.volumes.get(service, ""))

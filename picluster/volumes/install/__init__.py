@@ -3,4 +3,4 @@
 from picluster.provision.needs import Needs
 from picluster.volumes.install.replicator import resources
 
-PART = Needs(daemons=lambda context, agent: resources(context, (agent.software, agent.configuration, agent.inventory)))
+PART = Needs(daemons=lambda context, agent: resources(context, (agent.software, agent.configuration), agent.inventory))

@@ -23,7 +23,7 @@ def copied_volumes(inventory: Inventory) -> tuple[Volume, ...]:
     return tuple(dict.fromkeys(volume for service in inventory.services for volume in service.volumes if volume.is_copied))
 
 
-def resources(context: NodeContext, needed: tuple[Dependency, ...]) -> Iterator[Resource]:
+def resources(context: NodeContext, needed: tuple[Dependency, ...], inventory: Dependency) -> Iterator[Resource]:
     """`needed` are dependencies shared with the agent."""
     volumes, name = copied_volumes(context.inventory), context.node.name
     takes_part = any(name in volume.nodes for volume in volumes) or name in context.inventory.configuration.voters
@@ -32,5 +32,5 @@ def resources(context: NodeContext, needed: tuple[Dependency, ...]) -> Iterator[
         return
     key = TextFile(PART, KEY, context.material.volume_key, 0o600, secret=True)
     unit = TextFile(PART, PATH, context.material.units[UNIT].encode())
-    yield from (key, unit, Service(PART, UNIT, (*needed, key, unit)))
+    yield from (key, unit, Service(PART, UNIT, (*needed, key, unit), reload_for=(inventory,)))
     yield from (VolumeSize(PART, volume) for volume in volumes if name in volume.nodes)

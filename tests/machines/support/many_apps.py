@@ -49,13 +49,16 @@ class ManyApps:
         """`keys` are further lines, by app. Returns what `up` has printed."""
         new(self.stage)
         put_cards_in(self.stage, *self.stage.names)
-        with (self.stage.desk / "home.toml").open("a") as inventory:
-            for name, address in self.addresses.items():
-                (self.stage.desk / name).mkdir()
-                (self.stage.desk / name / "compose.yml").write_text(COMPOSE.format(registry=f"127.0.0.1:{PORT}"))
-                inventory.write(f'[apps.{name}]\ncompose = "{name}"\naddress = "{address}"\nnodes = ["pi1", "pi2"]\n')
-                inventory.write(f'size = "200 MB"\n{(keys or {}).get(name, "")}\n')
+        for name in self.addresses:
+            self.write_app(name, (keys or {}).get(name, ""))
         return self.stage.picluster("up", "--yes", most_s=1_200.0).text
+
+    def write_app(self, name: str, keys: str = "") -> None:
+        (self.stage.desk / name).mkdir()
+        (self.stage.desk / name / "compose.yml").write_text(COMPOSE.format(registry=f"127.0.0.1:{PORT}"))
+        with (self.stage.desk / "home.toml").open("a") as inventory:
+            inventory.write(f'[apps.{name}]\ncompose = "{name}"\naddress = "{self.addresses[name]}"\n')
+            inventory.write(f'nodes = ["pi1", "pi2"]\nsize = "200 MB"\n{keys}\n')
 
     def settle(self) -> None:
         self.stage.settled(*(f"{name}-web" for name in self.addresses), most_s=PATIENCE_S)

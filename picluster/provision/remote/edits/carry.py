@@ -40,13 +40,13 @@ from picluster.provision.remote.lock import alone
 from picluster.provision.remote.manifest import synced
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import Talk
+from picluster.provision.remote.replicator import REPLICATOR
 from picluster.provision.remote.steps.files import put_file
 
 Request = dict[str, Any]
 SET_ASIDE = "_set-aside"
 SHARED = ("records.json", "records.new", "start.lists")
 """Files of all volumes, beside those that begin with the name of one."""
-REPLICATOR = "picluster-volumes.service"
 DROP_IN = "/etc/systemd/system/{}.d/picluster-edit.conf"
 LONGEST_COPY_S = 86_400.0
 

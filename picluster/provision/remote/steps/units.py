@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from picluster.provision.remote.commands import CommandFailed
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
+from picluster.provision.remote.replicator import REPLICATOR, reload_replicator
 
 if TYPE_CHECKING:  # not needed at run time
     from picluster.provision.remote.step_context import Work
@@ -46,7 +47,10 @@ def change_unit(work: Work, step: dict[str, Any]) -> bool:
     if verbs:
         work.manifest.remember_unit(name, now)
     for verb in verbs:
-        _control(work, verb, name)
+        if name == REPLICATOR and verb == "reload-or-restart":
+            reload_replicator(work.node)
+        else:
+            _control(work, verb, name)
     return stale or bool(verbs)
 
 

@@ -76,18 +76,24 @@ class SpaceWatch:
         self._place = place
         self._log = log
         self._quiet_s = quiet_s
-        self._watched = {
-            volume.name: _Watched(volume, place / f"{volume.name}.btrfs", place / volume.name)
-            for volume in volumes
-            if not volume.mirrored
-        }
+        self._watched: dict[str, _Watched] = {}
+        self._sampler: threading.Thread | None = None
         self._measurements: dict[str, _Measurement] = {}
         self._ended = threading.Event()
         self._started_s = time.monotonic()
+        self.add(volumes)
+
+    def add(self, volumes: Iterable[Volume]) -> None:
+        """Watch these too. The table is replaced, since other threads may be reading it."""
+        self._watched = self._watched | {
+            volume.name: _Watched(volume, self._place / f"{volume.name}.btrfs", self._place / volume.name)
+            for volume in volumes
+            if not volume.mirrored
+        }
 
     def start(self) -> None:
-        if self._watched:
-            _start_thread(self._run)
+        if self._watched and self._sampler is None:
+            self._sampler = _start_thread(self._run)
 
     def end(self) -> None:
         """Withdraw the offers, since nobody will reserve new chunks. This waits only briefly for a card that hangs."""

@@ -171,3 +171,10 @@ def test_accounts_are_noted_before_they_are_made(node: Pretended) -> None:
     assert ("group", "app") in entries
     assert ("path", "/etc/passwd-") in entries
     assert not any(kind == "member" for kind, _ in entries), "pi is in gpio already"
+
+
+def test_a_replicator_that_confirms_no_reload_is_restarted(node: Pretended) -> None:
+    name = "picluster-volumes.service"
+    node.unit(name, active="active")
+    node.do(Write(f"/etc/systemd/system/{name}", b"[Service]\n", owner=OWN), ChangeUnit(name, state="reloaded"))
+    assert f"systemctl try-restart {name}" in node.log

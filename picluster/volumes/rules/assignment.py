@@ -1,0 +1,53 @@
+"""What the inventory assigns to the replicator of one node, and which edits it can follow while it runs."""
+
+from picluster.core.model.containers import Volume
+from picluster.core.model.inventory import Inventory
+
+
+class Assignment:
+    def __init__(self, inventory: Inventory, node: str) -> None:
+        services = inventory.services
+        self.inventory = inventory
+        self.volumes = {volume.name: volume for service in services for volume in service.volumes if volume.is_copied}
+        """These include the volumes of other nodes."""
+        self.local_volumes = [volume for volume in self.volumes.values() if node in volume.nodes]
+        self.users = {
+            name: [service.name for service in services if volume in service.volumes]
+            for name, volume in self.volumes.items()
+        }
+        """The names of services, by the name of their volume."""
+        self.container_volumes = {volume.name for service in services if service.container for volume in service.volumes}
+        self.moving_services = {
+            service.name: service.moving_volumes[0]
+            for service in services
+            if service.moving_volumes and not service.data_elsewhere(node)
+        }
+        """For each service that may run here and on another node, this has the name of one of its volumes."""
+        self.tcp_ports = {port for service in services for port in service.tcp_ports}
+
+
+def explain_restart(old: Assignment, new: Assignment) -> str:
+    """Return why the replicator has to restart for this edit, or an empty text.
+
+    It follows new volumes, and services that come, go or change. But a volume that it has begun to serve keeps its
+    settings, its peers and its lease for the life of the process.
+    """
+    if _describe_cluster(old.inventory) != _describe_cluster(new.inventory):
+        return "the nodes or voters have changed"
+    for volume in old.local_volumes:
+        if new.volumes.get(volume.name) != volume:
+            return f"the volume {volume.name} has changed or left"
+        if _list_leases(old, volume).isdisjoint(_list_leases(new, volume)):
+            return f"the volume {volume.name} has another lease"
+        if volume.mirrored and old.tcp_ports != new.tcp_ports:
+            return f"the mirror of {volume.name} may need another port"
+    return ""
+
+
+def _describe_cluster(inventory: Inventory) -> object:
+    endpoints = {(node.name, node.address, node.port) for node in inventory.nodes}
+    return endpoints, inventory.configuration.voters, inventory.configuration.epoch
+
+
+def _list_leases(assignment: Assignment, volume: Volume) -> set[object]:
+    return {(service.name, service.address) for service in assignment.inventory.services if volume in service.volumes}
