@@ -10,7 +10,6 @@ from picluster import __version__
 from picluster.agent import requests
 from picluster.agent.daemon import Agent
 from picluster.agent.reloads import Reloads
-from picluster.core.conditions.cluster import health_of
 from picluster.core.model.events import Event, EventKind, Logged, Severity
 from picluster.core.model.serialization import Plain, plain
 from picluster.core.ports import Callers
@@ -168,6 +167,6 @@ def status_of(agent: Agent) -> Plain:
         "stayed": dict(agent.stayed),
         "problems": plain(agent.member.fitness.problems),
         "not_believed": plain(dict(agent.messenger.counters)),
-        "health": health_of(snapshot).value,  # not the property, whose import would delay a heartbeat
+        "health": snapshot.health.value,
         "cluster": plain(snapshot),
     }

@@ -12,10 +12,10 @@ from picluster.agent.clients.waiting import Wait
 from picluster.core.conditions.cluster import failure_of
 from picluster.core.conditions.condition import Condition
 from picluster.core.conditions.reasons import FOR_THE_OWNER, LASTING, Code
-from picluster.core.conditions.services import CHANGING, LOG
+from picluster.core.conditions.services import LOG
 from picluster.core.console.log_lines import plain_line
 from picluster.core.model.services import Run, Service, ServiceState
-from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
+from picluster.core.model.snapshot import CHANGING, ClusterSnapshot, ServiceView
 from picluster.core.texts.services import describe_place
 from picluster.provision.nodes.privileges import READS_JOURNAL, run_with_rights
 from picluster.provision.nodes.shell import Shell

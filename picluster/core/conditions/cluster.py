@@ -8,10 +8,10 @@ from functools import lru_cache, partial
 
 from picluster.core.conditions.condition import Condition, Kind
 from picluster.core.conditions.reasons import Code, describe_reasons, reason
-from picluster.core.conditions.services import RECOVER, UP, of_services, of_state
+from picluster.core.conditions.services import RECOVER, UP, of_services
 from picluster.core.model.events import Severity
 from picluster.core.model.serialization import Plain, plain
-from picluster.core.model.snapshot import ClusterSnapshot, Health, NodeState, NodeView
+from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
 from picluster.core.texts.amounts import duration, listed
 from picluster.core.texts.links import faults
 from picluster.core.texts.maintenance import FORGOTTEN_S, describe_since
@@ -24,8 +24,6 @@ UNSETTLED = (
     *(Kind.NO_MAJORITY, Kind.NODE_SILENT, Kind.NODE_CUT_OFF, Kind.NODE_LEFT, Kind.NODE_STARTING, Kind.NODE_UNFIT),
     *(Kind.ADDRESS_VACANT, Kind.SERVICE_DOWN, Kind.SERVICE_CHANGING, Kind.NODE_NOT_READY, Kind.ONE_COPY),
 )
-MISSING = (Kind.SERVICE_STOPPED, Kind.SERVICE_CHANGING, Kind.OUTDATED)
-"""The warnings about a service with which a cluster is not healthy."""
 
 
 @lru_cache(maxsize=4)
@@ -62,17 +60,6 @@ def failure_of(snapshot: ClusterSnapshot, name: str) -> Condition | None:
     """Why this app or service does not run, or not everywhere."""
     failures = of_kind(snapshot, Kind.SERVICE_DOWN, Kind.SERVICE_DEGRADED)
     return next((found for found in failures if name in (found.subject, *found.services)), None)
-
-
-def health_of(snapshot: ClusterSnapshot) -> Health:
-    """The word for exit codes. The agent asks for it between two heartbeats, so only the conditions that count are found."""
-    of_addresses = {found.kind for found in (*_of_majority(snapshot), *_of_addresses(snapshot))}
-    if of_addresses - {Kind.ADDRESS_OUTSIDE}:
-        return Health.DOWN
-    of_nodes = (found for node in snapshot.nodes for found in _of_node(node, snapshot))
-    states = (found for service in snapshot.services for found in of_state(service, snapshot))
-    is_missing = of_addresses or any(of_nodes) or any(found.kind in MISSING or found.severity is BAD for found in states)
-    return Health.DEGRADED if is_missing else Health.HEALTHY
 
 
 def as_json(snapshot: ClusterSnapshot) -> dict[str, Plain]:

@@ -12,8 +12,16 @@ from picluster.core.conditions.reasons import Code, Reason, describe_reasons
 from picluster.core.conditions.rehearsals import Proof, verdict_on
 from picluster.core.conditions.successors import LAST_MAJORITY, Succession, address_succession, succession
 from picluster.core.model.events import Severity
-from picluster.core.model.services import Rehearsal, Run, ServiceState
-from picluster.core.model.snapshot import BackupState, ClusterSnapshot, FloatingView, NodeState, ServiceNodeView, ServiceView
+from picluster.core.model.services import Rehearsal
+from picluster.core.model.snapshot import (
+    CHANGING,
+    Availability,
+    BackupState,
+    ClusterSnapshot,
+    NodeState,
+    ServiceNodeView,
+    ServiceView,
+)
 from picluster.core.texts.amounts import duration, listed
 from picluster.core.texts.copies import advise_on_space
 from picluster.core.texts.memory import shortages
@@ -41,7 +49,6 @@ CURES = {
 LOG = ("See its log", "picluster services logs {part}")
 TOLD_APART = (Code.ONE_COPY, Code.COPY_UNDER_WAY, Code.VOLUME_LOW, Code.VOLUME_FULL, Code.OUTDATED, Code.WORK_DONE)
 """Reasons of a running service that have a condition of their own, or need none."""
-CHANGING = (ServiceState.STARTING, ServiceState.STOPPING)
 AWAY = (NodeState.SILENT, NodeState.LEFT)
 
 
@@ -49,7 +56,7 @@ def of_services(snapshot: ClusterSnapshot) -> Iterator[Condition]:
     alike: dict[object, list[Condition]] = {}
     for service in snapshot.services:
         for found in (
-            *of_state(service, snapshot),
+            *_of_state(service, snapshot),
             *_of_warnings(service, snapshot),
             *_of_backup(service),
             *_of_rehearsals(service),
@@ -69,21 +76,23 @@ def of_services(snapshot: ClusterSnapshot) -> Iterator[Condition]:
 def failure(service: ServiceView, snapshot: ClusterSnapshot) -> Condition | None:
     """Why one service does not run, or not on all nodes on which it should."""
     subject, text = service.app or service.name, f"{service.name} {describe_place(service)}"
-    if service.stopped:
-        text, command = f"{service.name} was stopped by hand", f"picluster services start {service.name}"
-        return Condition(Kind.SERVICE_STOPPED, WARNING, subject, text, "To start it", command)
-    if not service.runs_on and service.is_side_part and _runs_without(service, snapshot):
-        idle = [report for report in service.nodes if report.state.is_trouble or report.state in CHANGING]
-        return _with_cure(Kind.SERVICE_DEGRADED, WARNING, service, f"{text}. {subject} runs without it", idle)
-    if not service.runs_on:
-        return _not_running(service, snapshot, text)
-    unwell = [report for report in service.nodes if report.state.is_trouble] or _absent(service)
-    level = BAD if _fails_on_holder(service, snapshot.floating(service.address)) else WARNING
-    return _with_cure(Kind.SERVICE_DEGRADED, level, service, text, unwell) if unwell else None
-
-
-def _runs_without(part: ServiceView, snapshot: ClusterSnapshot) -> bool:
-    return all(other.runs_on for other in snapshot.services if other.app == part.app and not other.is_side_part)
+    match snapshot.availability_of(service):
+        case Availability.FULL:
+            return None
+        case Availability.STOPPED:
+            command = f"picluster services start {service.name}"
+            return Condition(
+                Kind.SERVICE_STOPPED, WARNING, subject, f"{service.name} was stopped by hand", "To start it", command
+            )
+        case Availability.SIDE_PART_DOWN:
+            idle = [report for report in service.nodes if report.state.is_trouble or report.state in CHANGING]
+            return _with_cure(Kind.SERVICE_DEGRADED, WARNING, service, f"{text}. {subject} runs without it", idle)
+        case Availability.DOWN:
+            return _not_running(service, snapshot, text)
+        case Availability.UNWELL_ON_HOLDER:
+            return _with_cure(Kind.SERVICE_DEGRADED, BAD, service, text, service.unwell_reports)
+        case Availability.UNWELL_ELSEWHERE:
+            return _with_cure(Kind.SERVICE_DEGRADED, WARNING, service, text, service.unwell_reports)
 
 
 def severity_of(service: ServiceView, snapshot: ClusterSnapshot) -> Severity:
@@ -94,15 +103,11 @@ def severity_of(service: ServiceView, snapshot: ClusterSnapshot) -> Severity:
     return found.severity if found else WARNING
 
 
-def _absent(service: ServiceView) -> list[ServiceNodeView]:
-    return [report for report in service.nodes if service.run is Run.EVERYWHERE and report.node not in service.runs_on]
-
-
-def of_state(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Condition]:
+def _of_state(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Condition]:
     yield from filter(None, [failure(service, snapshot)])
     if service.stopped:
         return
-    subject, floating, absent = service.app or service.name, snapshot.floating(service.address), _absent(service)
+    subject, floating, absent = service.app or service.name, snapshot.floating(service.address), service.absent_reports
     reports = {report.node: report for report in service.nodes}
     for name in floating.candidates if floating else [node.name for node in snapshot.nodes]:
         report = reports.get(name)
@@ -110,14 +115,8 @@ def of_state(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Condit
             yield Condition(Kind.NODE_NOT_READY, INFO, subject, f"{name} does not report {service.name}", nodes=(name,))
         elif (not report.state.able or report in absent) and not report.because(Code.DATA_ONLY_ON):
             yield _with_cure(Kind.NODE_NOT_READY, INFO, service, f"{service.name}: {report}", [report])
-    if outdated := [report for report in service.nodes if report.because(Code.OUTDATED)]:
+    if outdated := service.outdated_reports:
         yield _with_cure(Kind.OUTDATED, WARNING, service, f"{subject}: {'; '.join(map(str, outdated))}", outdated)
-
-
-def _fails_on_holder(service: ServiceView, floating: FloatingView | None) -> bool:
-    """Then its clients have no answer, wherever else it runs."""
-    reports = (report for report in service.nodes if floating and report.node == floating.holder)
-    return any(report.state not in (ServiceState.RUNNING, *CHANGING) for report in reports)
 
 
 def _not_running(service: ServiceView, snapshot: ClusterSnapshot, text: str) -> Condition:

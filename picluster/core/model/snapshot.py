@@ -22,6 +22,7 @@ VERBS = {
     ServiceState.STOPPING: "stops on",
     ServiceState.FAILED: "failed on",
 }
+CHANGING = (ServiceState.STARTING, ServiceState.STOPPING)
 
 
 class NodeState(enum.Enum):
@@ -54,6 +55,24 @@ class Health(enum.Enum):
     """Every address is held, yet something is missing."""
     DOWN = "down"
     """An address is not held."""
+
+
+class Availability(enum.Enum):
+    """How far a service does its work. `picluster.core.conditions.services` says why, and what cures it."""
+
+    FULL = enum.auto()
+    UNWELL_ELSEWHERE = enum.auto()
+    """It answers its clients, but fails on another node."""
+    SIDE_PART_DOWN = enum.auto()
+    """It runs nowhere, and its app runs without it."""
+    UNWELL_ON_HOLDER = enum.auto()
+    """It runs, but not on the node that its clients reach."""
+    DOWN = enum.auto()
+    STOPPED = enum.auto()
+
+    @property
+    def serves_clients(self) -> bool:
+        return self in (Availability.FULL, Availability.UNWELL_ELSEWHERE, Availability.SIDE_PART_DOWN)
 
 
 @dataclass(frozen=True, slots=True)
@@ -234,6 +253,20 @@ class ServiceView:
         active = (ServiceState.STARTING, ServiceState.RUNNING, ServiceState.UNWELL)
         return tuple(node.node for node in self.nodes if node.state in active)
 
+    @property
+    def absent_reports(self) -> list[ServiceNodeView]:
+        """Return the reports of nodes on which it does not run, if it should run everywhere."""
+        return [report for report in self.nodes if self.run is Run.EVERYWHERE and report.node not in self.runs_on]
+
+    @property
+    def unwell_reports(self) -> list[ServiceNodeView]:
+        """Return the reports of nodes on which it is in trouble, or else of those on which it is absent."""
+        return [report for report in self.nodes if report.state.is_trouble] or self.absent_reports
+
+    @property
+    def outdated_reports(self) -> list[ServiceNodeView]:
+        return [report for report in self.nodes if report.because(Code.OUTDATED)]
+
 
 @dataclass(frozen=True, slots=True)
 class QuorumView:
@@ -303,8 +336,31 @@ class ClusterSnapshot:
         """Whether nothing is known yet, since no heartbeats have arrived."""
         return bool(self.nodes) and all(node.state is NodeState.STARTING for node in self.nodes)
 
+    def availability_of(self, service: ServiceView) -> Availability:
+        if service.stopped:
+            return Availability.STOPPED
+        if not service.runs_on:
+            main_parts = (part for part in self.services if part.app == service.app and not part.is_side_part)
+            app_runs = service.is_side_part and all(part.runs_on for part in main_parts)
+            return Availability.SIDE_PART_DOWN if app_runs else Availability.DOWN
+        if not service.unwell_reports:
+            return Availability.FULL
+        floating = self.floating(service.address)
+        holder_states = {report.state for report in service.nodes if floating and report.node == floating.holder}
+        fails_on_holder = holder_states - {ServiceState.RUNNING, *CHANGING}
+        return Availability.UNWELL_ON_HOLDER if fails_on_holder else Availability.UNWELL_ELSEWHERE
+
     @property
     def health(self) -> Health:
-        from picluster.core.conditions.cluster import health_of  # noqa: PLC0415  it imports this module
+        """Return the word for exit codes. Unless it is healthy, `picluster.core.conditions.cluster` lists a reason."""
+        if not self.quorum.held or any(floating.holder is None for floating in self.addresses):
+            return Health.DOWN
+        services_are_well = all(
+            self.availability_of(service).serves_clients and not service.outdated_reports for service in self.services
+        )
+        return Health.HEALTHY if services_are_well and all(map(self._is_node_well, self.nodes)) else Health.DEGRADED
 
-        return health_of(self)
+    def _is_node_well(self, node: NodeView) -> bool:
+        """A node's complaint about an address that this snapshot does not have is no fault."""
+        has_fault = any(reason.code is not Code.ADDRESS_OUTSIDE or self.floating(reason.value()) for reason in node.reasons)
+        return node.state in (NodeState.HOLDER, NodeState.READY, NodeState.WITNESS) and not has_fault

@@ -87,6 +87,31 @@ def test_a_cluster_is_not_healthy_while_a_service_fails_its_clients_on_the_holde
     assert (health("pi3"), health("pi2")) == (Health.DEGRADED, Health.HEALTHY)
 
 
+def health_by_conditions(cluster):
+    kinds = {condition.kind for condition in conditions(cluster)}
+    if kinds & {Kind.NO_MAJORITY, Kind.ADDRESS_VACANT}:
+        return Health.DOWN
+    degrading = {kind for kind in Kind if kind.name.startswith("NODE_")} - {Kind.NODE_NOT_READY}
+    degrading |= {Kind.ADDRESS_OUTSIDE, Kind.SERVICE_STOPPED, Kind.SERVICE_CHANGING, Kind.SERVICE_DOWN, Kind.OUTDATED}
+    fails_clients = any(condition.severity is Severity.BAD for condition in of_kind(cluster, Kind.SERVICE_DEGRADED))
+    return Health.DEGRADED if kinds & degrading or fails_clients else Health.HEALTHY
+
+
+def test_health_agrees_with_the_conditions_of_any_node():
+    outside = [str(reason(Code.ADDRESS_OUTSIDE, name, "10.0.0.0/8")) for name in (PHOTOS.address, "unknown")]
+    for state, note in product(NodeState, ["", "its link loses 9 %", *outside]):
+        cluster = replace(SAFE, nodes=(replace(SAFE.nodes[0], state=state, note=note), *SAFE.nodes[1:]))
+        assert cluster.health is health_by_conditions(cluster), (state, note)
+
+
+@pytest.mark.parametrize("changes", [{}, {"stopped": True}, {"is_side_part": True}, {"run": Run.EVERYWHERE}])
+def test_health_agrees_with_the_conditions_of_any_part_of_an_app(changes):
+    for elsewhere, on_holder, reasons in product(ServiceState, ServiceState, [(), (Reason(Code.OUTDATED),)]):
+        part = replace(photos("album-ml", "album", pi2=(elsewhere, *reasons), pi3=(on_holder,)), **changes)
+        cluster = house(photos("album-web", "album"), part)
+        assert cluster.health is health_by_conditions(cluster), (elsewhere, on_holder, reasons)
+
+
 def test_exit_codes_agree_with_the_conditions():
     for first, second, dead in product(ServiceState, ServiceState, [(), ("pi1",), ("pi1", "pi2")]):
         cluster = without(house(photos(pi2=(first,), pi3=(second,))), *dead)
