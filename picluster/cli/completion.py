@@ -18,7 +18,6 @@ from picluster.cli.docs import pages
 from picluster.cli.main import parser_of, parts_of
 from picluster.cli.verbs import COMPOSE_WORDS, VERBS
 from picluster.core.console import parts
-from picluster.inventory.commands.inventory_option import named
 
 FILES = "find . inventory -maxdepth 1 -name '[!.]*.toml' -exec grep -ls '^[^!-~]*\\[cluster\\]' '{}' + 2>/dev/null"
 INVENTORIES = f"{FILES} | sed 's|.*/||; s|\\.toml$||' | sort -u"
@@ -133,7 +132,7 @@ def choices_of(verb: str) -> dict[str, str]:
         for option in action.option_strings:
             if action.choices:
                 choices.setdefault(option, " ".join(map(str, action.choices)))
-            elif action.type is named:
+            elif action.dest == "inventory":
                 choices.setdefault(option, NAMES)
             elif verb not in NEW and action.dest in ("limit", "to"):
                 choices.setdefault(option, NODE_NAMES)
@@ -166,7 +165,7 @@ def takers() -> list[str]:
         verb
         for verb in VERBS
         if verb in EITHER
-        or any(action.type is named and not action.option_strings for action in actions_of(parser_of(verb)))
+        or any(action.dest == "inventory" and not action.option_strings for action in actions_of(parser_of(verb)))
     ]
 
 

@@ -13,7 +13,6 @@ import gc
 import importlib
 import importlib.util
 import os
-import re
 import sys
 from collections.abc import Mapping, Sequence
 from functools import partial
@@ -21,13 +20,14 @@ from itertools import takewhile
 from typing import Protocol
 
 from picluster import __version__
+from picluster.cli.command_line import list_subcommands, load_verb, parse_line, readable
 from picluster.cli.verbs import ANOTHER_WORD, COMPOSE_WORDS, EVERYDAY, GROUPS, VERBS, module_of, only_looks
+from picluster.core.console.options import Options
+from picluster.core.console.parser import _build_parser
 from picluster.core.console.parts import Part, described, part_help
 from picluster.core.portable.console import prepare_output
 from picluster.core.portable.host import NAME, WINDOWS, drop_closed_folders
 from picluster.errors import InventoryError, PiclusterError
-
-PAGE = re.compile(r"docs/(?:[a-z]+/)?([a-z-]+)\.md|(hardware)\.md")
 
 CONSOLE_LIBRARIES = {
     "cryptography": ("cryptography", "which is needed for keys and certificates"),
@@ -87,6 +87,15 @@ def parser_of(verb: str) -> argparse.ArgumentParser:
     if why_not := refusal(verb):
         return argparse.ArgumentParser(prog=f"picluster {verb}", description=readable(f"{VERBS[verb]}. But {why_not}"))
     module = load(verb)
+    if hasattr(module, "COMMAND"):
+        parsers = {
+            name: _build_parser(subcommand.load().options, f"picluster {verb} {name}".rstrip(), readable(load_verb(verb)[1]))
+            for name, subcommand in list_subcommands(verb).items()
+        }
+        outer = parsers.pop("", None) or _build_parser(Options, f"picluster {verb}", readable(load_verb(verb)[1]))
+        if parsers:
+            outer.add_subparsers().choices.update(parsers)
+        return outer
     parser = argparse.ArgumentParser(
         prog=f"picluster {verb}",
         description=readable(described(verb, module.__doc__ or "", parts_of(verb))),
@@ -160,6 +169,25 @@ def dispatch(words: Sequence[str]) -> int:
         return 2
     if (why_not := refusal(verb)) and not {"-h", "--help"} & set(words):
         raise PiclusterError(why_not)
+    if not why_not and hasattr(load(verb), "COMMAND"):
+        return run_command(verb, words[1:])
+    return run_undeclared(verb, words, why_not)
+
+
+def run_command(verb: str, line: Sequence[str]) -> int:
+    try:
+        command, options = parse_line(verb, line)
+    except SystemExit as stop:  # the help or a usage error has been printed
+        return stop.code if isinstance(stop.code, int) else 2
+    if not command.tolerates_mistakes(options):
+        return command.run(options)
+    from picluster.inventory.files import tolerating_mistakes  # noqa: PLC0415  the agent has to start quickly
+
+    with tolerating_mistakes(partial(warn_once, set())):
+        return command.run(options)
+
+
+def run_undeclared(verb: str, words: Sequence[str], why_not: str) -> int:
     parser, parts = parser_of(verb), parts_of(verb)
     if respelled := getattr(load(verb), "respelled", None) if not why_not else None:
         words = [verb, *respelled(words[1:])]
@@ -232,11 +260,6 @@ def meant(word: str) -> str:
     if near:
         return f"Did you mean {' or '.join(f'picluster {verb}' for verb in near)}? All verbs: picluster help all"
     return f"The verbs are:\n\n{all_verbs()}"
-
-
-def readable(text: str) -> str:
-    """Replace names of pages by the command that shows them: an installed picluster has no folder docs/."""
-    return PAGE.sub(lambda found: f"`picluster docs {found[1] or found[2]}`", text)
 
 
 if __name__ == "__main__":

@@ -8,10 +8,16 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from picluster.agent.requests import GetStatus
+from picluster.core.console.options import Options, option
 from picluster.core.model.serialization import Plain
 from picluster.core.model.status import AgentStatus, read_status
 from picluster.errors import ControlError, PiclusterError
-from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory
+from picluster.inventory.commands.inventory_option import (
+    InventoryOption,
+    add_inventory_option,
+    find_inventory,
+    inventory_option,
+)
 
 if TYPE_CHECKING:
     from picluster.agent.clients.agents import Agents
@@ -30,54 +36,92 @@ def add_far(parser: argparse.ArgumentParser) -> None:
 
 
 def asks_here(arguments: argparse.Namespace) -> bool:
+    if uses_local_agent(arguments.inventory, arguments.run_dir):
+        return True
+    arguments.inventory = find_inventory(arguments.inventory)
+    return False
+
+
+def request_agent(arguments: argparse.Namespace, node: str | None = None, **request: str) -> dict[str, Plain]:
+    if node is not None or "node" in arguments:
+        return ask_node_agent(arguments.inventory, arguments.run_dir, node, request)
+    return ask_local_agent(arguments.run_dir, request)
+
+
+def agent_status(arguments: argparse.Namespace) -> AgentStatus:
+    return read_local_status(arguments.run_dir)
+
+
+def own_agent(arguments: argparse.Namespace) -> Agents:
+    return connect_to_local_agent(arguments.run_dir)
+
+
+class RunDirOption(Options):
+    run_dir: Path = option(
+        "--run-dir", parse=Path, default=RUN_DIR, help="where the agent's control socket is (default: %(default)s)"
+    )
+
+
+class AgentOptions(InventoryOption, RunDirOption):
+    """Says how to reach an agent, on this machine or on another node."""
+
+    inventory: Path | None = inventory_option("for a node that is not this one, the inventory")
+
+
+def uses_local_agent(inventory_path: Path | None, run_dir: Path) -> bool:
     """Whether to use the agent of this machine: no inventory is named, and an agent runs here or `--run-dir` is given.
 
-    Otherwise `arguments.inventory` is set to the found inventory. Raises PiclusterError if there is neither.
+    Raises PiclusterError if there is neither an agent nor an inventory.
     """
-    if arguments.inventory is not None:
+    if inventory_path is not None:
         return False
-    if _has_agent(arguments):
+    if _has_agent(run_dir):
         return True
     try:
-        arguments.inventory = find_inventory(None)
+        find_inventory(None)
     except PiclusterError as error:
         raise PiclusterError(f"no agent runs on this machine. To ask another one: {error}") from error
     return False
 
 
-def _has_agent(arguments: argparse.Namespace) -> bool:
+def _has_agent(run_dir: Path) -> bool:
     """Whether an agent runs here, or has run since the last boot: the directory of its service stays."""
-    run_dir: Path = arguments.run_dir
     return run_dir != RUN_DIR or run_dir.is_dir()
 
 
-def request_agent(arguments: argparse.Namespace, node: str | None = None, **request: str) -> dict[str, Plain]:
-    """Send a request; returns the answer. `node` is another node of the inventory; None: this machine."""
+def ask_node_agent(
+    inventory_path: Path | None, run_dir: Path, node: str | None, request: Mapping[str, str]
+) -> dict[str, Plain]:
+    """Send a request to the agent of the node that the user has named, or else to that of this machine."""
     if node is not None:
-        from picluster.agent.commands.remote_agent import ask_there  # noqa: PLC0415
+        from picluster.agent.commands.remote_agent import connect_to_agent  # noqa: PLC0415  nodes need no SSH
 
-        return ask_there(arguments, node, **request)
-    if "node" in arguments and not _has_agent(arguments):
+        with connect_to_agent(inventory_path, node) as ask:
+            return ask(**request)
+    if not _has_agent(run_dir):
         raise PiclusterError("no agent runs on this machine. Name a node, such as pi3")
+    return ask_local_agent(run_dir, request)
+
+
+def ask_local_agent(run_dir: Path, request: Mapping[str, str]) -> dict[str, Plain]:
     from picluster.agent.system.control import ask  # noqa: PLC0415  Windows has no agent
 
-    run_dir: Path = arguments.run_dir
-    return ask(run_dir, request)
+    return ask(run_dir, dict(request))
 
 
-def agent_status(arguments: argparse.Namespace) -> AgentStatus:
-    """The status of this machine's agent. Raises ControlError if none answers."""
-    return read_status(request_agent(arguments, **GetStatus()).get("status"))
+def read_local_status(run_dir: Path) -> AgentStatus:
+    """Return the status of this machine's agent. Raises ControlError if none answers."""
+    return read_status(ask_local_agent(run_dir, {**GetStatus()}).get("status"))
 
 
-def own_agent(arguments: argparse.Namespace) -> Agents:
-    """The cluster through the agent of this machine, which takes no requests for other nodes."""
+def connect_to_local_agent(run_dir: Path) -> Agents:
+    """Reach the cluster through the agent of this machine, which takes no requests for other nodes."""
     from picluster.agent.clients.agents import Agents  # noqa: PLC0415  the help does not need it
 
     def send(node: str | None, request: Mapping[str, str]) -> dict[str, Plain]:
-        if node is not None and node != (own := agent_status(arguments).node):
-            what = f"{request.get('service', 'it')} runs on {node}, and this is {own}"
+        if node is not None and node != (local_node := read_local_status(run_dir).node):
+            what = f"{request.get('service', 'it')} runs on {node}, and this is {local_node}"
             raise ControlError(f"{what}: say it there, or on the machine that has the inventory")
-        return request_agent(arguments, **request)
+        return ask_local_agent(run_dir, request)
 
     return Agents(send)

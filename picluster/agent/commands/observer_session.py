@@ -13,11 +13,12 @@ from picluster.agent.configuration import read_keyring
 from picluster.agent.messenger import is_after_0_1
 from picluster.agent.observation.entry import open_observer
 from picluster.agent.observation.observer import Feed, Observer
+from picluster.core.console.options import option, repeated
 from picluster.core.console.time_arguments import length_s
 from picluster.core.model.serialization import Plain, plain
 from picluster.core.model.snapshot import ClusterSnapshot, Health, NodeState
 from picluster.core.texts.links import AWAY
-from picluster.inventory.commands.inventory_option import ONLY_ONE, add_inventory, find_inventory
+from picluster.inventory.commands.inventory_option import ONLY_ONE, InventoryOption, add_inventory, find_inventory
 from picluster.inventory.files import read_inventory
 
 STEP_S = 0.02
@@ -48,16 +49,52 @@ def address(word: str) -> str:
     return str(ipaddress.ip_address(word))
 
 
-def join(arguments: argparse.Namespace) -> Observer:
-    path = find_inventory(arguments.inventory)
-    inventory = read_inventory(path)
-    keyring = read_keyring(arguments.key_file or key_beside(path))
-    return open_observer(inventory, keyring, arguments.host)
+def seconds(word: str) -> float:
+    """A time to wait. ValueError, which argparse reports, for what is none."""
+    value = length_s(word)
+    if not 0 <= value <= 3_600:
+        raise ValueError(word)
+    return value
+
+
+class ObserverOptions(InventoryOption):
+    """Says which cluster to observe, and how."""
+
+    key_file: Path | None = option(
+        "--key-file", parse=Path, help="the cluster's key (default: NAME.secrets/cluster.key, or NAME.key, beside NAME.toml)"
+    )
+    hosts: tuple[str, ...] = repeated(
+        "--host", parse=address, help="listen and announce only on this address of this machine"
+    )
+    wait_s: float = option(
+        "--wait", parse=seconds, default=3.0, metavar="S", help="how long to listen as an observer at most (default: 3)"
+    )
+
+
+def _declared(old: argparse.Namespace) -> ObserverOptions:
+    return ObserverOptions(inventory=old.inventory, key_file=old.key_file, hosts=old.host, wait_s=old.wait)
 
 
 def joined(arguments: argparse.Namespace) -> Feed:
+    return open_feed(_declared(arguments))
+
+
+def observed(
+    arguments: argparse.Namespace, *, strangers: bool = True, meanwhile: Callable[[], object] = lambda: None
+) -> tuple[ClusterSnapshot, Plain]:
+    return observe_cluster(_declared(arguments), strangers=strangers, meanwhile=meanwhile)
+
+
+def join_cluster(options: ObserverOptions) -> Observer:
+    path = find_inventory(options.inventory)
+    inventory = read_inventory(path)
+    keyring = read_keyring(options.key_file or key_beside(path))
+    return open_observer(inventory, keyring, options.hosts)
+
+
+def open_feed(options: ObserverOptions) -> Feed:
     """Join, for continuous observation. Waits until the first snapshot shows the cluster, but at most `ARRIVAL_S`."""
-    observer = join(arguments)
+    observer = join_cluster(options)
     try:
         listen(observer, ARRIVAL_S, lambda seen: seen.health is not Health.DOWN)
     except BaseException:
@@ -81,23 +118,15 @@ def key_beside(inventory: Path) -> Path:
     return by_hand if by_hand.exists() else inventory.with_suffix(".secrets") / "cluster.key"
 
 
-def seconds(word: str) -> float:
-    """A time to wait. ValueError, which argparse reports, for what is none."""
-    value = length_s(word)
-    if not 0 <= value <= 3_600:
-        raise ValueError(word)
-    return value
-
-
-def observed(
-    arguments: argparse.Namespace, *, strangers: bool = True, meanwhile: Callable[[], object] = lambda: None
+def observe_cluster(
+    options: ObserverOptions, *, strangers: bool = True, meanwhile: Callable[[], object] = lambda: None
 ) -> tuple[ClusterSnapshot, Plain]:
     """What an observer sees, as soon as it has heard everybody, or when its time is over; and what it did not believe.
     With `strangers` it also waits for mDNS to find machines that the inventory lacks, and calls `meanwhile` in that time."""
-    observer = join(arguments)
+    observer = join_cluster(options)
     try:
-        end_s = time.monotonic() + arguments.wait
-        listen(observer, arguments.wait, lambda seen: any(node.version for node in seen.nodes))
+        end_s = time.monotonic() + options.wait_s
+        listen(observer, options.wait_s, lambda seen: any(node.version for node in seen.nodes))
         # The query has gone out with the announcement that this node has answered.
         answered_s = min(end_s, time.monotonic() + ANSWERS_S)
         seen = observer.snapshot()

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from picluster.agent.configuration import read_place
 from picluster.core.console.dialogue import show_message, typed
+from picluster.core.console.options import Options, option
 from picluster.core.model.inventory import Inventory
 from picluster.errors import AccessError, InventoryError, PiclusterError
 
@@ -21,6 +22,12 @@ SERIAL_FILE = Path("/proc/device-tree/serial-number")
 
 def add_own_machine(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
+        "--own-machine", metavar="NODE", help="confirm that this machine's own node may be affected; --yes is not enough"
+    )
+
+
+class OwnMachineOption(Options):
+    own_machine: str | None = option(
         "--own-machine", metavar="NODE", help="confirm that this machine's own node may be affected; --yes is not enough"
     )
 
@@ -56,10 +63,14 @@ def _serial(file: Path) -> str:
 
 
 def own_agreed(inventory: Inventory, nodes: Iterable[str], arguments: argparse.Namespace, action: str) -> bool:
+    return confirm_own_machine(inventory, nodes, getattr(arguments, "own_machine", None), action)
+
+
+def confirm_own_machine(inventory: Inventory, nodes: Iterable[str], own_machine: str | None, action: str) -> bool:
     """Whether the action, such as `reboot`, may affect all of these nodes: this machine is none of them, or the user
     confirms it by name. Raises PiclusterError without a terminal."""
     own = own_node(inventory)
-    if not own or own not in nodes or arguments.own_machine == own:
+    if not own or own not in nodes or own_machine == own:
         return True
     what, action = f"{own} is this machine.", action.replace("shutdown", "shut down")
     try:

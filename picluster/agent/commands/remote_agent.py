@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from picluster.agent.clients.agent_client import ask_agent
 from picluster.errors import PiclusterError
-from picluster.provision.commands.chosen_nodes import chosen, opened
+from picluster.provision.commands.chosen_nodes import chosen, open_inventory
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import Session, open_session
 
@@ -18,23 +19,20 @@ HAND_OVER_S = 60.0
 """How long a node may be silent while it hands over its addresses."""
 
 
-def ask_there(arguments: argparse.Namespace, name: str, **request: str) -> dict[str, Any]:
-    """Send a request to the agent of one node, over SSH. Raises AccessError, and ControlError with the agent's reason if it
-    refuses."""
-    with agent_of(arguments, name) as ask:
-        return ask(**request)
+def agent_of(arguments: argparse.Namespace, name: str) -> AbstractContextManager[Callable[..., dict[str, Any]]]:
+    return connect_to_agent(arguments.inventory, name)
 
 
 @contextmanager
-def agent_of(arguments: argparse.Namespace, name: str) -> Iterator[Callable[..., dict[str, Any]]]:
-    """Yields a function that does the same, for several requests in one session."""
-    path, inventory = opened(arguments)
+def connect_to_agent(inventory_path: Path | None, name: str) -> Iterator[Callable[..., dict[str, Any]]]:
+    """Yield a function that sends a request to the agent of this node. It raises PiclusterError if that fails."""
+    path, inventory = open_inventory(inventory_path)
     with open_session(path, inventory, watcher_for(chosen(inventory, (name,)))) as session:
         yield partial(ask_in, session, name)
 
 
 def ask_in(session: Session, name: str, **request: str) -> dict[str, Any]:
-    """The same within a session."""
+    """Send a request to the agent of this node, within an open session."""
     nodes, is_poll = chosen(session.inventory, (name,)), request.get("do") == "status"
     outcome = session.pool.each(nodes, lambda _, shell: ask_agent(shell, **request), HAND_OVER_S, quietly=is_poll)[name]
     if outcome.value is None:

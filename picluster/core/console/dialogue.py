@@ -39,6 +39,11 @@ def confirmed(question: str, arguments: argparse.Namespace) -> bool:
     return arguments.yes or ask_yes_or_no(question)
 
 
+def confirm(question: str, *, yes: bool) -> bool:
+    """Whether `--yes` is given or the user agrees. Raises PiclusterError without a terminal."""
+    return yes or ask_yes_or_no(question)
+
+
 def ask_yes_or_no(question: str) -> bool:
     try:
         return typed(f"{question} [y/N] ", secret=False).lower() in {"y", "yes"}

@@ -10,6 +10,8 @@ import argparse
 import re
 from datetime import datetime, time, timedelta
 
+from picluster.core.console.options import Options, flag, option
+
 FORMS = "2h, 1d, yesterday, 14:00, 2026-12-10"
 UNITS_S = {
     **dict.fromkeys(("s", "sec", "secs", "second", "seconds"), 1),
@@ -87,6 +89,26 @@ def count(word: str) -> int:
     if value < 0:
         raise ValueError(word)
     return value
+
+
+def count_or_all(word: str) -> int | str:
+    return word if word == "all" else count(word)
+
+
+class LogOptions(Options):
+    """Selects the lines of a log, with the spellings of Docker."""
+
+    follow: bool = flag("-f", "--follow", help="also show new lines")
+    lines: int | str | None = option(
+        "-n",
+        "--tail",
+        "--lines",
+        parse=count_or_all,
+        metavar="N",
+        help="lines for each node, or all (default: 50, or all --since)",
+    )
+    since: datetime | None = option("--since", parse=moment, metavar="TIME", help=f"all since then: {FORMS}")
+    all: bool = flag("--all", help="for a container, also the lines of systemd and Podman")
 
 
 def add_log_options(parser: argparse.ArgumentParser) -> None:

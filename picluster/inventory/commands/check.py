@@ -9,13 +9,13 @@ Exit code 0: the inventory is valid; 2: it has mistakes.
 
 from __future__ import annotations
 
-import argparse
-
+from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_message
+from picluster.core.console.options import flag
 from picluster.core.model.inventory import AUTO, Inventory
 from picluster.core.model.services import Run, Service
 from picluster.inventory.apps import apps_of
-from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
+from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory
 from picluster.inventory.commands.region_warnings import require_places
 from picluster.inventory.export import exported
 from picluster.inventory.files import read_document, read_inventory
@@ -23,23 +23,22 @@ from picluster.inventory.loader import warnings_of
 from picluster.inventory.survival import homes_of, survival_lines
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_inventory(parser)
-    parser.add_argument("--expand", action="store_true", help="print the sections that apps stand for, and their notes")
-    parser.add_argument("--json", action="store_true", help="print everything, defaults filled in, as JSON")
+class CheckOptions(InventoryWord):
+    expand: bool = flag("--expand", help="print the sections that apps stand for, and their notes")
+    json: bool = flag("--json", help="print everything, defaults filled in, as JSON")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    path = find_inventory(arguments.inventory)
+def run(options: CheckOptions) -> int:
+    path = find_inventory(options.inventory)
     inventory = read_inventory(path)
     require_places(path)
     for warning in warnings_of(read_document(path).text, str(path)):
         show_message(f"warning: {warning}")
-    if arguments.expand and not arguments.json:
+    if options.expand and not options.json:
         for app in apps_of(inventory).values():
             print(f"# [apps.{app.name}] stands for:", *(f"# {note}" for note in app.changed), app.sections, sep="\n")
         return 0
-    print(exported(inventory) if arguments.json else meaning(inventory))
+    print(exported(inventory) if options.json else meaning(inventory))
     return 0
 
 
@@ -93,3 +92,6 @@ def meaning_of(inventory: Inventory, service: Service) -> str:
     return (
         f"{start} where {where} is, on one of {nodes}; after a power cut it starts elsewhere within {away_s:.1f} s{sooner}"
     )
+
+
+COMMAND = Command(CheckOptions, run)

@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from picluster.core.console.options import Completion, Options, option
 from picluster.core.model.encoding import decode
 from picluster.errors import PiclusterError
 
@@ -35,6 +36,30 @@ def named(word: str) -> Path:
     found = ", ".join(map(str, inventories()))
     there = f"There are {found}" if found else "There is none; make one with `picluster new NAME`"
     raise PiclusterError(f'there is no inventory "{word}"{", neither here nor in inventory/" if is_bare else ""}. {there}')
+
+
+def inventory_option(what: str = "the inventory", default: str = ONLY_ONE, *, also_word: bool = False) -> Path | None:
+    """Declare `--inventory`. `what` and `default` are parts of its help."""
+    return option(
+        "-i",
+        "--inventory",
+        parse=named,
+        metavar="INVENTORY",
+        help=f"{what}: {FORMS} (default: {default})",
+        completes=Completion.INVENTORIES,
+        also_word=also_word,
+        if_conflicting="two inventories are named; name one",
+    )
+
+
+class InventoryOption(Options):
+    inventory: Path | None = inventory_option()
+
+
+class InventoryWord(InventoryOption):
+    """Accepts the inventory as the last positional word, too."""
+
+    inventory: Path | None = inventory_option(also_word=True)
 
 
 class _Once(argparse.Action):

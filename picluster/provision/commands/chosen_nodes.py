@@ -9,6 +9,7 @@ import argparse
 from collections.abc import Sequence
 from pathlib import Path
 
+from picluster.core.console.options import Completion, Options, option
 from picluster.core.model.inventory import DEFAULT_SSH_PORT, DEFAULT_USER, Inventory, Node
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import find_inventory, inventories
@@ -28,6 +29,18 @@ def names(word: str) -> tuple[str, ...]:
     return tuple(word.replace(",", " ").split())
 
 
+class LimitOption(Options):
+    limit: tuple[str, ...] = option(
+        "-l",
+        "--limit",
+        parse=names,
+        default=(),
+        metavar="NODES",
+        completes=Completion.NODES,
+        help="only these nodes, such as pi1,pi2",
+    )
+
+
 def command_of(words: Sequence[str]) -> list[str]:
     """The words after `--`."""
     return list(words[1:] if words[:1] == ["--"] else words)
@@ -45,6 +58,12 @@ def chosen(inventory: Inventory, limit: Sequence[str]) -> list[Node]:
 
 def opened(arguments: argparse.Namespace) -> tuple[Path, Inventory]:
     path = find_inventory(arguments.inventory)
+    return path, read_inventory(path)
+
+
+def open_inventory(given: Path | None) -> tuple[Path, Inventory]:
+    """Find and read the inventory. `given` is the value of `--inventory`."""
+    path = find_inventory(given)
     return path, read_inventory(path)
 
 

@@ -1,0 +1,92 @@
+"""Finds the command that a line names, and parses the line into that command's options."""
+
+from __future__ import annotations
+
+import gc
+import re
+from collections.abc import Sequence
+from importlib import import_module
+from itertools import takewhile
+from typing import Any
+
+from picluster.cli.verbs import module_of
+from picluster.core.console.command import Command, CommandGroup, Subcommand
+from picluster.core.console.options import Options, list_declarations
+from picluster.core.console.parser import extract_options, parse_options
+from picluster.errors import PiclusterError
+
+PAGE = re.compile(r"docs/(?:[a-z]+/)?([a-z-]+)\.md|(hardware)\.md")
+
+
+def load_verb(verb: str) -> tuple[Command[Any] | CommandGroup, str]:
+    """Import the verb's module, and return its command and its description."""
+    module = import_module(module_of(verb))
+    return module.COMMAND, module.__doc__ or ""
+
+
+def list_subcommands(verb: str) -> dict[str, Subcommand]:
+    """Return the verb's subcommands by name. The verb by itself has the empty name."""
+    command = load_verb(verb)[0]
+    return command.subcommands if isinstance(command, CommandGroup) else {"": Subcommand("", "", command)}
+
+
+def parse_line(verb: str, line: Sequence[str]) -> tuple[Command[Any], Options]:
+    """Return the command that the words after the verb name, and its options.
+
+    Raises SystemExit after it has printed the help or a usage error, and PiclusterError.
+    """
+    gc.disable()  # modules bring many objects, and almost no garbage
+    try:
+        command, description = load_verb(verb)
+        if isinstance(command, CommandGroup):
+            return _parse_subcommand(verb, command, _describe_group(verb, command, description), list(line))
+        return command, parse_options(command.options, line, f"picluster {verb}", readable(description))
+    finally:
+        gc.enable()
+
+
+def _parse_subcommand(verb: str, group: CommandGroup, description: str, line: list[str]) -> tuple[Command[Any], Options]:
+    from picluster.cli import released_options  # noqa: PLC0415  the agent has to start quickly
+
+    if line and line[0] in group.subcommands:
+        line = [line[0], *group.subcommands[line[0]].load().respell(line[1:])]
+    before_dashes = list(takewhile("--".__ne__, line))
+    shared, rest = extract_options(released_options.SHARED_OPTIONS.get(verb, ()), before_dashes, f"picluster {verb}")
+    rest += line[len(before_dashes) :]
+    subcommand = _find_subcommand(verb, group, description, rest)
+    if subcommand.name:
+        rest.remove(subcommand.name)
+        description = f"{subcommand.summary[0].upper()}{subcommand.summary[1:]}.\n\n{subcommand.details}"
+    command = subcommand.load()
+    kept = released_options.keep_declared(verb, subcommand.name, command.options, shared)
+    program = f"picluster {verb} {subcommand.name}".rstrip()
+    return command, parse_options(command.options, [*kept, *rest], program, readable(description))
+
+
+def _find_subcommand(verb: str, group: CommandGroup, description: str, line: Sequence[str]) -> Subcommand:
+    name = next((word for word in line if not word.startswith("-")), "")
+    if name in group.subcommands:
+        return group.subcommands[name]
+    default = group.subcommands.get("")
+    if default and any(not declaration.names for declaration in list_declarations(default.load().options).values()):
+        return default
+    names = ", ".join(filter(None, group.subcommands))
+    if name and not {"-h", "--help"} & set(line):
+        raise PiclusterError(f"there is no command {name!r}; choose from {names}")
+    options_only = [word for word in line if word.startswith("-")]
+    parse_options(Options, options_only, f"picluster {verb} COMMAND", readable(description))  # answers --help
+    raise PiclusterError(f"which command? Choose from {names}")
+
+
+def _describe_group(verb: str, group: CommandGroup, description: str) -> str:
+    """Insert a line for each subcommand after the first paragraph of the verb's description."""
+    width = max(map(len, group.subcommands))
+    rows = [f"    picluster {verb} {name:<{width}}  {subcommand.summary}" for name, subcommand in group.subcommands.items()]
+    first_paragraph, _, rest = description.partition("\n\n")
+    hint = f"Each command has its own help: picluster {verb} COMMAND --help"
+    return "\n\n".join([first_paragraph, "\n".join(rows), hint, rest])
+
+
+def readable(text: str) -> str:
+    """Replace names of pages by the command that shows them: an installed picluster has no folder docs/."""
+    return PAGE.sub(lambda match: f"`picluster docs {match[1] or match[2]}`", text)

@@ -1,0 +1,141 @@
+"""Turns declared options into a parser, and a command line into their typed value. No other module uses argparse."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from functools import wraps
+from typing import Any, TypeVar
+
+from picluster.core.console.options import Arity, Declaration, InvalidValueError, Options, list_declarations
+from picluster.errors import PiclusterError
+
+Declared = TypeVar("Declared", bound=Options)
+
+
+def parse_options(options: type[Declared], line: Sequence[str], program: str, description: str = "") -> Declared:
+    """Parse the words after the command's name.
+
+    Raises SystemExit after it has printed the help or a usage error, and PiclusterError.
+    """
+    parser = _build_parser(options, program, description)
+    namespace, unknown = parser.parse_known_args(line)
+    if "--dry-run" in unknown:
+        raise refuse_option(program, "--dry-run")
+    if unknown:
+        parser.error(f"unrecognized arguments: {' '.join(unknown)}")
+    values = {}
+    for name, declaration in list_declarations(options).items():
+        value = getattr(namespace, name)
+        if declaration.arity is Arity.REMAINDER and value[:1] == ["--"]:
+            value = value[1:]
+        if value is not None and value != []:
+            values[name] = tuple(value) if isinstance(value, list) else value
+        elif declaration.is_required:
+            raise PiclusterError(f"{declaration.if_missing} Name one: {program} {declaration.metavar}".lstrip())
+    return options(**values)
+
+
+def refuse_option(program: str, name: str, advice: str = "") -> PiclusterError:
+    """Return the error for an option that the command lacks and must not ignore."""
+    cause = f"{program.removeprefix('picluster ')} has no {name}, so nothing was done"
+    return PiclusterError(". ".join(filter(None, (cause, "To run it, leave that option out", advice))))
+
+
+def extract_options(
+    spellings: Iterable[str], line: Sequence[str], program: str
+) -> tuple[list[tuple[str, str | None]], list[str]]:
+    """Split a line into the listed options, each by its last name and with its value, and all other words.
+
+    A spelling is written as `-y --yes`, or as `--to=` if the option takes a value. Raises SystemExit after a usage error.
+    """
+    extracted: list[tuple[str, str | None]] = []
+
+    class Extract(argparse.Action):
+        def __call__(self, _parser: object, _namespace: object, value: object, _name: str | None = None) -> None:
+            extracted.append((self.option_strings[-1], value if isinstance(value, str) else None))
+
+    parser = argparse.ArgumentParser(program, usage=argparse.SUPPRESS, add_help=False)
+    for spelling in spellings:
+        parser.add_argument(*spelling.removesuffix("=").split(), action=Extract, nargs=None if spelling.endswith("=") else 0)
+    other_words = parser.parse_known_args(line)[1]
+    return extracted, other_words
+
+
+def _build_parser(options: type[Options], program: str, description: str) -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(program, description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
+    declarations = list_declarations(options)
+    labels = {declaration.exclusive for declaration in declarations.values()} - {""}
+    groups = {label: parser.add_mutually_exclusive_group() for label in sorted(labels)}
+    for name, declaration in declarations.items():
+        forms = [declaration]
+        if declaration.also_word:
+            forms = [replace(declaration, names=()), replace(declaration, help="the same, as an option")]
+        for form in forms:
+            action = groups.get(form.exclusive, parser).add_argument(*form.names, dest=name, **_translate(form))
+            if form.if_missing:
+                action.required = False  # `parse_options` reports it
+    return parser
+
+
+def _translate(declaration: Declaration) -> dict[str, Any]:
+    """Return the keyword arguments for `add_argument`. Defaults are left to the class of the options."""
+    settings: dict[str, Any] = {"default": None, "help": declaration.describe().replace("%", "%%") or argparse.SUPPRESS}
+    if declaration.arity is Arity.NONE:
+        return settings | {"action": "store_true"}
+    settings["type"] = _report_invalid_values(declaration.parse)
+    settings["choices"] = declaration.choices
+    settings["metavar"] = describe_value(declaration)
+    settings["nargs"] = _choose_nargs(declaration)
+    if declaration.names:
+        settings["required"] = declaration.is_required
+        settings["const"] = declaration.bare
+    if declaration.arity is Arity.REPEATED:
+        settings["action"] = "append"
+    elif declaration.if_conflicting:
+        settings["action"] = _store_once(declaration.if_conflicting)
+    return settings
+
+
+def describe_value(declaration: Declaration) -> str:
+    """Return the placeholder that the help shows for the value."""
+    if declaration.metavar:
+        return declaration.metavar
+    if declaration.choices:
+        return f"{{{','.join(declaration.choices)}}}"
+    return declaration.names[-1].lstrip("-").replace("-", "_").upper()
+
+
+def _choose_nargs(declaration: Declaration) -> str | None:
+    is_optional_word = not declaration.names and not declaration.is_required
+    if declaration.arity is Arity.REMAINDER:
+        return argparse.REMAINDER
+    if declaration.arity is Arity.SEVERAL:
+        return "*" if is_optional_word else "+"
+    return "?" if is_optional_word or declaration.bare is not None else None
+
+
+def _report_invalid_values(parse: Callable[[str], object]) -> Callable[[str], object]:
+    @wraps(parse, updated=())  # argparse names the function in its message for a plain ValueError
+    def parse_value(text: str) -> object:
+        try:
+            return parse(text)
+        except InvalidValueError as error:
+            raise argparse.ArgumentTypeError(str(error)) from error
+
+    return parse_value
+
+
+def _store_once(conflict: str) -> type[argparse.Action]:
+    class StoreOnce(argparse.Action):
+        def __call__(
+            self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, value: object, _name: str | None = None
+        ) -> None:
+            if value is None:
+                return  # the word is left out, but the option may be given
+            if getattr(namespace, self.dest) not in (None, value):
+                parser.error(conflict)
+            setattr(namespace, self.dest, value)
+
+    return StoreOnce
