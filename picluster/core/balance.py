@@ -90,7 +90,7 @@ def _possible_moves(snapshot: ClusterSnapshot, floating: FloatingView) -> list[P
     nodes = {node.name: node for node in snapshot.nodes if node.maintenance_s is None and node.name in priorities}
     if holder is None or holder not in nodes or not moving or not all(_is_settled(service, holder) for service in moving):
         return []
-    apps = tuple(dict.fromkeys(service.app or service.name for service in moving))
+    apps = tuple(dict.fromkeys(service.app_name for service in moving))
     memory_mb = sum(service.memory_mb or 0 for service in moving)
     return [
         PlannedMove(floating.name, apps, holder, target, memory_mb)

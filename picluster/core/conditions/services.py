@@ -75,7 +75,7 @@ def of_services(snapshot: ClusterSnapshot) -> Iterator[Condition]:
 
 def failure(service: ServiceView, snapshot: ClusterSnapshot) -> Condition | None:
     """Why one service does not run, or not on all nodes on which it should."""
-    subject, text = service.app or service.name, f"{service.name} {describe_place(service)}"
+    subject, text = service.app_name, f"{service.name} {describe_place(service)}"
     match snapshot.availability_of(service):
         case Availability.FULL:
             return None
@@ -107,7 +107,7 @@ def _of_state(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Condi
     yield from filter(None, [failure(service, snapshot)])
     if service.stopped:
         return
-    subject, floating, absent = service.app or service.name, snapshot.floating(service.address), service.absent_reports
+    subject, floating, absent = service.app_name, snapshot.floating(service.address), service.absent_reports
     reports = {report.node: report for report in service.nodes}
     for name in floating.candidates if floating else [node.name for node in snapshot.nodes]:
         report = reports.get(name)
@@ -131,13 +131,13 @@ def _not_running(service: ServiceView, snapshot: ClusterSnapshot, text: str) -> 
     ]
     lacks_data = [report for report in reports if report.because(Code.DATA_ELSEWHERE, Code.DATA_ONLY_ON, Code.DATA_WAITS)]
     if older := find_older_copy(snapshot, service):
-        found = replace(found, advice=older.advice, command=f"{ACCEPT} {service.app or service.name}")
+        found = replace(found, advice=older.advice, command=f"{ACCEPT} {service.app_name}")
     elif away and reports and len(lacks_data) == len(reports):
         found = replace(
             found, advice=f"If {listed(away)} {'is' if len(away) == 1 else 'are'} gone for good", command=RECOVER
         )
     if floating is not None and floating.holder is None and not found.reasons:
-        text = f"{service.app or service.name} is down: nobody answers for {floating.address}"
+        text = f"{service.app_name} is down: nobody answers for {floating.address}"
         found = replace(found, text=text, advice="", command="")
     return replace(found, explained=floating is not None and not snapshot.quorum.held)
 
@@ -154,17 +154,17 @@ def _with_cure(
     since_s = min((report.for_s for report in reports), default=None)
     nodes = tuple(report.node for report in reports)
     advice, command = cure or _cure(reasons, service)
-    return Condition(kind, severity, service.app or service.name, text, advice, command, since_s, reasons, nodes=nodes)
+    return Condition(kind, severity, service.app_name, text, advice, command, since_s, reasons, nodes=nodes)
 
 
 def _cure(reasons: Iterable[Reason], service: ServiceView) -> tuple[str, str]:
     advice, command = next((CURES[found.code] for found in reasons if found.code in CURES), LOG)
-    return advice, command.format(part=service.name, whole=service.app or service.name)
+    return advice, command.format(part=service.name, whole=service.app_name)
 
 
 def _of_warnings(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Condition]:
     """Of a service that runs."""
-    subject, reasons = service.app or service.name, service.running_reasons
+    subject, reasons = service.app_name, service.running_reasons
     found = partial(Condition, nodes=service.runs_on)
     if copies := tuple(cause for cause in reasons if cause.code in (Code.ONE_COPY, Code.COPY_UNDER_WAY)):
         explained = copies[0] in succession(snapshot, service).reasons
@@ -186,12 +186,12 @@ def cure_of_failure(service: ServiceView, failed: Rehearsal) -> tuple[str, str]:
     """Advice and command."""
     return (
         f"{failed.cure}. Then" if failed.cure else f"Mend that on {failed.node}. To try again and see the app's last lines",
-        f"picluster services rehearse {service.app or service.name}",
+        f"picluster services rehearse {service.app_name}",
     )
 
 
 def _of_rehearsals(service: ServiceView) -> Iterator[Condition]:
-    subject, able = service.app or service.name, {one.node for one in service.nodes if one.node not in service.active_on}
+    subject, able = service.app_name, {one.node for one in service.nodes if one.node not in service.active_on}
     for failed in () if service.stopped else service.rehearsals:
         if failed.node in able and (verdict := verdict_on(service, failed.node)) and verdict.proof is Proof.FAILED:
             text = f"{subject}: {verdict.text}"
@@ -200,7 +200,7 @@ def _of_rehearsals(service: ServiceView) -> Iterator[Condition]:
 
 
 def _of_backup(service: ServiceView) -> Iterator[Condition]:
-    name, data = service.app or service.name, service.data
+    name, data = service.app_name, service.data
     if data is None:
         return
     found = partial(Condition, subject=name, command=f"picluster backup {name}")
@@ -222,7 +222,7 @@ def _without_successor(snapshot: ClusterSnapshot) -> Iterator[Condition]:
     """Also of addresses without a service. A last majority concerns everything, and the missing voter explains it."""
     used = {service.address for service in snapshot.services}
     judged: list[tuple[str, tuple[str, ...], Succession]]
-    judged = [(service.app or service.name, (service.name,), succession(snapshot, service)) for service in snapshot.services]
+    judged = [(service.app_name, (service.name,), succession(snapshot, service)) for service in snapshot.services]
     judged += [(view.name, (), address_succession(snapshot, view)) for view in snapshot.addresses if view.name not in used]
     alike: dict[str, list[Condition]] = {}
     for name, services, found in judged:

@@ -238,6 +238,11 @@ class ServiceView:
     """The nodes whose cards have the latest order to stop or start it."""
 
     @property
+    def app_name(self) -> str:
+        """Return the name of the service's app. A lone service is an app of one."""
+        return self.app or self.name
+
+    @property
     def running_reasons(self) -> tuple[Reason, ...]:
         """What to know of it where it runs, such as that its data has one copy."""
         running = (report for report in self.nodes if report.state is ServiceState.RUNNING)

@@ -33,7 +33,7 @@ def entries_of(services: Sequence[ServiceView]) -> Iterator[tuple[str, ServiceVi
     """With their names. An app is one entry while all of its containers run on one node, were stopped, or wait alike."""
     groups: dict[str, list[ServiceView]] = {}
     for view in services:
-        groups.setdefault(view.app or view.name, []).append(view)
+        groups.setdefault(view.app_name, []).append(view)
     for name, parts in groups.items():
         is_alike = len({(part.runs_on, part.stopped) for part in parts}) == 1 and (parts[0].runs_on or parts[0].stopped)
         is_alike = is_alike or (not parts[0].runs_on and len({describe_place(part) for part in parts}) == 1)

@@ -25,7 +25,7 @@ class Shortage:
     def names(self) -> tuple[str, ...]:
         """Of the apps, and of the services that are part of none; the largest first."""
         by_size = sorted(self.services, key=lambda service: -(service.memory_mb or 0))
-        return tuple(dict.fromkeys(service.app or service.name for service in by_size))
+        return tuple(dict.fromkeys(service.app_name for service in by_size))
 
     @property
     def needed_mb(self) -> int:

@@ -52,7 +52,7 @@ def workloads(snapshot: ClusterSnapshot) -> tuple[Workload, ...]:
     apps: dict[str, list[Workload]] = {}
     for service in snapshot.services:
         part = _of_service(snapshot, service, addresses.get(service.address or ""))
-        apps.setdefault(service.app or service.name, []).append(part)
+        apps.setdefault(service.app_name, []).append(part)
     found = [_of_app(name, parts) for name, parts in apps.items()]
     found += [_of_address(snapshot, floating) for floating in snapshot.addresses if floating.name not in used]
     if snapshot.is_waiting:
