@@ -112,9 +112,14 @@ class Service:
     """Apps with a higher one start first."""
 
     @property
+    def app_name(self) -> str:
+        """The name of the service's app. A lone service is an app of one."""
+        return self.app or self.name
+
+    @property
     def title(self) -> str:
         """In messages about its data, which belongs to its whole app."""
-        return self.app or self.name
+        return self.app_name
 
     @property
     def is_used_by_clients(self) -> bool:
