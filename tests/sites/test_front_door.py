@@ -11,7 +11,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from picluster.controller.commands.up import reach
+from picluster.controller.commands.up_run import reach
 from picluster.core.model.inventory import FloatingAddress
 from picluster.sites.readiness import BUSY, LEAVING, READY
 from picluster.sites.system.front_door_drain import drain

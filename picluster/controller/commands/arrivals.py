@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
@@ -27,8 +26,12 @@ ASK_S = 60.0
 class ArrivingApps:
     """Call `prepare` before the plan is made, and `move_in` after it was applied."""
 
-    def __init__(self, session: Session, arguments: argparse.Namespace, logins: ExitStack) -> None:
-        self._there, self._arguments, self._logins = session, arguments, logins
+    def __init__(self, session: Session, logins: ExitStack, names: Sequence[str], *, yes: bool, dry_run: bool) -> None:
+        self._there = session
+        self._logins = logins
+        self._names = names
+        self._yes = yes
+        self._dry_run = dry_run
         self._hosts: dict[str, DockerHost] = {}
         self._problems: dict[str, str] = {}
 
@@ -41,7 +44,7 @@ class ArrivingApps:
         # The plan refuses this too, but by then the list of images would name Docker's old versions.
         if refusal := next(judge_origins(Situation(there.inventory, holdings, frozenset())), None):
             raise PiclusterError(f"{refusal.reason}. {refusal.way}")
-        for app in () if self._arguments.dry_run else self._apps():
+        for app in () if self._dry_run else self._apps():
             try:
                 host, project = self._origin_of(app)
                 pin_images(there.path, read_inventory(there.path), app, host, old_project(host, project))
@@ -62,7 +65,7 @@ class ArrivingApps:
             there = replace(self._there, inventory=read_inventory(self._there.path))
             try:
                 move = MoveIn(app, *self._origin_of(app), there, partial(apply, app.name))
-                lines.append(move.run(architectures, self._arguments))
+                lines.append(move.run(architectures, yes=self._yes))
             except PiclusterError as error:
                 troubles.append(str(error))
         if any(line.startswith("✓") for line in lines):
@@ -81,7 +84,7 @@ class ArrivingApps:
         )
 
     def _apps(self) -> list[AppSource]:
-        return arriving(read_inventory(self._there.path), vars(self._arguments).get("names", ()))
+        return arriving(read_inventory(self._there.path), self._names)
 
     def _origin_of(self, app: AppSource) -> tuple[DockerHost, str]:
         name, project = host_and_rest(app.origin)

@@ -1,9 +1,5 @@
 """Create or replace the cluster key, which authenticates messages between nodes.
 
-    picluster key home.key                  create a key file with mode 0600; never overwrites
-    picluster key rotate                    replace the key of a running cluster, without an outage
-    picluster key rotate home               the same, if you have several clusters
-
 `rotate` needs all nodes. If one is unreachable it stops, and you can run it again later. See
 docs/guides/nodes.md.
 
@@ -17,37 +13,37 @@ reload` there.
 
 from __future__ import annotations
 
-import argparse
 from functools import partial
 from pathlib import Path
 
 from picluster.agent.configuration import read_keyring
 from picluster.controller.cluster.key_file import STEPS, text_after
+from picluster.core.console.command import Command, CommandGroup, Subcommand
+from picluster.core.console.options import Options, YesOption, option, word
 from picluster.core.system.files import create_file, renew_file
 from picluster.errors import PiclusterError
 from picluster.failover.wire import Keyring
-from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
+from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory
+from picluster.inventory.files import read_for_nodes
 
 PRIVATE = 0o600
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "file", type=Path, help="where to write it, such as inventory/home.key; or the word rotate (./rotate is a file)"
+class FileOptions(Options):
+    file: Path = word("FILE", parse=Path, help="where to write it, such as inventory/home.key")
+    rotate: str | None = option(
+        "--rotate", choices=STEPS, metavar="STEP", help="change an existing key by hand: add, swap, or drop"
     )
-    add_inventory(parser, "with rotate: the cluster's inventory")
-    parser.add_argument("--rotate", choices=STEPS, metavar="STEP", help="change an existing key by hand: add, swap, or drop")
-    parser.add_argument("-y", "--yes", action="store_true", help="with rotate: do not ask for confirmation")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    path: Path = arguments.file
-    if str(path) == "rotate" and not arguments.rotate:
-        return rotate_everywhere(arguments)
-    if arguments.inventory is not None:
-        raise PiclusterError(f"{arguments.inventory}: only `picluster key rotate` takes an inventory")
-    if arguments.rotate:
-        rotate(path, arguments.rotate)
+class RotateOptions(InventoryWord, YesOption):
+    pass
+
+
+def run(options: FileOptions) -> int:
+    path = options.file
+    if options.rotate:
+        rotate(path, options.rotate)
     else:
         write_new(path)
     first, *second = (known.hex() for known in read_keyring(path).ids)
@@ -75,23 +71,23 @@ def rotate(path: Path, step: str) -> None:
         raise PiclusterError(f"{path} cannot be written, and is unchanged: {error.strerror}") from error
 
 
-def rotate_everywhere(arguments: argparse.Namespace) -> int:
+def run_rotate(options: RotateOptions) -> int:
     """All three steps, on all nodes of a cluster."""
     # SSH is loaded only here: making a key does not need it.
     from picluster.controller.cluster.config_push import Dispatch  # noqa: PLC0415
     from picluster.controller.cluster.key_rotation import KeyFile, Rotation  # noqa: PLC0415
-    from picluster.controller.commands.up import UpOptions, UpRun, read  # noqa: PLC0415
-    from picluster.core.console.dialogue import confirmed, show_message  # noqa: PLC0415
+    from picluster.controller.commands.up_run import UpRun, UpSettings  # noqa: PLC0415
+    from picluster.core.console.dialogue import confirm, show_message  # noqa: PLC0415
     from picluster.provision.commands.console import watcher_for  # noqa: PLC0415
     from picluster.provision.commands.ssh_session import alone, open_session, who  # noqa: PLC0415
     from picluster.provision.secrets import open_secrets  # noqa: PLC0415
 
-    path = find_inventory(arguments.inventory)
-    inventory, text = read(path)
+    path = find_inventory(options.inventory)
+    inventory, text = read_for_nodes(path)
     secrets = open_secrets(path)
     file = secrets.cluster_key_path
     with alone(path, "key rotate"), open_session(path, inventory, watcher_for(inventory.nodes)) as opened:
-        if not confirmed(f"Change the key of {inventory.cluster} on {len(inventory.nodes)} nodes?", arguments):
+        if not confirm(f"Change the key of {inventory.cluster} on {len(inventory.nodes)} nodes?", yes=options.yes):
             show_message("nothing was done")
             return 0
 
@@ -101,9 +97,15 @@ def rotate_everywhere(arguments: argparse.Namespace) -> int:
 
         take = partial(rotate, file)
         Rotation(inventory, text, KeyFile(secrets.cluster_key, take), Dispatch(opened.pool, who())).run(say)
-        daemons = UpRun(opened, UpOptions(json=True, only=("agent",)))
+        daemons = UpRun(opened, UpSettings(json=True, only=("agent",)))
         for failure in daemons.renew_daemons(inventory.node_names) if inventory.backup else ():
             say(f"! {failure}")
     [known] = read_keyring(file).ids
     print(f"{file}: key {known.hex()} seals, and no other is accepted")
     return 0
+
+
+COMMAND = CommandGroup(
+    Subcommand("", "create the key file FILE with mode 0600; never overwrites", Command(FileOptions, run)),
+    Subcommand("rotate", "replace the key of a running cluster, without an outage", Command(RotateOptions, run_rotate)),
+)

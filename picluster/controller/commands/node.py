@@ -23,13 +23,13 @@ from typing import Any
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.health import spared
-from picluster.agent.commands.own_machine import add_own_machine, own_agreed
+from picluster.agent.commands.own_machine import OwnMachineOption, confirm_own_machine
 from picluster.agent.commands.remote_agent import ask_in
 from picluster.controller.cluster.config_push import Dispatch
 from picluster.controller.cluster.installed_inventory import Installed, installed_on
 from picluster.controller.cluster.membership import Membership
-from picluster.controller.commands import up
-from picluster.controller.commands.up import UpOptions, UpRun, read
+from picluster.controller.commands.set_up_options import WheelsOption, parse_wait
+from picluster.controller.commands.up_run import UpRun, UpSettings, set_up
 from picluster.controller.edits.guard import ANSWER_S, ask_holdings
 from picluster.controller.plan.up import STEPS_S
 from picluster.controller.recovery.system.own_verbs import run_verb
@@ -37,7 +37,9 @@ from picluster.controller.recovery.text import replacement
 from picluster.core.conditions.cluster import of_kind
 from picluster.core.conditions.condition import Kind
 from picluster.core.conditions.services import RECOVER
-from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.console.command import Command, CommandGroup, Subcommand
+from picluster.core.console.dialogue import ask_yes_or_no, confirm, show_lines, show_message
+from picluster.core.console.options import Completion, YesOption, flag, option, word
 from picluster.core.model.inventory import Node, Role
 from picluster.core.model.timing import LONGEST_LEASE_MS
 from picluster.core.system.files import create_file, replace_file
@@ -45,13 +47,13 @@ from picluster.core.texts.reasons import by_reason
 from picluster.errors import AccessError, ControlError, PiclusterError, ProvisionError
 from picluster.failover.wire import Keyring
 from picluster.inventory.apps import services_named
-from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
-from picluster.inventory.files import read_document
+from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory
+from picluster.inventory.files import read_document, read_for_nodes
 from picluster.inventory.toml.editor import Setting
-from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.forget_host import forget
-from picluster.provision.commands.ssh_session import Session, add_yes, alone, open_session, who
+from picluster.provision.commands.ssh_session import Session, alone, open_session, who
 from picluster.provision.nodes.node_client import Applied, undo
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import make_secrets, open_secrets
@@ -61,57 +63,80 @@ NOTHING_DONE = "nothing was done"
 FIRST_BOOT_S = 1_800.0
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    actions = parser.add_subparsers(dest="do", required=True, metavar="add|remove|replace")
-    add = actions.add_parser("add", help="add a node")
-    add.add_argument("node", help="its name, such as pi4")
-    add_inventory(add)
-    add.add_argument("--address", help="where to reach it (default: found by mDNS)")
-    add.add_argument("--user", help="its login user (default: the inventory's)")
-    add.add_argument("--voter", action="store_true", help="it votes, once it is set up")
-    add.add_argument("--witness", action="store_true", help="it votes, and never holds an address")
-    remove = actions.add_parser("remove", help="remove a node")
-    remove.add_argument("node")
-    add_inventory(remove)
-    remove.add_argument("--reset", action="store_true", help="also uninstall picluster there")
-    remove.add_argument("--gone", action="store_true", help="it is switched off for good: do not wait for its vote")
-    add_own_machine(remove)
-    replace = actions.add_parser("replace", help="put another board or card in its place")
-    replace.add_argument("node")
-    add_inventory(replace)
-    replace.add_argument("--force", action="store_true", help="continue even if the majority, and so every address, is lost")
-    help_text = "write no card, and wait so long for one that you write yourself, such as 10m"
-    replace.add_argument("--wait", type=up.duration, metavar="TIME", help=help_text)
-    for action in (add, replace):
-        action.add_argument(
-            "--with-edits", action="store_true", help="install this inventory's services, not those of the Pis"
-        )
-        action.add_argument("--wheels", type=Path, metavar="DIR", help="as for `picluster up`")
-    for action in (add, remove, replace):
-        add_yes(action)
+class InstallOptions(InventoryWord, WheelsOption, YesOption):
+    with_edits: bool = flag("--with-edits", help="install this inventory's services, not those of the Pis")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    path = find_inventory(arguments.inventory)
-    with alone(path, f"node {arguments.do}"):
-        if arguments.do == "remove":
-            return remove_node(path, arguments)
-        if arguments.do == "add":
-            if not confirmed(f"Add {arguments.node} to {path}?", arguments):
-                show_message(NOTHING_DONE)
-                return 0
-            options = UpOptions(arguments.yes, limit=(arguments.node,), wheels=arguments.wheels)
-            return add_node(path, options, settings_of(arguments), voter=arguments.voter, with_edits=arguments.with_edits)
-        retired = retire_board(path, arguments)
-    return 0 if retired is None else set_up_board(path, arguments, *retired)
+class AddOptions(InstallOptions):
+    node: str = word("NODE", completes=Completion.NODES, help="its name, such as pi4")
+    address: str | None = option("--address", help="where to reach it (default: found by mDNS)")
+    user: str | None = option("--user", help="its login user (default: the inventory's)")
+    voter: bool = flag("--voter", help="it votes, once it is set up")
+    witness: bool = flag("--witness", help="it votes, and never holds an address")
+
+
+class RemoveOptions(InventoryWord, OwnMachineOption, YesOption):
+    node: str = word("NODE", completes=Completion.NODES, help="its name, such as pi3")
+    reset: bool = flag("--reset", help="also uninstall picluster there")
+    gone: bool = flag("--gone", help="it is switched off for good: do not wait for its vote")
+
+
+class ReplaceOptions(InstallOptions):
+    node: str = word("NODE", completes=Completion.NODES, help="its name, such as pi2")
+    force: bool = flag("--force", help="continue even if the majority, and so every address, is lost")
+    wait_s: float | None = option(
+        "--wait",
+        parse=parse_wait,
+        metavar="TIME",
+        help="write no card, and wait so long for one that you write yourself, such as 10m",
+    )
+
+
+def run_add(options: AddOptions) -> int:
+    path = find_inventory(options.inventory)
+    with alone(path, "node add"):
+        if not confirm(f"Add {options.node} to {path}?", yes=options.yes):
+            show_message(NOTHING_DONE)
+            return 0
+        up_settings = UpSettings(yes=options.yes, limit=(options.node,), wheels=options.wheels)
+        settings = settings_of(options.address, options.user, witness=options.witness)
+        return add_node(path, up_settings, settings, voter=options.voter, with_edits=options.with_edits)
+
+
+def run_remove(options: RemoveOptions) -> int:
+    path = find_inventory(options.inventory)
+    with alone(path, "node remove"):
+        return remove_node(path, options.node, options.own_machine, reset=options.reset, gone=options.gone, yes=options.yes)
+
+
+def run_replace(options: ReplaceOptions) -> int:
+    """Stop the old board, write the new card, wait for the Pi, and add it."""
+    path = find_inventory(options.inventory)
+    name = options.node
+    with alone(path, "node replace"):
+        retired = retire_board(path, name, with_edits=options.with_edits, force=options.force, yes=options.yes)
+    if retired is None:
+        return 0
+    code, installed = retired
+    show_message(f"  if you stop here, go on with: picluster image flash {name}, then: picluster node add {name}")
+    if not options.wait_s:
+        if options.yes or not ask_yes_or_no(f"Write the new card of {name} now?"):
+            return code
+        if run_verb("image", "flash", name, "-i", str(path)) != 0:
+            return 1
+    show_message(f"Put the new card into {name}, and switch it on.")
+    up_settings = UpSettings(yes=True, limit=(name,), wheels=options.wheels)
+    set_up(path, replace(up_settings, wait_s=options.wait_s or FIRST_BOOT_S, installed=installed, expects_data=True))
+    with alone(path, "node replace"):
+        return add_node(path, up_settings, {}, voter=False, with_edits=options.with_edits)
 
 
 # ── add ─────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def add_node(path: Path, options: UpOptions, settings: Mapping[str, Setting], *, voter: bool, with_edits: bool) -> int:
-    """Adds the one node that `options` are limited to."""
-    [name] = options.limit
+def add_node(path: Path, up_settings: UpSettings, settings: Mapping[str, Setting], *, voter: bool, with_edits: bool) -> int:
+    """Adds the one node that `up_settings` are limited to."""
+    [name] = up_settings.limit
     with at_work(path, newcomer=name) as place:
         is_known = place.keep_services(name, with_edits=with_edits)
         place.members.settle()
@@ -119,7 +144,7 @@ def add_node(path: Path, options: UpOptions, settings: Mapping[str, Setting], *,
         place.members.announce(name, settings)
         missed = place.show_missed(name)
         make_host_key(path, name)
-        if code := bring_up(place, name, replace(options, expects_data=is_known)):
+        if code := bring_up(place, name, replace(up_settings, expects_data=is_known)):
             vote = " It does not vote yet." if voter else ""
             show_message(f"{name} is in {path}, but not set up.{vote} When it can be reached, run this again")
             return code
@@ -146,15 +171,15 @@ def show_kept(place: Place, path: Path, name: str, settings: Mapping[str, Settin
         show_message(f"{node.name} is in {path} already, and keeps {has}. For {value}, edit the file")
 
 
-def settings_of(arguments: argparse.Namespace) -> Mapping[str, Setting]:
-    role = Role.WITNESS.value if arguments.witness else None
-    given = {"role": role, "address": arguments.address, "user": arguments.user}
+def settings_of(address: str | None, user: str | None, *, witness: bool) -> Mapping[str, Setting]:
+    role = Role.WITNESS.value if witness else None
+    given = {"role": role, "address": address, "user": user}
     return {key: value for key, value in given.items() if value is not None}
 
 
-def bring_up(place: Place, name: str, options: UpOptions) -> int:
+def bring_up(place: Place, name: str, up_settings: UpSettings) -> int:
     """Set the node up; returns the exit code of that, or 0 if only other nodes have problems."""
-    work = UpRun(place.session, replace(options, installed=place.members.installed))
+    work = UpRun(place.session, replace(up_settings, installed=place.members.installed))
     done = work.once([name])
     if done.report is None:
         return 0
@@ -165,22 +190,21 @@ def bring_up(place: Place, name: str, options: UpOptions) -> int:
 # ── remove ──────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def remove_node(path: Path, arguments: argparse.Namespace) -> int:
-    name = arguments.node
+def remove_node(path: Path, name: str, own_machine: str | None, *, reset: bool, gone: bool, yes: bool) -> int:
     with at_work(path) as place:
-        if arguments.gone:
+        if gone:
             place.members.count_as_silent(name)
         place.members.settle()
         node = place.members.node(name)
         place.session.watcher.leave()
-        agreed = confirmed(f"Remove {name} from {path}{', and uninstall picluster' if arguments.reset else ''}?", arguments)
-        if not agreed or (arguments.reset and not own_agreed(place.session.inventory, [name], arguments, "clean")):
+        agreed = confirm(f"Remove {name} from {path}{', and uninstall picluster' if reset else ''}?", yes=yes)
+        if not agreed or (reset and not confirm_own_machine(place.session.inventory, [name], own_machine, "clean")):
             show_message(NOTHING_DONE)
             return 0
-        there = not arguments.gone and place.hand_over(node)
+        there = not gone and place.hand_over(node)
         place.members.take_vote(name)
         if there:
-            place.take_away(node, clean=arguments.reset)
+            place.take_away(node, clean=reset)
         place.members.forget(name)
         missed = place.show_missed(name) | place.renew_daemons()
     forget_host_key(path, name)
@@ -189,25 +213,24 @@ def remove_node(path: Path, arguments: argparse.Namespace) -> int:
             f"{name} was not reached, so nothing was changed there; keep it switched off, since its agent would still run"
         )
     show_parity(path)
-    return 1 if missed or (arguments.reset and not there) else 0
+    return 1 if missed or (reset and not there) else 0
 
 
 # ── replace ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def retire_board(path: Path, arguments: argparse.Namespace) -> tuple[int, Installed] | None:
+def retire_board(path: Path, name: str, *, with_edits: bool, force: bool, yes: bool) -> tuple[int, Installed] | None:
     """The exit code, and the services for the new card; None if the user declines."""
-    name = arguments.node
     with at_work(path) as place:
-        place.keep_services(name, with_edits=arguments.with_edits)
+        place.keep_services(name, with_edits=with_edits)
         place.members.settle()
         node = place.members.node(name)
         place.session.watcher.leave()
-        show_lines(*replacement(place.members.installed.merged(*read(path))[0], name))
-        if not confirmed(f"Replace {name}? The present node of this name is stopped.", arguments):
+        show_lines(*replacement(place.members.installed.merged(*read_for_nodes(path))[0], name))
+        if not confirm(f"Replace {name}? The present node of this name is stopped.", yes=yes):
             show_message(NOTHING_DONE)
             return None
-        if not arguments.force:
+        if not force:
             refuse_to_break(place, node)
         place.quiet(node)
         place.members.forget_board(name)
@@ -217,22 +240,6 @@ def retire_board(path: Path, arguments: argparse.Namespace) -> tuple[int, Instal
     show_message(f"{name} may be another board now; do not switch the old one on again with its old card")
     show_message(f"  its new host key, for the card: {private}")
     return 1 if missed else 0, place.members.installed
-
-
-def set_up_board(path: Path, arguments: argparse.Namespace, code: int, installed: Installed) -> int:
-    """Write the card, wait for the Pi, and add it. `code` is the exit code if that is left to the user."""
-    name, place = arguments.node, ("-i", str(path))
-    show_message(f"  if you stop here, go on with: picluster image flash {name}, then: picluster node add {name}")
-    if not arguments.wait:
-        if arguments.yes or not confirmed(f"Write the new card of {name} now?", arguments):
-            return code
-        if run_verb("image", "flash", name, *place) != 0:
-            return 1
-    show_message(f"Put the new card into {name}, and switch it on.")
-    options = UpOptions(yes=True, limit=(name,), wait=arguments.wait or FIRST_BOOT_S, wheels=arguments.wheels)
-    up.set_up(path, replace(options, installed=installed, expects_data=True))
-    with alone(path, "node replace"):
-        return add_node(path, replace(options, wait=None), {}, voter=False, with_edits=arguments.with_edits)
 
 
 def refuse_to_break(place: Place, node: Node) -> None:
@@ -263,7 +270,7 @@ class Place:
         seen = [outcome.value for outcome in asked.values() if outcome.value and outcome.value.inventory]
         is_known = any(has.inventory and has.inventory.node(name) for has in seen)
         if is_known and not with_edits:
-            self.members.installed = installed_on(seen, read(there.path)[1])
+            self.members.installed = installed_on(seen, read_for_nodes(there.path)[1])
             there.watcher.leave()
             for line in self.members.installed.told:
                 show_message(line)
@@ -329,7 +336,7 @@ class Place:
         """Returns whether that failed on some node."""
         names = [name for name in self.members.edition.inventory.node_names if name not in self.members.missed]
         failures = UpRun(
-            self.session, UpOptions(json=True, only=("agent",), installed=self.members.installed)
+            self.session, UpSettings(json=True, only=("agent",), installed=self.members.installed)
         ).renew_daemons(names)
         self.session.watcher.leave()
         for failure in failures:
@@ -349,7 +356,7 @@ class Place:
 @contextmanager
 def at_work(path: Path, newcomer: str = "") -> Iterator[Place]:
     """Open one session for all steps, so that a password is asked for once. `newcomer` need not be in the inventory yet."""
-    inventory = read(path)[0]
+    inventory = read_for_nodes(path)[0]
     known = inventory.node(newcomer) is not None
     watched = inventory.nodes if known or not newcomer else (*inventory.nodes, Node(newcomer))
 
@@ -365,7 +372,7 @@ def at_work(path: Path, newcomer: str = "") -> Iterator[Place]:
 @contextmanager
 def holder_of(arguments: argparse.Namespace) -> Iterator[Callable[..., dict[str, Any]]]:
     """As `agent_of`, for the holder of the address. Raises PiclusterError if it has none."""
-    path, inventory = opened(arguments)
+    path, inventory = open_inventory(arguments.inventory)
     if inventory.configuration.floating(arguments.address) is None:
         arguments.address = (
             next((service.address for service in services_named(inventory, arguments.address)), None) or arguments.address
@@ -397,7 +404,14 @@ def forget_host_key(path: Path, name: str) -> Path:
 
 
 def show_parity(path: Path) -> None:
-    configuration = read(path)[0].configuration
+    configuration = read_for_nodes(path)[0].configuration
     number = len(configuration.voters)
     if number % 2 == 0 and not configuration.tie_breaker:
         show_message(f"{number} voters tolerate no more failures than {number - 1}: add a voter, or remove one")
+
+
+COMMAND = CommandGroup(
+    Subcommand("add", "add a node", Command(AddOptions, run_add)),
+    Subcommand("remove", "remove a node", Command(RemoveOptions, run_remove)),
+    Subcommand("replace", "put another board or card in its place", Command(ReplaceOptions, run_replace)),
+)

@@ -11,49 +11,57 @@ Exit code 0: all nodes are upgraded and the cluster is healthy; 1: only some are
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import Collection
 from contextlib import nullcontext
-from pathlib import Path
 
 from picluster.agent.clients.cluster import Cluster
-from picluster.controller.commands.up import UpRun, add_allow_downgrade, read
+from picluster.controller.commands.set_up_options import DowngradeOption, WheelsOption
+from picluster.controller.commands.up_run import UpRun, UpSettings
 from picluster.controller.plan.report import Report
 from picluster.controller.plan.up import Survey, Up
 from picluster.controller.plan.upgrade import Upgrade
-from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
+from picluster.core.console.command import Command
+from picluster.core.console.options import DryRunOption, YesOption, flag
+from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory
+from picluster.inventory.files import read_for_nodes
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import add_yes, alone, open_session
+from picluster.provision.commands.ssh_session import alone, open_session
 
 PART = "agent"
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_inventory(parser)
-    parser.add_argument("--dry-run", action="store_true", help="only show what would be done")
-    parser.add_argument("--diff", action="store_true", help="show the changes in files")
-    add_allow_downgrade(parser)
-    parser.add_argument("--wheels", type=Path, metavar="DIR", help="use libraries from there instead of a package index")
-    add_yes(parser)
-    parser.set_defaults(limit=(), only=(PART,), reboot=False, json=False)
+class UpgradeOptions(InventoryWord, DryRunOption, DowngradeOption, WheelsOption, YesOption):
+    diff: bool = flag("--diff", help="show the changes in files")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    path = find_inventory(arguments.inventory)
-    inventory = read(path)[0]
+def run(options: UpgradeOptions) -> int:
+    path = find_inventory(options.inventory)
+    inventory = read_for_nodes(path)[0]
     with (
-        nullcontext() if arguments.dry_run else alone(path, "upgrade"),
+        nullcontext() if options.dry_run else alone(path, "upgrade"),
         open_session(path, inventory, watcher_for(inventory.nodes)) as opened,
     ):
-        return OneByOne(opened, arguments).run()
+        settings = UpSettings(
+            only=(PART,),
+            yes=options.yes,
+            dry_run=options.dry_run,
+            diff=options.diff,
+            wheels=options.wheels,
+            erase=None,
+            allow_downgrade=options.allow_downgrade,
+        )
+        return OneByOne(opened, settings).run()
 
 
 class OneByOne(UpRun):
     """Like `up`, but one node after the other."""
 
     def _apply(self, up: Up, survey: Survey, _new: Collection[str]) -> Report:
-        inventory = read(self._session.path)[0]
+        inventory = read_for_nodes(self._session.path)[0]
         return Upgrade(inventory, up, Cluster(self._session.pool, inventory)).apply(survey)
 
     def _hints(self, report: Report) -> list[str]:
         return [line.replace("picluster up", "picluster upgrade") for line in super()._hints(report)]
+
+
+COMMAND = Command(UpgradeOptions, run)

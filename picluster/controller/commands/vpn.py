@@ -8,20 +8,20 @@ Exit code 0: done; 1: some nodes did not get the change, so run `picluster up` a
 
 from __future__ import annotations
 
-import argparse
 import json
 import sys
 from contextlib import nullcontext, redirect_stdout
 from pathlib import Path
 
+from picluster.core.console.command import Command, CommandGroup, Subcommand
 from picluster.core.console.dialogue import show_lines, show_message
-from picluster.core.console.parts import Part
+from picluster.core.console.options import JsonOption, flag, option, word
 from picluster.core.console.qr_code import show_qr_code
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import plain
 from picluster.core.system.files import create_file, renew_file
 from picluster.errors import PiclusterError
-from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory
+from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 from picluster.inventory.files import read_document, read_inventory
 from picluster.inventory.value_reader import suggestion
 from picluster.provision.secrets import place_of
@@ -37,39 +37,27 @@ from picluster.sites.vpn.devices import (
 from picluster.sites.vpn.service import CONFIGURATION, TEMPLATE, vpn_service
 
 PRIVATE = 0o600
-VERB_PARTS = {
-    "": Part("", "list the devices", "--to --yes --json"),
-    "add": Part("DEVICE", "add a device, such as phone, and show a QR code for the WireGuard app", "--to --yes --json"),
-    "remove": Part(
-        "DEVICE", "remove a device, which ends its connection", "--yes --json", details="No effect here:\n  --to"
-    ),
-}
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("do", nargs="?", choices=[name for name in VERB_PARTS if name], metavar="PART")
-    parser.add_argument("device", nargs="?", metavar="DEVICE")
-    add_inventory_option(parser)
-    parser.add_argument("--to", type=Path, metavar="FILE", help="add: write the device's configuration to this new file")
-    parser.add_argument("-y", "--yes", action="store_true", help="apply the plan without asking")
-    parser.add_argument("--json", action="store_true", help="print the result as JSON")
+class ListOptions(InventoryOption, JsonOption):
+    pass
 
 
-def run(arguments: argparse.Namespace) -> int:
-    path = find_inventory(arguments.inventory)
-    inventory = read_inventory(path)
-    file = server_file(path, inventory)
-    server = read_document(file).text
-    if arguments.do is None:
-        devices = devices_in(server)
-        lines = [f"{device.address:<15} {device.name}" for device in devices] or ["no devices yet: picluster vpn add phone"]
-        show_lines(json.dumps(plain(devices), indent=2) if arguments.json else "\n".join(lines))
-        return 0
-    if arguments.device is None:
-        raise PiclusterError(f"which device? Name one: picluster vpn {arguments.do} phone")
-    if arguments.do == "add":
-        return add(path, inventory, file, server, arguments)
-    return remove(path, file, server, arguments)
+class DeviceOptions(InventoryOption, JsonOption):
+    device: str = word("DEVICE", if_missing="which device?", help="its name, such as phone")
+    yes: bool = flag("-y", "--yes", help="apply the plan without asking")
+
+
+class AddOptions(DeviceOptions):
+    to: Path | None = option("--to", parse=Path, metavar="FILE", help="write the device's configuration to this new file")
+
+
+def run_list(options: ListOptions) -> int:
+    path = find_inventory(options.inventory)
+    devices = devices_in(read_document(server_file(path, read_inventory(path))).text)
+    lines = [f"{device.address:<15} {device.name}" for device in devices] or ["no devices yet: picluster vpn add phone"]
+    show_lines(json.dumps(plain(devices), indent=2) if options.json else "\n".join(lines))
+    return 0
 
 
 def server_file(path: Path, inventory: Inventory) -> Path:
@@ -89,31 +77,35 @@ def template_file(path: Path, inventory: Inventory) -> Path:
     return path.parent / name
 
 
-def add(path: Path, inventory: Inventory, file: Path, server: str, arguments: argparse.Namespace) -> int:
+def run_add(options: AddOptions) -> int:
     from picluster.sites.system.wireguard_keys import new_keys  # noqa: PLC0415  its library takes a moment to load
 
+    path = find_inventory(options.inventory)
+    inventory = read_inventory(path)
+    file = server_file(path, inventory)
+    server = read_document(file).text
     try:
         keys = new_keys(setting(server, "PrivateKey"))
     except ValueError:
         raise PiclusterError(f"{file} has no valid PrivateKey. Restore the file from a backup") from None
     source = template_file(path, inventory)
     template = read_document(source).text
-    device = Device(arguments.device, str(free_address(server, template, str(source))))
+    device = Device(options.device, str(free_address(server, template, str(source))))
     changed = with_device(server, device, keys)
     text = device_configuration(template, str(source), inventory, device, keys)
-    if arguments.to:
-        _create(arguments.to, text)
+    if options.to:
+        _create(options.to, text)
     try:
-        code = apply(path, file, server, changed, arguments)
+        code = apply(path, file, server, changed, yes=options.yes, as_json=options.json)
     except BaseException:
-        if arguments.to:
-            arguments.to.unlink()
+        if options.to:
+            options.to.unlink()
         raise
-    if arguments.json:
-        handed = {"file": str(arguments.to)} if arguments.to else {"configuration": text}
+    if options.json:
+        handed = {"file": str(options.to)} if options.to else {"configuration": text}
         print(json.dumps({"name": device.name, "address": device.address, **handed}, indent=2))
-    elif arguments.to:
-        show_lines(f"Import {arguments.to} into WireGuard on {device.name}, and then delete it: it is a key to your home.")
+    elif options.to:
+        show_lines(f"Import {options.to} into WireGuard on {device.name}, and then delete it: it is a key to your home.")
     else:
         show_qr_code(text)
         show_lines(f"Scan this with the WireGuard app on {device.name}. Show it to nobody else: it is a key to your home.")
@@ -124,12 +116,17 @@ def add(path: Path, inventory: Inventory, file: Path, server: str, arguments: ar
     return code
 
 
-def remove(path: Path, file: Path, server: str, arguments: argparse.Namespace) -> int:
-    name, names = arguments.device, [device.name for device in devices_in(server)]
+def run_remove(options: DeviceOptions) -> int:
+    path = find_inventory(options.inventory)
+    inventory = read_inventory(path)
+    file = server_file(path, inventory)
+    server = read_document(file).text
+    name = options.device
+    names = [device.name for device in devices_in(server)]
     if name not in names:
         raise PiclusterError(f"there is no device {name!r}. {suggestion(name, names) if names else 'There are none'}")
-    code = apply(path, file, server, without_device(server, name), arguments)
-    if arguments.json:
+    code = apply(path, file, server, without_device(server, name), yes=options.yes, as_json=options.json)
+    if options.json:
         print(json.dumps({"name": name, "removed": not code}, indent=2))
     elif not code:
         show_lines(f"✓ {name} can no longer connect")
@@ -138,22 +135,22 @@ def remove(path: Path, file: Path, server: str, arguments: argparse.Namespace) -
     return code
 
 
-def apply(path: Path, file: Path, before: str, after: str, arguments: argparse.Namespace) -> int:
+def apply(path: Path, file: Path, before: str, after: str, *, yes: bool, as_json: bool) -> int:
     """Change the server's configuration, and run `up`; returns its exit code. If that is declined, refused or interrupted,
     the old configuration stays, so that the command can be repeated. Raises PiclusterError."""
-    from picluster.controller.commands import up  # noqa: PLC0415  SSH is loaded where it is wanted
+    from picluster.controller.commands.up_run import UpRun, UpSettings  # noqa: PLC0415  SSH is loaded where it is wanted
     from picluster.provision.commands.console import watcher_for  # noqa: PLC0415  as above
     from picluster.provision.commands.ssh_session import alone, open_session  # noqa: PLC0415  as above
 
-    options, inventory = up.UpOptions(yes=arguments.yes), read_inventory(path)
+    inventory = read_inventory(path)
     with (
-        redirect_stdout(sys.stderr) if arguments.json else nullcontext(),
+        redirect_stdout(sys.stderr) if as_json else nullcontext(),
         alone(path, "vpn"),
-        open_session(path, inventory, watcher_for(inventory.nodes, quiet=arguments.json)) as opened,
+        open_session(path, inventory, watcher_for(inventory.nodes, quiet=as_json)) as opened,
     ):
         if read_document(file).text != before:
             raise PiclusterError(f"{file} has been changed meanwhile. Run this again")
-        work = up.UpRun(opened, options)
+        work = UpRun(opened, UpSettings(yes=yes))
         renew_file(file, after.encode())
         try:
             done = work.once(())
@@ -171,3 +168,10 @@ def _create(file: Path, text: str) -> None:
         create_file(file, text, PRIVATE)
     except OSError as error:
         raise PiclusterError(f"{file} cannot be created: {error.strerror}. Name another file") from error
+
+
+COMMAND = CommandGroup(
+    Subcommand("", "list the devices", Command(ListOptions, run_list, only_looks=True)),
+    Subcommand("add", "add a device, such as phone, and show a QR code for the WireGuard app", Command(AddOptions, run_add)),
+    Subcommand("remove", "remove a device, which ends its connection", Command(DeviceOptions, run_remove)),
+)

@@ -3,8 +3,7 @@
 
 from __future__ import annotations
 
-import argparse
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from picluster.core.console.dialogue import show_message, typed
@@ -15,29 +14,26 @@ from picluster.provision.node_context import services_of
 from picluster.volumes.install.disk_formatting import NodeDisk, serials, unconfirmed
 
 
-def add_erase(parser: argparse.ArgumentParser) -> None:
-    help_text = "erase this node's disk with this serial number, if a volume needs it; --yes is not enough"
-    parser.add_argument("--erase", action="append", default=[], metavar="[NODE=]SERIAL", help=help_text)
-
-
 class Erasure:
     """The disks that a run may erase."""
 
-    def __init__(self, arguments: argparse.Namespace, path: Path) -> None:
-        """`path` is that of the inventory."""
-        self._arguments, self._path = arguments, path
+    def __init__(self, path: Path, erase: Sequence[str] | None, *, yes: bool) -> None:
+        """`path` is that of the inventory. `erase` has the values of `--erase`, or is None if the run erases no disk."""
+        self._path = path
+        self._erase = erase
+        self._yes = yes
         self._answers: dict[NodeDisk, bool] = {}
 
     def agreed(self, inventory: Inventory) -> frozenset[NodeDisk]:
         """Raises PiclusterError where `--erase` may mean several disks."""
-        named = (disk for word in getattr(self._arguments, "erase", ()) for disk in _named(word, inventory))
+        named = (disk for word in self._erase or () for disk in _named(word, inventory))
         return frozenset((*named, *(disk for disk, yes in self._answers.items() if yes)))
 
     def ask(self, inventory: Inventory, facts: Mapping[str, Facts]) -> bool:
         """Ask for each disk once; whether there is one more that may be erased. Raises PiclusterError with `--yes`, and
         without a terminal."""
-        if not hasattr(self._arguments, "erase"):
-            return False  # other verbs than `up` do not format disks
+        if self._erase is None:
+            return False
         before = self.agreed(inventory)
         for node, disk in _waiting(inventory, facts, before):
             if (node, disk.serial) not in self._answers:
@@ -47,7 +43,7 @@ class Erasure:
     def _confirmed(self, node: str, disk: DiskFact) -> bool:
         what = f"The disk {disk.serial} of {node} ({disk.about}) has {disk.content}."
         command = f"{what} To erase that: picluster up {self._path} --erase {node}={disk.serial}"
-        if self._arguments.yes:
+        if self._yes:
             raise PiclusterError(command)
         try:
             answer = typed(f"{what} To erase that, type the disk's serial number: ", secret=False)

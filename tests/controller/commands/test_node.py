@@ -14,7 +14,7 @@ from typing import cast
 
 import pytest
 
-from picluster.cli.main import parser_of
+from picluster.cli.command_line import parse_line
 from picluster.controller.commands.node import Place, settings_of, show_kept
 from picluster.core.system.files import create_file
 from picluster.failover.wire import Keyring
@@ -146,7 +146,8 @@ def test_what_add_does_not_change_of_a_node_that_is_there_is_told(capsys: pytest
         (["--address", "192.168.1.99"], "pi4 is in home.toml already, and keeps address = 192.168.1.24. For 192"),
         ([], ""),
     ):
-        show_kept(place, Path("home.toml"), "pi4", settings_of(parser_of("node").parse_args(["add", "pi4", *words])))
+        options = parse_line("node", ["add", "pi4", *words])[1]
+        show_kept(place, Path("home.toml"), "pi4", settings_of(options.address, options.user, witness=options.witness))
         said = capsys.readouterr().err
         assert said.startswith(told)
         assert bool(said) == bool(told)

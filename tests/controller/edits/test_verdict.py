@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from picluster.controller.cluster.config_push import Dispatch, PushedFiles
-from picluster.controller.commands.up import hints
+from picluster.controller.commands.up_run import hints
 from picluster.controller.edits.findings import Code
 from picluster.controller.edits.verdict import needs_up
 from picluster.controller.plan.report import NodeReport, Report, State

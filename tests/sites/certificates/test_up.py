@@ -1,6 +1,5 @@
 """What `picluster up` does for the sites of an inventory before it contacts a node."""
 
-import argparse
 import http.client
 import shutil
 import socket
@@ -9,7 +8,7 @@ import ssl
 import pytest
 
 from picluster.cli.main import main
-from picluster.controller.commands.up import UpRun
+from picluster.controller.commands.up_run import UpRun, UpSettings
 from picluster.core.system.files import create_file
 from picluster.errors import PiclusterError
 from picluster.failover.wire import Keyring
@@ -52,7 +51,7 @@ def material(path, text):
     """What `up` brings to nodes."""
     path.write_text(text)
     inventory = load(text, "home.toml")
-    work = UpRun(Session(path, inventory, open_secrets(path), None, Quiet(())), argparse.Namespace(json=False))
+    work = UpRun(Session(path, inventory, open_secrets(path), None, Quiet(())), UpSettings())
     return work._material(inventory, text.encode())
 
 

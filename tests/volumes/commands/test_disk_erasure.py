@@ -1,15 +1,15 @@
 """A disk with content is erased for a volume only after its serial number was given, whatever `--yes` says."""
 
-import argparse
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from picluster.cli.command_line import parse_line
 from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.volumes.commands import disk_erasure
-from picluster.volumes.commands.disk_erasure import Erasure, add_erase
+from picluster.volumes.commands.disk_erasure import Erasure
 from tests.provision.example_nodes import BOOKWORM
 from tests.volumes.install.test_disk_formatting import CLUSTER, EMPTY, PHOTOS, TEXT
 
@@ -19,9 +19,7 @@ BOTH = {"pi1": replace(BOOKWORM, disks=(replace(PHOTOS, content="ext4 “scratch
 
 
 def erasure(*words, yes=False):
-    parser = argparse.ArgumentParser()
-    add_erase(parser)
-    return Erasure(argparse.Namespace(**vars(parser.parse_args(words)), yes=yes), Path("home.toml"))
+    return Erasure(Path("home.toml"), parse_line("up", words)[1].erase, yes=yes)
 
 
 @pytest.mark.parametrize(("answer", "agreed"), [("S5", {("pi1", "S5")}), ("y", set()), ("", set())])

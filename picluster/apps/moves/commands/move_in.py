@@ -6,7 +6,6 @@ it, every failure starts the old containers again, and the move can be repeated.
 
 from __future__ import annotations
 
-import argparse
 import json
 import shlex
 import threading
@@ -21,7 +20,7 @@ from picluster.apps.moves.commands.transfer import Transfer
 from picluster.apps.moves.folders import paired_folders, parts_with_data, unfit_data
 from picluster.apps.moves.projects import OldProject
 from picluster.apps.moves.system.docker_host import DockerHost
-from picluster.core.console.dialogue import confirmed, show_message
+from picluster.core.console.dialogue import confirm, show_message
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.snapshot import ServiceView
 from picluster.core.system.files import renew_file
@@ -59,13 +58,13 @@ class MoveIn:
     _is_over: bool = False
     _stopping: threading.Lock = field(default_factory=threading.Lock)
 
-    def run(self, architectures: Mapping[str, str], arguments: argparse.Namespace) -> str:
+    def run(self, architectures: Mapping[str, str], *, yes: bool) -> str:
         """Returns its line for the report. `architectures` are by node."""
         project, content = old_project(self.host, self.project_name), read_for_nodes(self.there.path)[1]
         volume, pairs = paired_folders(self.there.inventory, self.app, project)
         self._check_processor(project, [architectures.get(node, "") for node in (volume.nodes if volume else ())])
         name, host = self.app.name, self.host.name
-        if not confirmed(f"Move {name} in? It is copied while it runs, and then stopped on {host} for the rest.", arguments):
+        if not confirm(f"Move {name} in? It is copied while it runs, and then stopped on {host} for the rest.", yes=yes):
             return f"! {name} stays on {host}, and stopped on the Pis"
 
         def stage(shell: Shell) -> None:

@@ -1,0 +1,500 @@
+"""Sets nodes up to match the inventory: the procedure of `picluster up`, which other verbs use as a part of theirs."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, nullcontext
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+
+from picluster import features
+from picluster.agent.commands.own_machine import confirm_own_machine
+from picluster.backup.commands.over_ssh import relist_backups
+from picluster.backup.install import PAPER_FILES
+from picluster.backup.places import CLUSTER_FILES
+from picluster.backup.secrets import Makers, backup_material
+from picluster.controller.cluster.installed_inventory import Installed, installed_but
+from picluster.controller.edits.guard import EditGuard, ask_holdings
+from picluster.controller.plan import report as report_text
+from picluster.controller.plan.desired_state import PARTS
+from picluster.controller.plan.new_apps import describe_new_apps, new_apps
+from picluster.controller.plan.node_planner import Images, NodePlanner
+from picluster.controller.plan.report import NodeReport, Report, State
+from picluster.controller.plan.up import Survey, Up
+from picluster.controller.plan.wait import Arrivals, NodeWaiter, absent_plan, absent_report, expected, together
+from picluster.core.console.dialogue import confirm, show_lines, show_message
+from picluster.core.model.inventory import FloatingAddress, Inventory, Role
+from picluster.core.system.files import create_file, renew_file
+from picluster.core.system.network.tcp_check import answers
+from picluster.errors import Mistake, PiclusterError
+from picluster.inventory import load
+from picluster.inventory.apps import apps_of, services_named
+from picluster.inventory.commands.region_warnings import doubtful_places
+from picluster.inventory.files import read_document, read_for_nodes
+from picluster.inventory.loader import warnings_of
+from picluster.inventory.toml.editor import TomlEditor
+from picluster.power.commands.outlet_options import plug_secrets
+from picluster.provision.commands.chosen_nodes import chosen
+from picluster.provision.commands.console import watcher_for
+from picluster.provision.commands.ssh_session import Session, WayIn, alone, open_session, who
+from picluster.provision.facts import Facts
+from picluster.provision.needs import Needs
+from picluster.provision.node_context import BackupMaterial, Material
+from picluster.provision.nodes.pool import NodePool
+from picluster.provision.nodes.prompts import Prompts
+from picluster.provision.plan import Plan
+from picluster.provision.plan_text import describe_plan
+from picluster.provision.secrets import Secrets
+from picluster.provision.software.agent_wheels import wheels_for
+from picluster.provision.software.unit_files import unit_files
+from picluster.provision.steps import Blob, MakeEnvironment
+from picluster.services.commands.container_images import container_images
+from picluster.services.commands.rollback import new_update_id
+from picluster.services.commands.start_stop import known
+from picluster.services.install.service_files import read_service_files
+from picluster.services.updates.of_plan import PlanUpdates
+from picluster.services.updates.rollout import Rollout
+from picluster.sites.commands.site_certificates import prepare_certificates
+from picluster.sites.names import names_to_enter
+from picluster.volumes.commands.disk_erasure import Erasure
+from picluster.volumes.install.replicator import copied_volumes
+
+ASK_S = 60.0
+REACH_S = 8.0
+"""A front door that has just stopped keeps new connections waiting for 4 s, and TCP may not ask again before the seventh."""
+HAD_DATA = "had-data"
+"""In the folder of secrets: the only witness if all cards are new."""
+REDRAFTS = 5
+"""How often the inventory may change during one run."""
+
+
+def offer_to_end_password(path: Path, inventory: Inventory, asking: Collection[str], settings: UpSettings) -> bool:
+    """Offers once to end the questions for sudo's password. The inventory keeps the answer.
+
+    `asking` are the nodes on which sudo wanted a password. Returns whether the inventory was changed.
+
+    `--yes` does not agree to this, and a run for a part of the cluster cannot bring the answer to all nodes.
+    """
+    nodes = [node for node in inventory.nodes if node.name in asking and node.role is Role.MEMBER]
+    is_partial = settings.limit or settings.only or settings.wait_s
+    if not nodes or nodes[0].access.sudo_password is not None or is_partial or settings.yes or settings.dry_run:
+        return False
+    user = nodes[0].access.user
+    show_message(
+        f"sudo on {', '.join(node.name for node in nodes)} wants a password, so each command that changes something asks."
+    )
+    show_message(f"picluster can turn that off, as on the cards that it writes. Then whoever logs in as {user}, or has")
+    show_message(f"{path.with_suffix('.secrets')}, is root on the Pis without a password. `picluster reset` undoes it.")
+    keeps = not confirm("Use sudo without a password from now on?", yes=settings.yes)
+    document = read_document(path)
+    editor = TomlEditor(document.text)
+    editor.set(("access", "sudo_password"), str(keeps).lower())
+    load(editor.text, str(path))
+    renew_file(path, document.encode(editor.text))
+    show_message(f"{path} has your answer: sudo_password = {str(keeps).lower()} in [access]")
+    return True
+
+
+def set_up(path: Path, settings: UpSettings) -> int:
+    """With a session of its own."""
+    inventory = read_for_nodes(path)[0]
+    nodes = chosen(inventory, settings.limit)
+    for name in settings.names:
+        known(inventory, name, path)
+    awaited = {} if settings.wait_s is None else expected(nodes)
+    with (
+        nullcontext() if settings.dry_run else alone(path, "up"),
+        open_session(path, inventory, watcher_for(nodes, quiet=settings.json), awaited) as opened,
+    ):
+        if not awaited and any(app.origin for app in apps_of(inventory).values()):
+            return run_with_arrivals(opened, settings)
+        work = UpRun(opened, settings, offers=True)
+        return run_as_they_come(work, opened, awaited, settings.wait_s) if awaited and settings.wait_s else work.run()
+
+
+def run_with_arrivals(opened: Session, settings: UpSettings) -> int:
+    """The Pis get the apps that are still with Docker, and keep them stopped. Then these move in, one at a time."""
+    from picluster.controller.commands.arrivals import ArrivingApps  # noqa: PLC0415  most runs have none
+
+    with ExitStack() as logins:
+        (apps := ArrivingApps(opened, logins, settings.names, yes=settings.yes, dry_run=settings.dry_run)).prepare()
+        work = UpRun(opened, settings, offers=True)
+        if settings.dry_run or settings.limit or settings.only:
+            return work.run()
+        done = work.once(())
+        if done.report is None or done.report.failed or done.plan.refusals:
+            return 0 if done.report is None else work.conclude(done.plan, done.report)
+        opened.watcher.leave()
+        return work.conclude(done.plan, apps.move_in(done.report, work.architectures, work.again))
+
+
+def run_as_they_come(work: UpRun, opened: Session, awaited: dict[str, str], most_s: float) -> int:
+    """Set up each of the awaited nodes as it appears. Those that do not appear count as failed."""
+    began_s, order = time.monotonic(), tuple(awaited)
+    with lookouts(opened) as pool:
+        arrivals = Arrivals(pool, chosen(opened.inventory, order), awaited, opened.watcher)
+        done = [work.once(come) for come in arrivals.within(most_s)]
+    plans = [plan for result in done for plan in result.plan.nodes]
+    plans += [absent_plan(name, why, most_s) for name, why in awaited.items()]
+    reports = [result.report or declined(result.plan) for result in done]
+    reports.append(Report(tuple(absent_report(name, why, most_s) for name, why in awaited.items()), 0.0))
+    plan, report = together(order, plans, reports, time.monotonic() - began_s)
+    refusals = dict.fromkeys(refusal for result in done for refusal in result.plan.refusals)
+    return work.conclude(replace(plan, refusals=tuple(refusals)), report)
+
+
+@contextmanager
+def lookouts(opened: Session) -> Iterator[NodePool]:
+    """A pool that only checks which nodes are ready, and asks no questions."""
+    prompts = Prompts(NodeWaiter(opened.watcher))
+    with NodePool(WayIn(opened.inventory, opened.secrets, prompts).open, prompts) as pool:
+        yield pool
+
+
+def declined(plan: Plan) -> Report:
+    """The report for a plan that the user declined."""
+    return Report(tuple(NodeReport(node.node, State.NOTHING, text="left as it was") for node in plan.nodes), 0.0)
+
+
+@dataclass(frozen=True, slots=True)
+class Round:
+    """A plan and its result."""
+
+    plan: Plan
+    report: Report | None = None
+    """None if nothing was done: after a declined question or with --dry-run."""
+
+
+@dataclass(kw_only=True)
+class UpSettings:
+    """Says what a run sets up, and how."""
+
+    names: tuple[str, ...] = ()
+    """The apps and services whose edits are applied; all if it is empty."""
+    yes: bool = False
+    json: bool = False
+    limit: tuple[str, ...] = ()
+    only: tuple[str, ...] = ()
+    wait_s: float | None = None
+    wheels: Path | None = None
+    erase: tuple[str, ...] | None = ()
+    """The disks that may be erased without a question. With None, the user is not asked about any either."""
+    dry_run: bool = False
+    diff: bool = False
+    reboot: bool = False
+    own_machine: str | None = None
+    allow_downgrade: bool = False
+    rehearses: bool = True
+    undoes: bool = True
+    """Whether an update that fails is taken back."""
+    installed: Installed = field(default_factory=Installed)
+    """The services to install, if they are not those of the file."""
+    keeps_versions: bool = False
+    """Whether updates of installed services are left to `up`."""
+    lost: frozenset[str] = frozenset()
+    expects_data: bool = False
+    """These two as in `EditGuard`."""
+
+
+class UpRun:
+    """Plans and applies within one session."""
+
+    def __init__(self, opened: Session, settings: UpSettings, *, offers: bool = False) -> None:
+        """`offers`: whether it may offer to end the sudo password, which edits the inventory."""
+        self._session = opened
+        self._settings = settings
+        self._offers = offers
+        self._names: Sequence[str] = settings.names
+        self._expects_data = self._settings.expects_data or (opened.path.with_suffix(".secrets") / HAD_DATA).exists()
+        self._images = container_images(opened.path, self._say)
+        self._erasure = Erasure(opened.path, settings.erase, yes=settings.yes)
+        self.architectures: dict[str, str] = {}
+        """By node, after a round."""
+        self._said: set[str] = set()
+        self._doubts: set[Mistake] = set()
+        """Warnings about the inventory that were printed."""
+        self._problems: set[tuple[str, str]] = set()
+        """The same of nodes that cannot be changed, with their names."""
+
+    def run(self) -> int:
+        done = self.once(self._settings.limit)
+        if self._settings.dry_run:
+            return self._planned(done.plan)
+        return 0 if done.report is None else self.conclude(done.plan, done.report)
+
+    def once(self, limit: Sequence[str]) -> Round:
+        """Survey, plan, ask, apply. Plans again if the inventory was edited meanwhile, so that only confirmed changes are
+        applied."""
+        if self._names:
+            self._settings = replace(self._settings, installed=self._installed_but_named(), keeps_versions=True)
+        for _ in range(REDRAFTS):
+            inventory, content = self._read()
+            up = self._up(inventory, content)
+            noted = dict(self._images.notes)
+            survey = up.survey(chosen(inventory, limit), self._settings.only)
+            is_news = (inventory.backup or apps_of(inventory)) and self._images.notes != noted
+            if is_news and not self._settings.dry_run:
+                # Apps get what the images declare that the survey has just chosen, and the archive for backups names them.
+                self._images.keep(self._images.notes)
+                inventory, content = self._read()
+                up = self._up(inventory, content)
+                survey = up.survey(chosen(inventory, limit), self._settings.only)
+            self._session.watcher.leave()
+            self.architectures = {name: facts.architecture for name, facts in survey.facts.items()}
+            if self._offers and offer_to_end_password(
+                self._session.path, inventory, self._session.sudo_asked, self._settings
+            ):
+                continue
+            if not self._settings.json:
+                is_whole = "services" in (survey.only or PARTS) and any(node.changes for node in survey.plan.nodes)
+                new = describe_new_apps(inventory, content, survey.facts) if is_whole else ()
+                show_lines(
+                    *describe_plan(replace(survey.plan, notices=(*new, *survey.plan.notices)), diff=self._settings.diff)
+                )
+                self._problems.update((node.node, node.problem) for node in survey.plan.nodes)
+            self._show_warnings()
+            if self._settings.dry_run:
+                return Round(survey.plan)
+            if self._erasure.ask(inventory, survey.facts):
+                continue
+            if not self._agreed(survey):
+                show_message("nothing was done")
+                return Round(survey.plan)
+            if self._read() == (inventory, content):
+                self._images.fetch(survey.plan)
+                is_awaited = self._offers and self._settings.rehearses
+                awaited = new_apps(inventory, content, survey.facts) if is_awaited else {}
+                noted, report = dict(self._images.notes), self._apply(up, survey, awaited)
+                if inventory.backup and self._images.notes != noted and "agent" in (survey.only or PARTS):
+                    report = _with_new_archive(self._up(inventory, content), report)
+                has_data = inventory.backup and any(service.volumes for service in inventory.services)
+                if has_data and report.exit_code == 0:
+                    note_data(self._session.path)
+                return Round(survey.plan, report)
+            show_message(f"{self._session.path} has been edited since it was read; planning again")
+        raise PiclusterError(f"{self._session.path} keeps changing; run this again when you have finished editing")
+
+    def again(self, new: Collection[str]) -> Report:
+        """Applies an edit that this run has made itself, to move the `new` apps in or back. It waits for their first
+        rehearsal."""
+        if self._names:
+            self._settings = replace(self._settings, installed=self._installed_but_named())
+        inventory, content = self._read()
+        up = self._up(inventory, content, moving_apps=frozenset(new))
+        is_awaited = self._settings.rehearses
+        report = up.apply(up.survey(inventory.nodes), new=new if is_awaited else ())
+        self._session.watcher.leave()
+        return replace(report, troubles=(*(f"{one.node}: {one.text}" for one in report.failed), *report.troubles))
+
+    def renew_daemons(self, names: Sequence[str]) -> list[str]:
+        """After a change of nodes, voters or keys: replicators go to new voters, and backups get the new host keys and the
+        new archive of this controller's files. Other software is left to `up`. Returns what went wrong."""
+        inventory, content = self._read()
+        if not names or not any(service.volumes for service in inventory.services):
+            return []
+        up = self._up(inventory, content)
+        survey = up.survey(chosen(inventory, names), self._settings.only)
+        own = [
+            one for one in survey.plan.nodes if not (one.problem or any(isinstance(x, MakeEnvironment) for x in one.steps))
+        ]
+        if other := [plan.node for plan in survey.plan.nodes if plan not in own]:
+            self._session.watcher.leave()
+            show_message(f"! copies and backups on {listed(other)} learn of this with the next picluster up")
+        failed = up.apply(replace(survey, plan=Plan(tuple(own)))).failed if own else ()
+        self._session.watcher.leave()
+        relist_backups(self._session.path, inventory, [plan.node for plan in own])
+        return [f"{node.node} needs picluster up: {node.text}" for node in failed]
+
+    def _installed_but_named(self) -> Installed:
+        inventory, content = read_for_nodes(self._session.path)
+        seen = self._session.pool.each(inventory.nodes, lambda _, shell: ask_holdings(shell), ASK_S, "asking").values()
+        names = [one.title for name in self._names for one in services_named(inventory, name)]
+        installed = installed_but(names, (outcome.value for outcome in seen if outcome.value), inventory, content)
+        if not any(outcome.value and outcome.value.inventory for outcome in seen):
+            raise PiclusterError("no Pi that answers has been set up yet. Run picluster up without a name")
+        return installed
+
+    def _read(self) -> tuple[Inventory, bytes]:
+        return self._settings.installed.merged(*read_for_nodes(self._session.path))
+
+    def _show_warnings(self) -> None:
+        """Print each warning once, before anything is done."""
+        path = self._session.path
+        for mistake in (*doubtful_places(path), *warnings_of(read_document(path).text, str(path))):
+            if mistake not in self._doubts:
+                self._doubts.add(mistake)
+                show_message(str(mistake))
+
+    def conclude(self, plan: Plan, report: Report) -> int:
+        """Print the result; returns the exit code."""
+        self._session.watcher.leave()
+        if self._settings.json:
+            print(json.dumps({"plan": plan.as_json(), "report": report.as_json()}, indent=2))
+        elif not plan.refusals or self._settings.wait_s:  # other nodes may have been set up, or be missing
+            show_lines(*report_text.lines(replace(report, nodes=tuple(map(self._once, report.nodes)))), *self._hints(report))
+        return report.exit_code
+
+    def _once(self, node: NodeReport) -> NodeReport:
+        """Nobody has to read the same reason twice."""
+        return replace(node, text="see above") if (node.node, node.text) in self._problems and node.text else node
+
+    def _apply(self, up: Up, survey: Survey, new: Collection[str]) -> Report:
+        """The report's time leaves out how long the user has read the plan."""
+        began_s = self._session.pool.working_s() - max(survey.took_s.values(), default=0.0)
+        report = up.apply(survey, with_reboots=self._settings.reboot, new=new)
+        return replace(report, took_s=self._session.pool.working_s() - began_s)
+
+    def _hints(self, report: Report) -> list[str]:
+        names = names_to_enter(read_for_nodes(self._session.path)[0]) if report.exit_code == 0 and report.changed else []
+        advice = "  enter these names in your router, or let the Pis answer them: picluster services add dns"
+        entered = [advice] if names else []
+        return [*entered, *(f"    {name}" for name in names), *hints(report, self._session.path, self._settings.limit)]
+
+    def _up(self, inventory: Inventory, content: bytes, moving_apps: frozenset[str] = frozenset()) -> Up:
+        wants_services = not self._settings.only or "services" in self._settings.only
+        images: Images = partial(self._images.for_nodes, inventory) if wants_services else lambda _facts: {}
+        cookbook = NodePlanner(inventory, self._material(inventory, content), self._software, images)
+        allowed = self._settings.allow_downgrade
+        updates = self._updates(inventory, content)
+        pool = self._session.pool
+        edits = EditGuard(
+            inventory, content.decode(), pool, who(), self._settings.lost, self._expects_data, moving_apps=moving_apps
+        )
+        return Up(inventory, pool, cookbook, who(), reach, allow_downgrade=allowed, updates=updates, edits=edits)
+
+    def _updates(self, inventory: Inventory, content: bytes) -> PlanUpdates | None:
+        if not self._settings.undoes:
+            return None
+        rollout = Rollout(self._session.pool, inventory, who(), time.sleep, self._confirmed)
+        rehearses = self._settings.rehearses
+        updates = PlanUpdates(
+            rollout, inventory, content.decode(), new_update_id(), who(), rehearses, self._images.return_to
+        )
+        wanted = [one.name for name in self._names for one in services_named(inventory, name)]
+        return replace(updates, are_left_out=self._settings.keeps_versions, wanted=wanted)
+
+    def _confirmed(self, question: str) -> bool:
+        self._session.watcher.leave()
+        return confirm(question, yes=self._settings.yes)
+
+    def _material(self, inventory: Inventory, content: bytes) -> Material:
+        secrets = self._session.secrets
+        prepare_certificates(self._session.path, inventory, self._say)
+        of_services = read_service_files(inventory, self._session.path, secrets, self._say_once)
+        units = unit_files()
+        public = Path(f"{secrets.controller_key_path}.pub")
+        return Material(
+            cluster_key=secrets.cluster_key(),
+            inventory_text=content,
+            authorized_key=public.read_text(encoding="utf-8").strip(),
+            units=units,
+            sysusers=units["sysusers.conf"],
+            service_files=of_services.files,
+            service_secrets=of_services.secrets,
+            volume_key=volume_key(secrets, inventory),
+            plug_secrets=plug_secrets(self._session.path, inventory),
+            backup=backup_secrets(inventory, self._session.path, secrets),
+            erasable=self._erasure.agreed(inventory),
+            supplies=tuple(
+                needs.supply(str(self._session.path), inventory)
+                for needs in features.parts("install", Needs)
+                if needs.supply
+            ),
+        )
+
+    def _software(self, facts: Mapping[str, Facts]) -> Mapping[str, tuple[Blob, ...]]:
+        return wheels_for(facts, self._settings.wheels, self._say)
+
+    def _say(self, text: str) -> None:
+        if not self._settings.json:
+            self._session.watcher.leave()
+            show_message(text)
+
+    def _say_once(self, text: str) -> None:
+        if text not in self._said:
+            self._said.add(text)
+            self._say(text)
+
+    def _agreed(self, survey: Survey) -> bool:
+        """Whether the user agrees; without changes there is no question."""
+        well = [node for node in survey.plan.nodes if not node.problem]
+        changed = listed([node.node for node in well if node.steps])
+        rebooted = listed([node.node for node in well if node.reboot and self._settings.reboot])
+        actions = [f"apply this to {changed}"] if changed else []
+        actions += [f"reboot {rebooted} one after the other"] if rebooted else []
+        if (back := " and ".join(survey.plan.going_back)) and not confirm(f"Take {back} back?", yes=self._settings.yes):
+            return False
+        if actions and not confirm(f"{' and '.join(actions).capitalize()}?", yes=self._settings.yes):
+            return False
+        names = [node.node for node in well if node.reboot and self._settings.reboot]
+        return not names or confirm_own_machine(self._session.inventory, names, self._settings.own_machine, "reboot")
+
+    def _planned(self, plan: Plan) -> int:
+        if self._settings.json:
+            print(json.dumps({"plan": plan.as_json()}, indent=2))
+        stuck = sum(bool(node.problem) for node in plan.nodes)
+        return 0 if not stuck else 2 if stuck == len(plan.nodes) else 1
+
+
+def _with_new_archive(up: Up, report: Report) -> Report:
+    """After an undone update. With the archive from before, a recovery would install the image that has failed."""
+    failures = up.write_only((node.node for node in report.nodes if node not in report.failed), (CLUSTER_FILES, PAPER_FILES))
+    stale = (f"backups of {name} name the failed image until the next picluster up: {why}" for name, why in failures.items())
+    return replace(report, troubles=(*report.troubles, *stale))
+
+
+def note_data(path: Path) -> None:
+    """For the cluster of this inventory."""
+    if not (file := path.with_suffix(".secrets") / HAD_DATA).exists():
+        create_file(file, "This cluster has had data. If all cards are new, it needs: picluster recover\n", 0o600)
+
+
+def volume_key(secrets: Secrets, inventory: Inventory) -> bytes:
+    """Empty where no volume is copied."""
+    if not copied_volumes(inventory):
+        return b""
+    from picluster.volumes.system.certificate import make_certificate  # noqa: PLC0415  few clusters need it
+
+    return secrets.volume_key(partial(make_certificate, inventory.cluster), create_file)
+
+
+def backup_secrets(inventory: Inventory, path: Path, secrets: Secrets) -> BackupMaterial:
+    """Empty where nothing is backed up."""
+    if inventory.backup is None:
+        return BackupMaterial()
+    from picluster.backup.system.password import encrypted, new_password  # noqa: PLC0415  as above
+    from picluster.provision.ssh.keys import make_key_pair  # noqa: PLC0415  as above
+
+    return backup_material(inventory, path, secrets, Makers(new_password, make_key_pair, create_file, encrypted))
+
+
+def listed(nodes: Sequence[str]) -> str:
+    """Up to five names, otherwise their number."""
+    return f"{len(nodes)} nodes" if len(nodes) > 5 else ", ".join(nodes)
+
+
+def reach(floating: FloatingAddress, port: int) -> bool:
+    """Whether the address answers; also true if this machine cannot tell, since the agents have reported it."""
+    return answers(floating.address, port, REACH_S) is not False
+
+
+def hints(report: Report, path: Path, limit: Sequence[str] = ()) -> list[str]:
+    """The next commands, after a run with this `--limit`. A command that has just failed is none by itself."""
+    commands, failed = [], [node.node for node in report.failed]
+    if report.is_unfinished:
+        commands.append(f"correct the cause above, then: picluster up {path}")
+    elif failed and len(failed) == len(report.nodes):
+        again = f" --limit {','.join(failed)}" if limit else ""
+        commands.append(f"correct the cause above, then: picluster up {path}{again}")
+    elif failed:
+        commands.append(f"correct the cause above, then: picluster up {path} --limit {','.join(failed)}")
+    if any(node.awaits_reboot for node in report.nodes):
+        commands.append(f"picluster up {path} --reboot")
+    if report.troubles:
+        commands += [f"picluster doctor -i {path}", "picluster logs"]
+    if report.exit_code == 0 and report.changed:
+        commands.append(f"picluster watch {path}")
+    return [f"  next: {command}" for command in commands]
