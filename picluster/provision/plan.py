@@ -33,6 +33,8 @@ class Change:
     """A unit that runs on several nodes and is unavailable during the change: nodes are changed one after the other."""
     unmet: str = ""
     """Why the last attempt failed, if nothing else depends on it: `htpo: no such package`."""
+    needed_by: tuple[str, ...] = ()
+    """Other parts that do not work without this change."""
     version: VersionChange | None = None
     """If it records another version of services."""
 
@@ -90,9 +92,10 @@ class Plan:
         return sorted({name for version in versions for name in version.goes_back})
 
     def only(self, parts: Collection[str]) -> Plan:
-        """The plan with the changes of these parts only."""
+        """The plan with the changes of these parts only, and those that they need."""
         kept = (
-            replace(node, changes=tuple(change for change in node.changes if change.part in parts)) for node in self.nodes
+            replace(node, changes=tuple(change for change in node.changes if {change.part, *change.needed_by} & {*parts}))
+            for node in self.nodes
         )
         return Plan(tuple(kept))
 
