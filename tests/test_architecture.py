@@ -161,7 +161,6 @@ def test_no_modules_import_each_other_in_a_circle() -> None:
         members = [(node.module, one.name) for node in nodes if isinstance(node, ast.ImportFrom) for one in node.names]
         sources = {f"{module}.{member}" if f"{module}.{member}" in modules else module for module, member in members}
         needs[name] = (sources & modules.keys()) - {name}
-    needs["picluster.core.model.snapshot"].remove("picluster.core.conditions.cluster")  # for the public `snapshot.health`
     TopologicalSorter(needs).prepare()
 
 
