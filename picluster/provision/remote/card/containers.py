@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from picluster.provision.remote.card.spare_file import lend_spare_space
+from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.layers import STORE
 from picluster.provision.remote.node import Node
 
@@ -36,11 +37,12 @@ def list_containers(node: Node) -> Iterator[StoredContainer]:
 
 
 def find_first_process(node: Node, container: StoredContainer) -> int | None:
-    """None if the container does not run."""
+    """None if the container does not run. Raises Failure if that is unknown."""
     with suppress(ValueError, LookupError):
         state = json.loads(node.commands.ask("crun", "state", container.id) or "")
-        if state["status"] != "stopped":
-            return int(state["pid"])
+        return None if state["status"] == "stopped" else int(state["pid"])
+    if node.at(f"/run/crun/{container.id}/status").exists():
+        raise Failure(f"crun does not tell whether {container.name} runs. Try again, or reboot this node")
     return None
 
 
