@@ -44,9 +44,16 @@ DOES: dict[str, Callable[[Work, dict[str, Any]], bool]] = {
 
 def serve(talk: Talk, node: Node, request: dict[str, Any]) -> None:
     """The request `apply`, with the blobs that follow it."""
-    with alone(node, request):
+    with alone(node, request, needs_folders=any(map(_may_touch_folders, request["steps"]))):
         _receive_blobs(node, talk)
         apply(Work(node, talk.output, talk.wait, talk.gone), talk, request["steps"])
+
+
+def _may_touch_folders(step: dict[str, Any]) -> bool:
+    """Return False for the steps of an everyday edit, which cannot write into the folder of a volume."""
+    if step.get("do") == "write":
+        return not step["path"].startswith(("/etc/", f"{STATE}/"))
+    return step.get("do") != "stamp" and step.get("state") != "reloaded"
 
 
 def _receive_blobs(node: Node, talk: Talk) -> None:

@@ -44,8 +44,9 @@ def serve(_talk: Talk, node: Node, request: dict[str, Any]) -> None:
 
 
 @contextmanager
-def alone(node: Node, request: dict[str, Any]) -> Iterator[None]:
-    """Hold the lock during the block, in which the folders of closed volumes are writable. Raises Busy or Failure."""
+def alone(node: Node, request: dict[str, Any], *, needs_folders: bool = True) -> Iterator[None]:
+    """Hold the lock during the block. With `needs_folders`, the folders of closed volumes are writable meanwhile, which
+    takes a process for each. Raises Busy or Failure."""
     place = node.at(LOCK)
     try:
         place.parent.mkdir(parents=True, exist_ok=True)
@@ -58,7 +59,8 @@ def alone(node: Node, request: dict[str, Any]) -> Iterator[None]:
             os.ftruncate(descriptor, 0)
             os.write(descriptor, json.dumps({"who": str(request.get("who", "somebody")), "since": time.time()}).encode())
         fcntl.lockf(descriptor, fcntl.LOCK_EX)  # a second kind of lock, with which the replicator makes no controller busy
-        _unprotect_folders(node)
+        if needs_folders:
+            _unprotect_folders(node)
         with lend_spare_space(node):
             yield
     finally:

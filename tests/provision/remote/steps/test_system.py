@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import io
+import os
 from pathlib import Path
 
 import pytest
 
+from picluster.provision.remote.apply import serve
 from picluster.provision.remote.commands import Commands
 from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.lock import IMMUTABLE
 from picluster.provision.remote.node import STATE
-from picluster.provision.steps import ChangeUnit, RefreshUnit, Run, SetHostName, SetSysctl, Stamp, Write
+from picluster.provision.remote.protocol import Talk
+from picluster.provision.steps import ChangeUnit, RefreshUnit, Run, SetHostName, SetSysctl, Stamp, Write, encoded
 from tests.provision.remote.stage import OWN, Pretended
 
 HOSTS = "127.0.0.1 localhost\n{}::1 localhost ip6-localhost\n"
@@ -178,3 +183,20 @@ def test_a_replicator_that_confirms_no_reload_is_restarted(node: Pretended) -> N
     node.unit(name, active="active")
     node.do(Write(f"/etc/systemd/system/{name}", b"[Service]\n", owner=OWN), ChangeUnit(name, state="reloaded"))
     assert f"systemctl try-restart {name}" in node.log
+
+
+def test_only_steps_that_may_write_into_a_volume_lift_the_guard_of_its_folder(node: Pretended) -> None:
+    note = node.at(f"{IMMUTABLE}/diary")
+    note.parent.mkdir(parents=True)
+    note.touch()
+
+    def apply(*steps):
+        reader, writer = os.pipe()
+        with os.fdopen(reader, "rb") as incoming, os.fdopen(writer, "wb", buffering=0) as controller:
+            controller.write(b'{"end": true}\n')
+            serve(Talk(incoming, io.BytesIO()), node.node(), {"steps": [encoded(step) for step in steps]})
+
+    apply(Stamp("diary", "1"), Write("/etc/diary.conf", b"", owner=OWN))
+    assert note.exists()
+    apply(Write("/srv/diary/settings", b"", owner=OWN))
+    assert not note.exists()
