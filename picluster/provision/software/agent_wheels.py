@@ -57,13 +57,10 @@ Files = dict[str, bytes]
 Emit = Callable[[str], None]
 
 
-def own_wheel() -> Blob:
+def own_wheel(cache: Path | None = None) -> Blob:
     """picluster's wheel, built from this installation. Its version contains a digest of the content:
-    0.1.0+src0a1b2c3d4e5f."""
-    house = Path(picluster.__file__).parent
-    paths = {path for pattern in ("**/*.py", *DATA) for path in house.glob(pattern) if path.is_file()}
-    paths -= {path for package in STAYS_HERE for path in (house / package).glob("**/*")}
-    files = {f"{house.name}/{path.relative_to(house).as_posix()}": path.read_bytes() for path in sorted(paths)}
+    0.1.0+src0a1b2c3d4e5f. With `cache`, the same content is compressed only once."""
+    files = _read_own_files()
     version = f"{picluster.__version__}+src{_digest(files)[:12]}"
     folder = f"{NAME.replace('-', '_')}-{version}.dist-info"
     needs = [f"{library.name}>={library.at_least}" for library in LIBRARIES]
@@ -71,7 +68,36 @@ def own_wheel() -> Blob:
     files[f"{folder}/METADATA"] = wheel_archive.metadata(NAME, version, python, needs)
     files[f"{folder}/WHEEL"] = wheel_archive.wheel_file((PLAIN_TAG,))
     files[f"{folder}/entry_points.txt"] = PROGRAMS
-    return wheel_archive.pack(files)
+    return wheel_archive.pack(files) if cache is None else _pack_once(files, cache / "picluster", version)
+
+
+def _read_own_files() -> Files:
+    package = Path(picluster.__file__).parent
+    paths = {str(path) for pattern in DATA for path in package.glob(pattern) if path.is_file()}
+    for folder, subfolders, names in os.walk(package):
+        subfolders[:] = [name for name in subfolders if name != "__pycache__"]
+        paths.update(f"{folder}{os.sep}{name}" for name in names if name.endswith(".py") and not name.startswith("."))
+    files = {}
+    for path in paths:
+        name = path.removeprefix(f"{package}{os.sep}").replace(os.sep, "/")
+        if name.partition("/")[0] not in STAYS_HERE:
+            files[f"{package.name}/{name}"] = Path(path).read_bytes()
+    return dict(sorted(files.items()))
+
+
+def _pack_once(files: Files, cache: Path, version: str) -> Blob:
+    """The cache has one file, which is named after its version and its digest. It only saves time, so it may fail."""
+    name = f"{NAME.replace('-', '_')}-{version}-{PLAIN_TAG}.whl"
+    with suppress(OSError):
+        for path in cache.glob("[!.]*"):
+            wheel = Blob(path.read_bytes(), name)
+            if path.name == f"{version}-{wheel.digest}":
+                return wheel
+            path.unlink()
+    wheel = wheel_archive.pack(files)
+    with suppress(ProvisionError):
+        _keep(cache, Blob(wheel.data, f"{version}-{wheel.digest}"))
+    return wheel
 
 
 def wheels_for(
@@ -84,7 +110,7 @@ def wheels_for(
     Raises ProvisionError if a library is not available.
     """
     platforms = {node: platform_of(node_facts) for node, node_facts in facts.items() if not why_not(node_facts)}
-    own = own_wheel()
+    own = own_wheel(cache_directory(environment))
     source = _Index(cache_directory(environment), emit, environment) if directory is None else _Directory(directory, emit)
     ordered = sorted(set(platforms.values()), key=str)
     chosen = {platform: (own, *(source.wheel(library, platform) for library in LIBRARIES)) for platform in ordered}

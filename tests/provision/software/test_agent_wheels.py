@@ -80,6 +80,17 @@ def of(library: str, wheels: tuple[Blob, ...]) -> Blob:
 # What picluster itself becomes
 
 
+def test_the_cached_wheel_is_the_same_and_a_damaged_one_is_replaced(tmp_path: Path) -> None:
+    wheel = own_wheel(tmp_path)
+    [file] = (tmp_path / "picluster").iterdir()
+    os.utime(file, (1, 1))
+    assert own_wheel(tmp_path) == wheel == own_wheel()
+    assert file.stat().st_mtime == 1
+    file.write_bytes(wheel.data[:-1])
+    assert own_wheel(tmp_path) == wheel
+    assert file.read_bytes() == wheel.data
+
+
 def test_picluster_becomes_the_same_wheel_each_time() -> None:
     first, second = own_wheel(), own_wheel()
     assert (first.name, first.digest) == (second.name, second.digest)
