@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import hashlib
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from functools import lru_cache
 
 from picluster.agent.install import companion, sudo_rules
 from picluster.core.model.services import ORDERS_DIR
@@ -107,7 +108,8 @@ def _other_addresses(context: NodeContext) -> str:
     return "; ".join((*gone, *new))
 
 
-def _addresses_in(text: str) -> dict[str, str]:
+@lru_cache(maxsize=8)
+def _addresses_in(text: str) -> Mapping[str, str]:
     """Names by address, of an inventory of any version. Usually it is valid, since the agent has read it."""
     try:
         section = tomllib.loads(text).get("addresses", {})

@@ -17,6 +17,7 @@ Every decision depends on facts, so a node that is replaced by another kind of m
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from picluster.agent.install import agent
 from picluster.core.model.inventory import Inventory, Node
@@ -80,9 +81,11 @@ def questions(inventory: Inventory, node: Node, material: Material) -> Question:
     with_devices = Facts(
         files=dict.fromkeys(services.secrets, _a_file("")), devices=frozenset(services.devices), disks=disks
     )
-    sorts = (*_ALL_SORTS, with_devices)
-    seen = (resource.question for facts in sorts for resource in wanted(inventory, node, material, facts, now_s=0.0))
-    return merged([LOOKED_AT, services, *seen])
+    # Services are most of the work, and need the same facts on every kind of node.
+    without_services = replace(inventory, services=())
+    resources = [resource for facts in _ALL_SORTS for resource in wanted(without_services, node, material, facts, now_s=0.0)]
+    resources += wanted(inventory, node, material, with_devices, now_s=0.0)
+    return merged([LOOKED_AT, services, *(resource.question for resource in resources)])
 
 
 def _names(context: NodeContext) -> Iterator[Resource]:

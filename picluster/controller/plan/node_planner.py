@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol
 
@@ -15,6 +15,7 @@ from picluster.provision.compare import compare, question
 from picluster.provision.facts import Facts, Question, covers, merged
 from picluster.provision.node_context import Material, NodeContext, NodeImage
 from picluster.provision.plan import NodePlan
+from picluster.provision.resources import Resource
 from picluster.provision.steps import Blob
 from picluster.services.install import desired_services
 from picluster.services.install.slurm_limits import slurm_notes
@@ -28,7 +29,11 @@ Software = Callable[[Mapping[str, Facts]], Mapping[str, tuple[Blob, ...]]]
 
 def unasked(inventory: Inventory, node: Node, material: Material, facts: Facts, asked: Question) -> Question | None:
     """A second question, if the facts show that more must be known; None where the first one was enough."""
-    needed = question(wanted(inventory, node, material, facts, now_s=0.0))
+    return _extend_question(asked, wanted(inventory, node, material, facts, now_s=0.0))
+
+
+def _extend_question(asked: Question, resources: Sequence[Resource]) -> Question | None:
+    needed = question(resources)
     # Known blobs only save sending them, so they need no second question.
     return None if covers(asked, replace(needed, blobs=())) else merged([asked, needed])
 
@@ -42,9 +47,10 @@ def plan_for(
     known = tuple(notes(context))
     if problem := obstacle(context):
         return NodePlan(node.name, problem=problem, notes=known)
-    if unasked(inventory, node, material, facts, asked or questions(inventory, node, material)) is not None:
+    resources = wanted(inventory, node, material, facts, now_s=now_s)
+    if _extend_question(asked or questions(inventory, node, material), resources) is not None:
         return NodePlan(node.name, problem="its facts are incomplete: ask the question of `unasked`", notes=known)
-    plan = compare(node.name, wanted(inventory, node, material, facts, now_s=now_s), facts)
+    plan = compare(node.name, resources, facts)
     if problem := too_full(context, plan.changes):
         return NodePlan(node.name, problem=problem, notes=known)
     return replace(plan, notes=known, unable=desired_services.unable(context))
@@ -86,7 +92,8 @@ class NodePlanner:
         self._facts: dict[str, Facts] = {}
 
     def gather(self, node: Node, ask: Callable[[Question], Facts]) -> Facts:
-        question = questions(self._inventory, node, self._material)
+        earlier = self._asked.get(node.name)
+        question = earlier.question if earlier else questions(self._inventory, node, self._material)
         facts = ask(question)
         further = unasked(self._inventory, node, self._material, facts, question)
         if further is not None:
