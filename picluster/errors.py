@@ -11,6 +11,7 @@ PiclusterError
 ├── ProvisionError    (also RuntimeError)    provisioning a node failed; the message names the step
 ├── PowerError        (also RuntimeError)    a power device did not switch, or does not report whether it did
 ├── ImageError        (also RuntimeError)    an image or a card has unexpected content, or cannot be read or written
+│   └── RootNeededError                      only root may write the card
 ├── TransitionError   (also RuntimeError)    a state machine was asked for a step that its present state forbids
 └── LabError          (also RuntimeError)    virtual Pis cannot run on this machine
 """
@@ -176,3 +177,7 @@ class TransitionError(PiclusterError, RuntimeError):
 
 class LabError(PiclusterError, RuntimeError):
     """Virtual Pis cannot run on this machine in the requested mode."""
+
+
+class RootNeededError(ImageError):
+    """Only root may write the disks. Nothing was written."""

@@ -14,13 +14,14 @@ With `--audit` it is the auditor, too. Then it inherits two sockets of another m
 
 from __future__ import annotations
 
-import argparse
 import os
 import socket
 import sys
 import time
 from collections.abc import Sequence
 
+from picluster.core.console.options import Options, several, word
+from picluster.core.console.parser import parse_options
 from picluster.core.system.realtime import take_priority
 from picluster.lab.client_log import (
     ANSWERED,
@@ -159,19 +160,21 @@ def run(askers: Sequence[Asker | Auditor], reporter: Reporter) -> None:
         time.sleep(max(0, due_ns - time.monotonic_ns()) / 1e9)
 
 
+class ClientOptions(Options):
+    host: str = word("HOST", help="the floating address")
+    port: int = word("PORT", parse=int, help="the port on which the nodes answer")
+    nodes: tuple[str, ...] = several("--nodes", parse=str, help="the names of the nodes")
+    audit: tuple[int, ...] = several("--audit", parse=int, help="the descriptors of the two sockets for the audit")
+
+
 def main(arguments: Sequence[str]) -> int:
-    parser = argparse.ArgumentParser(prog="picluster.lab.client")
-    parser.add_argument("host")
-    parser.add_argument("port", type=int)
-    parser.add_argument("--nodes", nargs="+", required=True)
-    parser.add_argument("--audit", nargs=2, type=int)
-    parsed = parser.parse_args(arguments)
-    nodes = {name.encode(): index for index, name in enumerate(parsed.nodes)}
-    target = (parsed.host, parsed.port)
+    options = parse_options(ClientOptions, arguments, "picluster.lab.client")
+    nodes = {name.encode(): index for index, name in enumerate(options.nodes)}
+    target = (options.host, options.port)
     reporter = Reporter(sys.stdout.fileno())
     askers: list[Asker | Auditor] = [Asker(target, nodes, reporter)]
-    if parsed.audit:
-        wire, answers = (socket.socket(fileno=descriptor) for descriptor in parsed.audit)
+    if options.audit:
+        wire, answers = (socket.socket(fileno=descriptor) for descriptor in options.audit)
         wire.setblocking(False)
         answers.setblocking(False)
         askers.append(Auditor(wire, answers, target, nodes, reporter))

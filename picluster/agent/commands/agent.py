@@ -17,7 +17,6 @@ whenever the agent has ended (docs/reference/agent.md). While an agent runs it r
 
 from __future__ import annotations
 
-import argparse
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -28,26 +27,27 @@ from typing import cast
 from picluster.agent.configuration import AgentConfiguration, Mode, read_configuration
 from picluster.agent.entry import clean_up, run_agent
 from picluster.agent.interface_choice import choose
+from picluster.core.console.command import Command
+from picluster.core.console.options import Options, flag, option
 from picluster.core.model.inventory import FloatingAddress
 from picluster.errors import InventoryError, KernelError
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--config", type=Path, default=Path("/etc/picluster/agent.toml"), help="default: %(default)s")
-    parser.add_argument("--urgent", action="store_true", help="use real-time priority and lock memory, if allowed")
-    instead = parser.add_mutually_exclusive_group()
-    instead.add_argument("--check", action="store_true", help="print what this machine supports, and start nothing")
-    instead.add_argument("--clean-up", action="store_true", help="remove what a killed agent left, and start nothing")
+class AgentDaemonOptions(Options):
+    config: Path = option("--config", parse=Path, default=Path("/etc/picluster/agent.toml"), help="default: %(default)s")
+    urgent: bool = flag("--urgent", help="use real-time priority and lock memory, if allowed")
+    check: bool = flag("--check", exclusive="instead", help="print what this machine supports, and start nothing")
+    clean_up: bool = flag("--clean-up", exclusive="instead", help="remove what a killed agent left, and start nothing")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    if arguments.check:
-        return check(arguments.config)
-    if arguments.clean_up:
-        clean_up(arguments.config)
+def run(options: AgentDaemonOptions) -> int:
+    if options.check:
+        return check(options.config)
+    if options.clean_up:
+        clean_up(options.config)
         return 0
     with without_module("ssl"):  # asyncio, which mDNS needs, loads it if it can; the agent's memory is locked
-        run_agent(arguments.config, urgent=arguments.urgent)
+        run_agent(options.config, urgent=options.urgent)
     return 0
 
 
@@ -102,3 +102,6 @@ def check(path: Path) -> int:
     if wrong:
         print(wrong)
     return 1 if wrong or any(finding.why_not for finding in findings) else 0
+
+
+COMMAND = Command(AgentDaemonOptions, run)

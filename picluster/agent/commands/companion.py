@@ -6,17 +6,23 @@ systemd normally starts it. It reads the agent's configuration file, and stops o
 
 from __future__ import annotations
 
-import argparse
 from pathlib import Path
 
 from picluster.agent.companion.entry import run_companion
+from picluster.core.console.command import Command
+from picluster.core.console.options import Options, option
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--config", type=Path, default=Path("/etc/picluster/agent.toml"), help="default: %(default)s")
-    parser.add_argument("--history", type=Path, metavar="DIR", help="store important events there, across reboots")
+class CompanionOptions(Options):
+    config: Path = option("--config", parse=Path, default=Path("/etc/picluster/agent.toml"), help="default: %(default)s")
+    history: Path | None = option(
+        "--history", parse=Path, metavar="DIR", help="store important events there, across reboots"
+    )
 
 
-def run(arguments: argparse.Namespace) -> int:
-    run_companion(arguments.config, arguments.history)
+def run(options: CompanionOptions) -> int:
+    run_companion(options.config, options.history)
     return 0
+
+
+COMMAND = Command(CompanionOptions, run)

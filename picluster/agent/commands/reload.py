@@ -6,17 +6,15 @@ but prints nothing.
 
 from __future__ import annotations
 
-import argparse
-
-from picluster.agent.commands.agent_commands import add_run_dir, request_agent
+from picluster.agent.commands.agent_commands import RunDirOption, ask_local_agent
 from picluster.agent.requests import Reload
+from picluster.core.console.command import Command
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_run_dir(parser)
-
-
-def run(arguments: argparse.Namespace) -> int:
-    request_agent(arguments, **Reload())
+def run(options: RunDirOption) -> int:
+    ask_local_agent(options.run_dir, Reload())
     print("reloaded")
     return 0
+
+
+COMMAND = Command(RunDirOption, run)

@@ -1,11 +1,10 @@
-"""The verbs of `picluster image` for nodes: prepare images, write cards, verify both.
+"""Prepares images for nodes, writes their cards, and verifies both.
 
 The disk for a card is never guessed: the user confirms it by typing its name, or gives its serial number beforehand.
 """
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 import uuid
@@ -16,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from picluster.cards.card import Card, KeyPair, card_for
-from picluster.cards.commands.image_options import DEFAULT_IMAGE, Chosen, add_list, choose, image_for, meant
+from picluster.cards.commands.image_options import Chosen, choose, image_for, meant
 from picluster.cards.first_boot_kind import detect
 from picluster.cards.flashing.card_progress import CardState, Stage
 from picluster.cards.flashing.card_writer import Job
@@ -26,7 +25,7 @@ from picluster.cards.flashing.verify import verify
 from picluster.cards.imager_steps import imager_steps
 from picluster.cards.partition_table import boot_partition
 from picluster.cards.passphrase import doubt
-from picluster.cards.recipe import BOARDS, Recipe
+from picluster.cards.recipe import LIST, Recipe
 from picluster.cards.system.fat import BootFat
 from picluster.cards.system.image_file import ImageFile, first_sector_of
 from picluster.cards.writable_disks import Disk, chosen_disk
@@ -38,8 +37,8 @@ from picluster.core.model.readable_sizes import duration, rate, size
 from picluster.core.portable.host import LINUX, WINDOWS, is_wsl2, on_desktop
 from picluster.core.portable.permissions import how_to_write
 from picluster.core.system.files import renew_file
-from picluster.errors import AccessError, ImageError
-from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory
+from picluster.errors import AccessError, ImageError, RootNeededError
+from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.commands.region_warnings import require_places
 from picluster.inventory.files import read_inventory
 from picluster.inventory.value_reader import suggestion
@@ -51,54 +50,26 @@ EACH_PERCENT = 10
 """Without a terminal, progress is printed in such steps."""
 
 
-def add_prepare(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("nodes", nargs="+", metavar="NODE", help="which nodes; several are prepared in one pass")
-    parser.add_argument(
-        "-o",
-        "--output",
-        type=Path,
-        required=True,
-        metavar="FILE",
-        help="the image file; for several nodes a directory, which gets NODE.img",
-    )
-    _add_image(parser)
-    add_inventory_option(parser)
+@dataclass(frozen=True, slots=True)
+class ImageSettings:
+    """Which image is written, and how the result is printed."""
+
+    image: str | None = None
+    board: str | None = None
+    source: str = LIST
+    """This is the address of the list of images."""
+    in_json: bool = False
 
 
-def add_flash(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "cards",
-        nargs="+",
-        metavar="NODE[=DEVICE]",
-        help="the node, and the disk to write, such as pi1=sdb (or: pi1 sdb); without a disk it asks",
-    )
-    _add_image(parser)
-    add_inventory_option(parser)
-    parser.add_argument("-y", "--yes", action="store_true", help="do not ask; needs --serial")
-    parser.add_argument(
-        "--serial",
-        action="append",
-        default=[],
-        metavar="SERIAL",
-        help="serial number of a disk that may be written; may be repeated",
-    )
-    parser.add_argument("--dry-run", action="store_true", help="only show what would be written")
-    parser.add_argument(
-        "--imager", action="store_true", help="have Raspberry Pi Imager write the cards (always on Windows and macOS)"
-    )
-    parser.add_argument("--loop-devices", action="store_true", help="accept loop devices as cards, for tests")
+@dataclass(frozen=True, slots=True)
+class DiskSettings:
+    """Which disks may be written, and by whom."""
 
-
-def add_verify(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("node", help="the node that the card should belong to")
-    parser.add_argument("where", metavar="DEVICE|FILE", help="a card that has not booted yet, or an image file")
-    add_inventory_option(parser)
-
-
-def _add_image(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--image", metavar="IMAGE", help=f"a recipe or a file, as for fetch (default: {DEFAULT_IMAGE})")
-    parser.add_argument("--board", choices=list(BOARDS), help="the model of the Pi: chooses an image that boots on it")
-    add_list(parser)
+    serials: tuple[str, ...] = ()
+    yes: bool = False
+    dry_run: bool = False
+    imager: bool = False
+    loop_devices: bool = False
 
 
 # ── the cluster ─────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -115,9 +86,9 @@ class Cluster:
     """None if new cards use no Wi-Fi, or an open one."""
 
     @classmethod
-    def of(cls, arguments: argparse.Namespace) -> Cluster:
+    def of(cls, given: Path | None) -> Cluster:
         """Raises PiclusterError."""
-        path = find_inventory(arguments.inventory)
+        path = find_inventory(given)
         inventory, secrets = read_inventory(path), open_secrets(path)
         require_places(path)
         wifi = inventory.system.wifi
@@ -182,59 +153,57 @@ def passphrase(path: Path) -> str:
 # ── prepare ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def prepare(arguments: argparse.Namespace) -> int:
-    cluster = Cluster.of(arguments)
-    nodes = [cluster.node(name) for name in dict.fromkeys(arguments.nodes)]
-    into: Path = arguments.output
+def prepare_images(cluster: Cluster, names: Sequence[str], into: Path, settings: ImageSettings) -> int:
+    nodes = [cluster.node(name) for name in dict.fromkeys(names)]
     if len(nodes) > 1 and not into.is_dir():
         raise ImageError(f"{into} is not a directory; {len(nodes)} images need one")
     places = {node.name: into / f"{node.name}.img" if into.is_dir() else into for node in nodes}
-    code = _make_images(arguments, cluster, places)
-    if not code and not arguments.json:
+    code = _make_images(settings, cluster, places)
+    if not code and not settings.in_json:
         what = "each image" if len(nodes) > 1 else str(places[nodes[0].name])
         print(f"Next: write {what} to a card with any program, and boot the Pi; then picluster up {cluster.path} --wait 10m")
     return code
 
 
-def _make_images(arguments: argparse.Namespace, cluster: Cluster, places: Mapping[str, Path]) -> int:
+def _make_images(settings: ImageSettings, cluster: Cluster, places: Mapping[str, Path]) -> int:
     """An image file for each node; returns the exit code."""
     nodes = [cluster.node(name) for name in places]
-    chosen = choose(image_for(arguments.image, arguments.board), arguments.source)
+    chosen = choose(image_for(settings.image, settings.board), settings.source)
     for place in places.values():
         if place.exists() and place.samefile(chosen.image.path):
             raise ImageError(f"{place} is the image itself, which stays as it is; name another output file")
     jobs = [Job(cluster.card(node), partial(ImageFile, places[node.name]), check=False) for node in nodes]
-    return _carry_out(arguments, chosen, nodes, jobs, {name: str(place) for name, place in places.items()})
+    return _carry_out(settings, chosen, nodes, jobs, {name: str(place) for name, place in places.items()})
 
 
 # ── flash ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def flash_cards(arguments: argparse.Namespace) -> int:
-    cluster = Cluster.of(arguments)
-    named = _words_by_node(arguments.cards, cluster)
-    names_disks = any(named.values()) or arguments.serial or arguments.loop_devices
+def flash_cards(cluster: Cluster, cards: Sequence[str], settings: ImageSettings, allowed: DiskSettings) -> int:
+    """Write the cards, each given as `NODE` or `NODE=DEVICE`, and return the exit code. Raises RootNeededError."""
+    named = _words_by_node(cards, cluster)
+    names_disks = any(named.values()) or allowed.serials or allowed.loop_devices
     # WSL has no card readers, unless its user has attached one.
-    if LINUX and not arguments.imager and (names_disks or not is_wsl2()):
-        return _write_cards(arguments, cluster, named)
+    if LINUX and not allowed.imager and (names_disks or not is_wsl2()):
+        return _write_cards(settings, allowed, cluster, named)
     if names_disks:
         raise ImageError(
             f"Raspberry Pi Imager chooses the disk here. Name only nodes: picluster image flash {' '.join(named)}"
         )
-    return _by_imager(arguments, cluster, list(named))
+    return _by_imager(settings, cluster, list(named), dry_run=allowed.dry_run)
 
 
-def _by_imager(arguments: argparse.Namespace, cluster: Cluster, names: Sequence[str]) -> int:
+def _by_imager(settings: ImageSettings, cluster: Cluster, names: Sequence[str], *, dry_run: bool) -> int:
     """Prepare an image for each card, and delete it when the user has written it."""
     places = {name: cluster.path.with_name(f"{cluster.path.stem}-{name}.img") for name in names}
-    if arguments.dry_run:
-        image = _image_words(meant(image_for(arguments.image, arguments.board)))
+    if dry_run:
+        image = _image_words(meant(image_for(settings.image, settings.board)))
         cards = [{"node": name, "place": str(place)} for name, place in places.items()]
         lines = (f"{name}: {image} would be prepared as {place}, for Raspberry Pi Imager" for name, place in places.items())
-        print(json.dumps({"image": image, "cards": cards}, indent=2) if arguments.json else "\n".join(lines))
+        print(json.dumps({"image": image, "cards": cards}, indent=2) if settings.in_json else "\n".join(lines))
         return 0
-    code = _make_images(arguments, cluster, places)
-    if code or arguments.json:
+    code = _make_images(settings, cluster, places)
+    if code or settings.in_json:
         return code
     for name, place in places.items():
         show_lines("", *imager_steps(name, on_desktop(place)))
@@ -253,28 +222,28 @@ def _is_written(node: str, place: Path) -> bool:
         return False
 
 
-def _write_cards(arguments: argparse.Namespace, cluster: Cluster, named: Mapping[str, str | None]) -> int:
+def _write_cards(settings: ImageSettings, allowed: DiskSettings, cluster: Cluster, named: Mapping[str, str | None]) -> int:
     from picluster.cards.system.block_devices import BlockDevice, device_path, look  # noqa: PLC0415  only Linux has it
 
     # Mistakes that need no disk to be found are reported before the user types a password or a disk's name.
-    word = image_for(arguments.image, arguments.board)
+    word = image_for(settings.image, settings.board)
     image = _image_words(meant(word))
     nodes = [cluster.node(name) for name in named]
     cards = [cluster.card(node) for node in nodes]
-    find = partial(look, loops=arguments.loop_devices)
+    find = partial(look, loops=allowed.loop_devices)
     found = find()
-    choice = _Choice(arguments, found, device_path)
-    if arguments.dry_run:
-        return _show_plan(arguments, image, choice.disks(named))
+    choice = _Choice(allowed, found, device_path)
+    if allowed.dry_run:
+        return _show_plan(settings, image, choice.disks(named))
     if any(not disk.refusal and not os.access(disk.path, os.W_OK) for disk in found):
-        go_on_as_root("only root may write cards")
-    if not arguments.json:
+        raise RootNeededError("only root may write cards")
+    if not settings.in_json:
         show_message(f"The image: {image}. For another one: --image or --board")
     disks = choice.disks(named)
-    chosen = choose(word, arguments.source)
+    chosen = choose(word, settings.source)
     jobs = [Job(card, partial(BlockDevice, disks[card.node], find)) for card in cards]
-    code = _carry_out(arguments, chosen, nodes, jobs, {name: disk.path for name, disk in disks.items()})
-    if not code and not arguments.json:
+    code = _carry_out(settings, chosen, nodes, jobs, {name: disk.path for name, disk in disks.items()})
+    if not code and not settings.in_json:
         print(f"Next: put the card into {' and '.join(named)}, and power on; then picluster up {cluster.path} --wait 10m")
     return code
 
@@ -300,11 +269,11 @@ def _words_by_node(words: Sequence[str], cluster: Cluster) -> dict[str, str | No
 class _Choice:
     """Chooses the disk for each card."""
 
-    def __init__(self, arguments: argparse.Namespace, found: Sequence[Disk], path_of: Callable[[str], str]) -> None:
+    def __init__(self, allowed: DiskSettings, found: Sequence[Disk], path_of: Callable[[str], str]) -> None:
         self._found, self._path_of = found, path_of
-        self._serials = frozenset(arguments.serial)
-        self._yes = arguments.yes or arguments.dry_run
-        if "" in self._serials or (arguments.yes and not self._serials):
+        self._serials = frozenset(allowed.serials)
+        self._yes = allowed.yes or allowed.dry_run
+        if "" in self._serials or (allowed.yes and not self._serials):
             raise ImageError("--yes writes without asking, so it needs the disk's serial number: add --serial SERIAL")
 
     def disks(self, named: Mapping[str, str | None]) -> dict[str, Disk]:
@@ -377,8 +346,8 @@ def _line(disk: Disk) -> str:
     return f"{disk.name:<12}{size(disk.size)}  {disk.model or 'of unknown make'}, {serial}"
 
 
-def _show_plan(arguments: argparse.Namespace, image: str, chosen: Mapping[str, Disk]) -> int:
-    if arguments.json:
+def _show_plan(settings: ImageSettings, image: str, chosen: Mapping[str, Disk]) -> int:
+    if settings.in_json:
         cards = [{"node": node, "disk": _disk_words(disk)} for node, disk in chosen.items()]
         print(json.dumps({"image": image, "cards": cards}, indent=2))
         return 0
@@ -395,10 +364,10 @@ def _disk_words(disk: Disk) -> dict[str, Any]:
 
 
 def _carry_out(
-    arguments: argparse.Namespace, chosen: Chosen, nodes: Sequence[Node], jobs: Sequence[Job], places: Mapping[str, str]
+    settings: ImageSettings, chosen: Chosen, nodes: Sequence[Node], jobs: Sequence[Job], places: Mapping[str, str]
 ) -> int:
     """Write them and show the progress; returns the exit code."""
-    watcher = watcher_for(nodes, quiet=arguments.json)
+    watcher = watcher_for(nodes, quiet=settings.in_json)
     try:
         outcomes = flash(chosen.image, jobs, BootFat, chosen.confirm, _Showing(watcher).hear)
     except Interrupted as stop:
@@ -408,7 +377,7 @@ def _carry_out(
         raise
     finally:
         watcher.leave()
-    if arguments.json:
+    if settings.in_json:
         cards = [_outcome_words(outcome, places) for outcome in outcomes]
         print(json.dumps({"image": str(chosen.image.path), "cards": cards}, indent=2))
     else:
@@ -488,12 +457,11 @@ def _unusable(outcome: Outcome, place: str) -> str:
 # ── verify ──────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def verify_card(arguments: argparse.Namespace) -> int:
-    cluster = Cluster.of(arguments)
-    node = cluster.node(arguments.node)
-    place, files = _boot_files(arguments.where)
+def verify_card(cluster: Cluster, name: str, where: str, *, in_json: bool) -> int:
+    node = cluster.node(name)
+    place, files = _boot_files(where)
     different = verify(files, cluster.card(node), detect)
-    if arguments.json:
+    if in_json:
         print(json.dumps({"node": node.name, "place": str(place), "differences": different}, indent=2))
     elif different:
         show_lines(f"✗ {place} differs from the card of {node.name}:", *(f"  {line}" for line in different))
@@ -514,19 +482,3 @@ def _boot_files(where: str) -> tuple[Path, BootPartitionFiles]:
     if card.is_block_device() and not os.access(card, os.R_OK):
         go_on_as_root("only root may read cards")
     return card, BootFat(card, boot_partition(first_sector(card)).offset)
-
-
-@dataclass(frozen=True, slots=True)
-class CardAction:
-    """A verb of `picluster image`."""
-
-    help: str
-    add_arguments: Callable[[argparse.ArgumentParser], None]
-    run: Callable[[argparse.Namespace], int]
-
-
-CARD_ACTIONS: Mapping[str, CardAction] = {
-    "flash": CardAction("write the cards of nodes", add_flash, flash_cards),
-    "prepare": CardAction("make image files for nodes", add_prepare, prepare),
-    "verify": CardAction("check whether a card or image file belongs to a node", add_verify, verify_card),
-}

@@ -5,7 +5,6 @@ A word means the recipe of that name, otherwise a file: an image, compressed or 
 
 from __future__ import annotations
 
-import argparse
 import os
 import sys
 import time
@@ -20,7 +19,7 @@ from picluster.cards.first_boot_kind import Mechanism, detect
 from picluster.cards.flashing.fetch import DOWNLOADING, Fetch, Fetched
 from picluster.cards.flashing.fetch_progress import Gauge, Progress
 from picluster.cards.flashing.source import Image
-from picluster.cards.recipe import BOARDS, LIST, Recipe, parse_recipe
+from picluster.cards.recipe import BOARDS, Recipe, parse_recipe
 from picluster.cards.system.decompression import examine
 from picluster.cards.system.downloads import Web
 from picluster.cards.system.image_cache import ImageCache, cache_directory
@@ -44,27 +43,6 @@ class Chosen:
     """Determines the first-boot mechanism from files of the boot partition, and checks it against the recipe, if any."""
     fetched: Fetched | None = None
     """Its metadata, if it was fetched."""
-
-
-def add_image(parser: argparse.ArgumentParser) -> None:
-    known = ", ".join(recipe.key for recipe in recipes())
-    parser.add_argument(
-        "image",
-        nargs="?",
-        default=DEFAULT_IMAGE,
-        help=f"a recipe ({known}), or a file: .img, or that in .xz, .zst, .gz or .zip (default: %(default)s)",
-    )
-    add_list(parser)
-
-
-def add_list(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "--from",
-        dest="source",
-        metavar="URL",
-        default=LIST,
-        help="another list of images, in the official format, such as a mirror's",
-    )
 
 
 def meant(word: str) -> Recipe | Path:

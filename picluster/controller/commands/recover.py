@@ -14,55 +14,61 @@ Exit code 0: all services run; 1: some do not, or no Pi answers; 2: nothing was 
 
 from __future__ import annotations
 
-import argparse
 from pathlib import Path
 
 from picluster.controller.commands.up import read
 from picluster.controller.recovery.commands.lost_controller import unpacked
-from picluster.controller.recovery.commands.steps import Recovery
+from picluster.controller.recovery.commands.steps import Recovery, RecoverySettings
 from picluster.controller.recovery.decision import has_steps
 from picluster.controller.recovery.procedure import recover
 from picluster.controller.recovery.text import no_node_answers
+from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.console.options import InvalidValueError, YesOption, flag, option, repeated
 from picluster.errors import PiclusterError
-from picluster.inventory.commands.inventory_option import add_inventory, find_inventory, inventories
+from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory, inventories
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import add_yes, alone, open_session
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_inventory(parser)
-    help_text = "get inventory and secrets into this folder first: from a repository, a disk, or the Pi with the backups"
-    parser.add_argument("--from", dest="source", metavar="PLACE", help=help_text)
-    help_text = "go on with this data of a service; recover prints the choices"
-    parser.add_argument("--use", action="append", default=[], type=_choice, metavar="NAME=DATA", help=help_text)
-    parser.add_argument("--with-edits", action="store_true", help="install this inventory's services, not those of the Pis")
-    parser.add_argument("--dry-run", action="store_true", help="only say what was found; change no node")
-    parser.add_argument("--wheels", type=Path, metavar="DIR", help="as for `picluster up`")
-    add_yes(parser)
+from picluster.provision.commands.ssh_session import alone, open_session
 
 
 def _choice(word: str) -> tuple[str, str]:
     name, _, data = word.partition("=")
     if not name or not data:
-        raise argparse.ArgumentTypeError(f'cannot read "{word}"; write a service and its data, such as wiki=pi2')
+        raise InvalidValueError(f'cannot read "{word}"; write a service and its data, such as wiki=pi2')
     return name, data
 
 
-def run(arguments: argparse.Namespace) -> int:
-    if arguments.source and arguments.inventory:
+class RecoverOptions(InventoryWord, YesOption):
+    source: str | None = option(
+        "--from",
+        metavar="PLACE",
+        help="get inventory and secrets into this folder first: from a repository, a disk, or the Pi with the backups",
+    )
+    use: tuple[tuple[str, str], ...] = repeated(
+        "--use", parse=_choice, metavar="NAME=DATA", help="go on with this data of a service; recover prints the choices"
+    )
+    with_edits: bool = flag("--with-edits", help="install this inventory's services, not those of the Pis")
+    dry_run: bool = flag("--dry-run", help="only say what was found; change no node")
+    wheels: Path | None = option("--wheels", parse=Path, metavar="DIR", help="as for `picluster up`")
+
+
+def run(options: RecoverOptions) -> int:
+    if options.source and options.inventory:
         raise PiclusterError("--from brings the inventory, so name none")
     try:
-        path = unpacked(arguments.source) if arguments.source else find_inventory(arguments.inventory)
+        path = unpacked(options.source) if options.source else find_inventory(options.inventory)
     except PiclusterError as error:
-        if arguments.source or inventories():
+        if options.source or inventories():
             raise
         raise PiclusterError(
             "no inventory is here. On a new computer, run: picluster recover --from PLACE-OF-THE-BACKUPS"
         ) from error
     inventory = read(path)[0]
+    settings = RecoverySettings(
+        dict(options.use), options.wheels, with_edits=options.with_edits, dry_run=options.dry_run, yes=options.yes
+    )
     with alone(path, "recover"), open_session(path, inventory, watcher_for(inventory.nodes)) as session:
-        recovery = Recovery(session, arguments)
+        recovery = Recovery(session, settings)
         outcome = recover(recovery)
         if not outcome.found.nodes:
             session.watcher.leave()
@@ -75,6 +81,9 @@ def run(arguments: argparse.Namespace) -> int:
                 *([] if any(rescue.choices for rescue in outcome.decision.rescues) else ["There is nothing to recover."])
             )
             return recovery.conclude(outcome)
-        if not arguments.dry_run:
+        if not options.dry_run:
             show_message("nothing was done")
         return 0
+
+
+COMMAND = Command(RecoverOptions, run)

@@ -29,8 +29,13 @@ def program() -> list[str]:
 
 def by_sudo(environment: Mapping[str, str] = os.environ) -> list[str]:
     """This command line again, as root."""
+    return [*sudo_prefix(environment), *program(), *sys.argv[1:]]
+
+
+def sudo_prefix(environment: Mapping[str, str] = os.environ) -> list[str]:
+    """Return the words that run a program as root, with the variables that picluster uses."""
     settings = [f"{name}={environment[name]}" for name in HANDED_ON if name in environment]
-    return ["sudo", *(["env", *settings] if settings else []), *program(), *sys.argv[1:]]
+    return ["sudo", *(["env", *settings] if settings else [])]
 
 
 def home(environment: Mapping[str, str] = os.environ) -> Path:

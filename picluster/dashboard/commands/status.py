@@ -8,35 +8,47 @@ Exit code 0: healthy; 1: degraded; 2: down, or no node answered.
 
 from __future__ import annotations
 
-import argparse
 import json
 from collections.abc import Callable
+from pathlib import Path
 
-from picluster.agent.commands.agent_commands import add_run_dir, agent_status, asks_here
-from picluster.agent.commands.observer_session import add_cluster, observed, seconds
+from picluster.agent.commands.agent_commands import (
+    RunDirOption,
+    read_local_status,
+    uses_local_agent,
+)
+from picluster.agent.commands.observer_session import ObserverOptions, observe_cluster
 from picluster.core.balance import describe_balance_hint
 from picluster.core.conditions.cluster import as_json
-from picluster.core.model.serialization import Plain, plain
+from picluster.core.console.command import Command
+from picluster.core.console.options import flag
+from picluster.core.model.serialization import plain
 from picluster.core.model.snapshot import ClusterSnapshot, Health
 from picluster.core.vitals import Reading, judge
 from picluster.dashboard.summary import summary
+from picluster.inventory.commands.inventory_option import inventory_option
 
 EXIT_CODES = {Health.HEALTHY: 0, Health.DEGRADED: 1, Health.DOWN: 2}
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_cluster(parser, "on a node its agent is asked; elsewhere the only one, here or in inventory/")
-    add_run_dir(parser)
-    parser.add_argument(
-        "--wait", type=seconds, default=3.0, metavar="S", help="how long to listen as an observer at most (default: 3)"
+class StatusOptions(ObserverOptions, RunDirOption):
+    inventory: Path | None = inventory_option(
+        "the cluster's inventory",
+        "on a node its agent is asked; elsewhere the only one, here or in inventory/",
+        also_word=True,
     )
-    parser.add_argument("--json", action="store_true", help="print everything as JSON")
+    json: bool = flag("--json", help="print everything as JSON")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    prepare = (lambda: None) if arguments.json else drawing
-    snapshot, not_believed = fetch_status(arguments) if asks_here(arguments) else observed(arguments, meanwhile=prepare)
-    if arguments.json:
+def run(options: StatusOptions) -> int:
+    prepare = (lambda: None) if options.json else drawing
+    if uses_local_agent(options.inventory, options.run_dir):
+        status = read_local_status(options.run_dir)
+        snapshot = status.cluster
+        not_believed = plain(status.not_believed)
+    else:
+        snapshot, not_believed = observe_cluster(options, meanwhile=prepare)
+    if options.json:
         whole = {**as_json(snapshot), "not_believed": not_believed}
         print(json.dumps({**whole, "readings": plain(readings_of(snapshot))}, indent=2))
     else:
@@ -78,7 +90,4 @@ def drawing() -> Callable[[ClusterSnapshot], str]:
     return shown
 
 
-def fetch_status(arguments: argparse.Namespace) -> tuple[ClusterSnapshot, Plain]:
-    """What the agent of this machine says, and how many datagrams of which kind it did not believe."""
-    status = agent_status(arguments)
-    return status.cluster, plain(status.not_believed)
+COMMAND = Command(StatusOptions, run, only_looks=True)

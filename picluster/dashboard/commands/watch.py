@@ -13,63 +13,69 @@ docs/guides/dashboard.md.
 
 from __future__ import annotations
 
-import argparse
 import json
 import time
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.agent.commands.agent_commands import add_run_dir, request_agent
-from picluster.agent.commands.observer_session import add_cluster, joined, observed, seconds
+from picluster.agent.commands.agent_commands import (
+    RunDirOption,
+    ask_local_agent,
+    read_local_status,
+)
+from picluster.agent.commands.observer_session import (
+    ObserverOptions,
+    observe_cluster,
+    open_feed,
+)
 from picluster.agent.requests import GetOwnNode
 from picluster.core.conditions.cluster import as_json
+from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_message, typed
+from picluster.core.console.options import flag, option
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.system.child_command import ChildCommand
 from picluster.dashboard.actions import ClusterActions, Words
 from picluster.dashboard.asciicast import Recording
-from picluster.dashboard.commands.status import EXIT_CODES, fetch_status
+from picluster.dashboard.commands.status import EXIT_CODES
 from picluster.dashboard.export import shown as drawn
 from picluster.dashboard.export import svg
 from picluster.dashboard.live import Source
 from picluster.dashboard.live import run as show
 from picluster.dashboard.screen import View
 from picluster.errors import ControlError, PiclusterError
-from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.inventory.commands.inventory_option import find_inventory, inventory_option
 
 EVERY_S = 1.0
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_cluster(parser)
-    add_run_dir(parser)
-    parser.add_argument("--once", action="store_true", help="print one snapshot, with the exit code of `picluster status`")
-    parser.add_argument("--json", action="store_true", help="print a snapshot a second as a line of JSON")
-    parser.add_argument("--picture", type=Path, metavar="FILE", help="save one snapshot as SVG")
-    parser.add_argument("--record", type=Path, metavar="FILE", help="record the terminal, as asciicast v2")
-    parser.add_argument(
-        "--wait", type=seconds, default=3.0, metavar="S", help="how long to wait for a snapshot (default: 3)"
-    )
+class WatchOptions(ObserverOptions, RunDirOption):
+    inventory: Path | None = inventory_option("the cluster's inventory", also_word=True)
+    once: bool = flag("--once", help="print one snapshot, with the exit code of `picluster status`")
+    json: bool = flag("--json", help="print a snapshot a second as a line of JSON")
+    picture: Path | None = option("--picture", parse=Path, metavar="FILE", help="save one snapshot as SVG")
+    record: Path | None = option("--record", parse=Path, metavar="FILE", help="record the terminal, as asciicast v2")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    is_local = settle_where(arguments)
-    if arguments.once or arguments.picture:
-        return look(fetch_status(arguments)[0] if is_local else observed(arguments)[0], arguments)
+def run(options: WatchOptions) -> int:
+    path = choose_inventory(options.inventory, options.run_dir)
+    if options.once or options.picture:
+        snapshot = observe_cluster(options)[0] if path else read_local_status(options.run_dir).cluster
+        return look(snapshot, options.picture, in_json=options.json)
     with ExitStack() as undo:
-        if is_local:
-            source: Source = Local(arguments).latest
+        if path is None:
+            source: Source = Local(options.run_dir).latest
         else:
-            feed = joined(arguments)
+            feed = open_feed(options)
             undo.callback(feed.close)
             source = feed.latest
-        if arguments.json:
+        if options.json:
             return stream(source)
         tape = None
-        if arguments.record:
-            tape = Recording(undo.enter_context(arguments.record.open("w", encoding="utf-8")), "picluster watch")
-        actions = ClusterActions(lambda words: ChildCommand(command(words, arguments)))
+        if options.record:
+            tape = Recording(undo.enter_context(options.record.open("w", encoding="utf-8")), "picluster watch")
+        actions = ClusterActions(lambda words: ChildCommand(command(words, path, options.run_dir)))
         show(source, actions, tape)
     if actions.busy and isinstance(actions.command, ChildCommand):
         show_message("waiting for the last command:")
@@ -77,24 +83,22 @@ def run(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def settle_where(arguments: argparse.Namespace) -> bool:
-    """Whether to use the agent of this machine, because there is no inventory. Raises PiclusterError if there is
-    neither."""
+def choose_inventory(given: Path | None, run_dir: Path) -> Path | None:
+    """Return the inventory, or None if there is only this machine's agent. Raises PiclusterError if there is neither."""
     try:
-        arguments.inventory = find_inventory(arguments.inventory)
+        return find_inventory(given)
     except PiclusterError:
-        if not (arguments.run_dir / "agent.sock").exists():
+        if not (run_dir / "agent.sock").exists():
             raise
-        return True
-    return False
+        return None
 
 
-def look(snapshot: ClusterSnapshot, arguments: argparse.Namespace) -> int:
+def look(snapshot: ClusterSnapshot, picture: Path | None, *, in_json: bool) -> int:
     """Print or draw one snapshot; returns the exit code."""
-    if arguments.picture:
-        arguments.picture.write_text(svg(snapshot, view=View(interactive=False)), encoding="utf-8")
+    if picture:
+        picture.write_text(svg(snapshot, view=View(interactive=False)), encoding="utf-8")
     else:
-        print(as_line(snapshot) if arguments.json else drawn(snapshot))
+        print(as_line(snapshot) if in_json else drawn(snapshot))
     return EXIT_CODES[snapshot.health]
 
 
@@ -108,15 +112,15 @@ def stream(source: Source) -> int:
         time.sleep(EVERY_S)
 
 
-def command(words: Words, arguments: argparse.Namespace) -> Words:
+def command(words: Words, inventory: Path | None, run_dir: Path) -> Words:
     """The command line for an action, with the inventory. Without one, only this node takes requests."""
-    if arguments.inventory is None:
+    if inventory is None:
         if words[0] == "logs" or words[:2] == ("services", "logs"):
             return words  # reports that it needs an inventory
-        own = request_agent(arguments, **GetOwnNode())["node"]
+        own = ask_local_agent(run_dir, GetOwnNode())["node"]
         is_own = isinstance(own, dict) and words[1:] == (own["name"],)
-        return *(words[:1] if is_own else words), "--run-dir", str(arguments.run_dir)
-    where = str(arguments.inventory)
+        return *(words[:1] if is_own else words), "--run-dir", str(run_dir)
+    where = str(inventory)
     return (words[0], where, *words[1:]) if words[0] == "drill" else (*words, "-i", where)
 
 
@@ -124,16 +128,19 @@ class Local:
     """The cluster as this machine's agent sees it, updated once a second. If the agent stops, the last snapshot stays, with
     a notice."""
 
-    def __init__(self, arguments: argparse.Namespace) -> None:
-        self._arguments = arguments
+    def __init__(self, run_dir: Path) -> None:
+        self._run_dir = run_dir
         self._asked_s = time.monotonic()
-        self._latest = fetch_status(arguments)[0]
+        self._latest = read_local_status(run_dir).cluster
 
     def latest(self) -> ClusterSnapshot:
         if time.monotonic() - self._asked_s >= EVERY_S:
             try:
-                self._latest = fetch_status(self._arguments)[0]
+                self._latest = read_local_status(self._run_dir).cluster
             except ControlError as error:
                 self._latest = replace(self._latest, notices=(f"this is the last known state: {error}",), outdated=True)
             self._asked_s = time.monotonic()
         return self._latest
+
+
+COMMAND = Command(WatchOptions, run, only_looks=True)

@@ -14,7 +14,6 @@ has mistakes.
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 import sys
@@ -23,7 +22,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from picluster.core.console.command import Command
 from picluster.core.console.dialogue import ask_yes_or_no, show_message
+from picluster.core.console.options import flag, option
 from picluster.core.console.time_arguments import length_s
 from picluster.core.model.inventory import Inventory
 from picluster.core.portable.console import has_keyboard
@@ -37,7 +38,12 @@ from picluster.discovery.scan.mdns_diagnosis import hindrances
 from picluster.discovery.scan.next_commands import next_steps
 from picluster.discovery.scan.text import ScanResult, as_json, change_line
 from picluster.errors import PiclusterError
-from picluster.inventory.commands.inventory_option import ENVIRONMENT, add_inventory, find_inventory
+from picluster.inventory.commands.inventory_option import (
+    ENVIRONMENT,
+    InventoryWord,
+    find_inventory,
+    inventory_option,
+)
 from picluster.inventory.editing import with_board
 from picluster.inventory.files import read_document, read_inventory
 
@@ -47,37 +53,39 @@ BETWEEN_S = 2.0
 section 6)."""
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_inventory(parser, "the inventory that names our Pis", "the only one, here or in inventory/; otherwise none")
-    parser.add_argument("-w", "--watch", action="store_true", help="keep scanning, and show each change")
-    parser.add_argument("--seconds", type=seconds, default=3.0, metavar="S", help="how long a scan takes (default: 3)")
-    parser.add_argument("--write", action="store_true", help="write recognised boards into the inventory")
-    parser.add_argument("--json", action="store_true", help="print JSON; with --watch a line for each change")
-
-
 def seconds(word: str) -> float:
-    """The length of a scan. Raises ValueError, which argparse reports."""
+    """The length of a scan. Raises ValueError for anything else."""
     value = length_s(word)
     if not 0 < value <= LONGEST_S:
         raise ValueError(word)
     return value
 
 
-def run(arguments: argparse.Namespace) -> int:
-    if arguments.watch and arguments.write:
+class DiscoverOptions(InventoryWord):
+    inventory: Path | None = inventory_option(
+        "the inventory that names our Pis", "the only one, here or in inventory/; otherwise none", also_word=True
+    )
+    watch: bool = flag("-w", "--watch", help="keep scanning, and show each change")
+    seconds: float = option("--seconds", parse=seconds, default=3.0, metavar="S", help="how long a scan takes (default: 3)")
+    write: bool = flag("--write", help="write recognised boards into the inventory")
+    json: bool = flag("--json", help="print JSON; with --watch a line for each change")
+
+
+def run(options: DiscoverOptions) -> int:
+    if options.watch and options.write:
         raise PiclusterError("--watch writes nothing; run picluster discover --write on its own")
-    path = place(arguments.inventory)
+    path = place(options.inventory)
     inventory = read_inventory(path) if path is not None else None
-    if arguments.watch:
-        return watch(arguments, path, inventory)
-    look = NetworkScan(arguments.seconds).look()
+    if options.watch:
+        return watch(screen_for(in_json=options.json), options.seconds, path, inventory)
+    look = NetworkScan(options.seconds).look()
     picture = picture_of(look, inventory, path)
-    if arguments.json:
+    if options.json:
         print(json.dumps(picture.as_json(), indent=2))
     else:
         print("\n".join(picture.lines()))
     if path is not None:
-        write(path, picture.offers, arguments)
+        write(path, picture.offers, is_agreed=options.write, in_json=options.json)
     return 2 if look.failure else 0 if picture.found else 1
 
 
@@ -113,18 +121,18 @@ def pictured(found: Sequence[Found], inventory: Inventory | None, path: Path | N
 # ── into the inventory ──────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def write(path: Path, offered: Sequence[Offer], arguments: argparse.Namespace) -> None:
+def write(path: Path, offered: Sequence[Offer], *, is_agreed: bool, in_json: bool) -> None:
     """Write the offered values that the user accepts. Without a terminal, print the command that writes them."""
     if not offered:
         return
-    if not (arguments.write or (has_keyboard() and sys.stdout.isatty() and not arguments.json)):
+    if not (is_agreed or (has_keyboard() and sys.stdout.isatty() and not in_json)):
         show_message(f"to have this written: picluster discover {path} --write")
         return
     before = read_document(path)
     text = before.text
     for offer in offered:
         question = f"Write {offer.words} of {offer.node}, recognised by {offer.sign.value}, into {path}?"
-        if arguments.write or ask_yes_or_no(question):
+        if is_agreed or ask_yes_or_no(question):
             text = with_board(text, str(path), offer.node, offer.settings)
             show_message(f"{path}: {offer.node} has {offer.words}")
     if text == before.text:
@@ -137,12 +145,11 @@ def write(path: Path, offered: Sequence[Offer], arguments: argparse.Namespace) -
 # ── watch ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def watch(arguments: argparse.Namespace, path: Path | None, inventory: Inventory | None) -> int:
+def watch(screen: ChangeLog | Page, scan_s: float, path: Path | None, inventory: Inventory | None) -> int:
     """Scan until Ctrl-C."""
-    screen = screen_for(arguments)
     onlooker = Onlooker()
     try:
-        for look in looks(arguments.seconds):
+        for look in looks(scan_s):
             picture = picture_of(look, inventory, path)
             changes = onlooker.look(picture.found)
             present = pictured(onlooker.present, inventory, path)
@@ -206,6 +213,9 @@ class Page:
         self._page.leave()
 
 
-def screen_for(arguments: argparse.Namespace) -> ChangeLog | Page:
-    on_terminal = sys.stdout.isatty() and os.environ.get("TERM") != "dumb" and not arguments.json
-    return Page() if on_terminal else ChangeLog(in_json=arguments.json)
+def screen_for(*, in_json: bool) -> ChangeLog | Page:
+    on_terminal = sys.stdout.isatty() and os.environ.get("TERM") != "dumb" and not in_json
+    return Page() if on_terminal else ChangeLog(in_json=in_json)
+
+
+COMMAND = Command(DiscoverOptions, run, only_looks=True)

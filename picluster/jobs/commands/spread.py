@@ -14,145 +14,154 @@ Exit code 0: all tasks succeeded; 1: some failed; 2: none succeeded.
 
 from __future__ import annotations
 
-import argparse
 import os
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from picluster.core.console.command import Command
+from picluster.core.console.options import JsonOption, Options, flag, option, remainder, repeated
 from picluster.core.console.time_arguments import length_s
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.system.termination import as_interrupts
 from picluster.errors import PiclusterError
-from picluster.inventory.commands.inventory_option import add_inventory_option
+from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.jobs.file_names import name_in_folder, program
+from picluster.jobs.settings import JobSettings
 from picluster.jobs.slots import asked_for
 from picluster.jobs.sources import Source, Task, split_words, total
 from picluster.jobs.system.connection import OPTIONS, Connection
 from picluster.jobs.system.nodes import Nodes
-from picluster.provision.commands.chosen_nodes import add_limit, chosen, command_of, opened, target, trust_of
+from picluster.provision.commands.chosen_nodes import (
+    LimitOption,
+    chosen,
+    open_inventory,
+    target,
+    trust_of,
+)
 from picluster.provision.secrets import open_secrets
 from picluster.provision.ssh.openssh import open_ssh_command
 from picluster.provision.ssh.user_config import Configuration
 
-FOR_PARALLEL = (
-    ("--retries", "N", "run a failed command up to N times, on another node if possible"),
-    ("--delay", "S", "wait so long between two starts"),
-    ("--halt", "WHEN", "end early, such as now,fail=1"),
-    ("--colsep", "REGEX", "split each input into {1}, {2} …"),
-    ("--keep-order", None, "print the output in the order of the inputs"),
-    ("--tag", None, "print the input before each line of output"),
-    ("--link", None, "read several inputs in step"),
-)
-"""Options that GNU parallel gets as they are."""
-SHORT = {"--keep-order": "-k", "--colsep": "-C"}
 
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_inventory_option(parser)
-    add_limit(parser)
-    parser.add_argument("-j", "--jobs", type=jobs, default="100%", metavar="N", help="for each node: 2, 50%%, +1 or -1")
-    parser.add_argument("--timeout", type=length_s, metavar="TIME", help="end a command that takes longer, such as 10m")
-    for name, value, text in FOR_PARALLEL:
-        flags = (SHORT[name], name) if name in SHORT else (name,)
-        if value is None:
-            parser.add_argument(*flags, action="store_true", help=text)
-        else:
-            parser.add_argument(*flags, metavar=value, help=text)
-    parser.add_argument("-N", "--max-args", type=int, default=1, metavar="N", help="use N inputs for each task")
-    parser.add_argument("-a", "--arg-file", action="append", default=[], metavar="FILE", help="read inputs from this file")
-    parser.add_argument("-0", "--null", action="store_true", help="inputs in files end with a NUL instead of a new line")
-    parser.add_argument("--basefile", "--bf", action="append", default=[], metavar="FILE", help="also send this file")
-    parser.add_argument("--again", action="store_true", help="also repeat tasks that are done")
-    parser.add_argument(
-        "-v", "--verbose", action="store_true", help="show the standard error of all commands, not only failed"
-    )
-    parser.add_argument("--dry-run", action="store_true", help="only show how many tasks each node would run at once")
-    parser.add_argument("--json", action="store_true", help="print the result as JSON")
-    parser.add_argument(
-        "--example", type=int, nargs="?", const=1280, metavar="WIDTH", help="compute a picture with one node, and with all"
-    )
-    parser.add_argument("command", nargs=argparse.REMAINDER, metavar="-- COMMAND ::: INPUTS", help="as for GNU parallel")
-
-
-def jobs(word: str) -> str:
-    """Raises ValueError, which argparse reports."""
+def job_count(word: str) -> str:
+    """Raises ValueError for anything else."""
     asked_for(word, 1)
     return word
 
 
-def run(arguments: argparse.Namespace) -> int:
+class TaskOptions(Options):
+    """Says how inputs become tasks. These options are those of GNU parallel."""
+
+    retries: str | None = option(
+        "--retries", metavar="N", help="run a failed command up to N times, on another node if possible"
+    )
+    delay: str | None = option("--delay", metavar="S", help="wait so long between two starts")
+    halt: str | None = option("--halt", metavar="WHEN", help="end early, such as now,fail=1")
+    colsep: str | None = option("-C", "--colsep", metavar="REGEX", help="split each input into {1}, {2} …")
+    keep_order: bool = flag("-k", "--keep-order", help="print the output in the order of the inputs")
+    tag: bool = flag("--tag", help="print the input before each line of output")
+    link: bool = flag("--link", help="read several inputs in step")
+    max_args: int = option("-N", "--max-args", parse=int, default=1, metavar="N", help="use N inputs for each task")
+    arg_file: tuple[str, ...] = repeated("-a", "--arg-file", metavar="FILE", help="read inputs from this file")
+    null: bool = flag("-0", "--null", help="inputs in files end with a NUL instead of a new line")
+    basefile: tuple[str, ...] = repeated("--basefile", "--bf", metavar="FILE", help="also send this file")
+
+    def words_for_parallel(self) -> list[str]:
+        """Return the options that GNU parallel gets as they are."""
+        words = [] if self.max_args == 1 else ["--max-args", str(self.max_args)]
+        values = {"--retries": self.retries, "--delay": self.delay, "--halt": self.halt, "--colsep": self.colsep}
+        for name, value in values.items():
+            if value:
+                words += [name, value]
+        flags = {"--keep-order": self.keep_order, "--tag": self.tag, "--link": self.link}
+        return [*words, *(name for name, is_given in flags.items() if is_given)]
+
+
+class SpreadOptions(TaskOptions, InventoryOption, LimitOption, JsonOption):
+    jobs: str = option("-j", "--jobs", parse=job_count, default="100%", metavar="N", help="for each node: 2, 50%, +1 or -1")
+    timeout: float | None = option(
+        "--timeout", parse=length_s, metavar="TIME", help="end a command that takes longer, such as 10m"
+    )
+    again: bool = flag("--again", help="also repeat tasks that are done")
+    verbose: bool = flag("-v", "--verbose", help="show the standard error of all commands, not only failed")
+    dry_run: bool = flag("--dry-run", help="only show how many tasks each node would run at once")
+    example: int | None = option(
+        "--example", parse=int, metavar="WIDTH", bare=1280, help="compute a picture with one node, and with all"
+    )
+    command: tuple[str, ...] = remainder("-- COMMAND ::: INPUTS", help="as for GNU parallel")
+
+
+def run(options: SpreadOptions) -> int:
+    settings = JobSettings(options.jobs, options.timeout, again=options.again, verbose=options.verbose, in_json=options.json)
     with as_interrupts():
-        return run_example(arguments) if arguments.example else run_job(arguments)
+        if options.example and options.dry_run:
+            raise PiclusterError("--example has no --dry-run, so nothing was done. To run it, leave that option out")
+        if options.example:
+            return compute_example(options.inventory, options.limit, options.example, options.words_for_parallel(), settings)
+        task = read_task(options.command, options, str(Path.cwd()))
+        return spread_task(options.inventory, options.limit, task, settings, dry_run=options.dry_run)
 
 
-def run_job(arguments: argparse.Namespace) -> int:
-    task = read_task(arguments, str(Path.cwd()))
+def spread_task(given: Path | None, limit: Sequence[str], task: Task, settings: JobSettings, *, dry_run: bool) -> int:
     if not task.count:
         raise PiclusterError("there are no inputs; name them after the command, such as ::: *.mov")
-    path, inventory = opened(arguments)
-    nodes = connected(path, inventory, chosen(inventory, arguments.limit), arguments, task.template)
+    path, inventory = open_inventory(given)
+    nodes = connected(path, inventory, chosen(inventory, limit), settings.jobs, task.template)
     try:
         from picluster.jobs.commands.spread_job import Job  # noqa: PLC0415  as above
         from picluster.jobs.system.parallel import find_parallel  # noqa: PLC0415  loaded while the nodes are connected
 
         find_parallel()
-        if arguments.dry_run:
+        if dry_run:
             return show_plan(nodes, task.count)
-        return Job(arguments, task, nodes).run()
+        return Job(settings, task, nodes).run()
     finally:
         nodes.close()
 
 
-def run_example(arguments: argparse.Namespace) -> int:
+def compute_example(
+    given: Path | None, limit: Sequence[str], width: int, for_parallel: Sequence[str], settings: JobSettings
+) -> int:
     """The same job with more and more nodes."""
     from picluster.jobs.commands.spread_example import COMMAND, first_rows, make_pictures  # noqa: PLC0415  not for other jobs
     from picluster.jobs.commands.spread_job import Job  # noqa: PLC0415  as above
     from picluster.jobs.system.parallel import find_parallel  # noqa: PLC0415  as above
 
     find_parallel()
-    path, inventory = opened(arguments)
+    path, inventory = open_inventory(given)
     place = Path("mandelbrot").absolute()
-    rows, template = first_rows(arguments.example), [*COMMAND, str(arguments.example)]
-    arguments.again = True
+    rows, template = first_rows(width), [*COMMAND, str(width)]
 
     def compute(names: Sequence[str]) -> float | None:
-        nodes = connected(path, inventory, chosen(inventory, names), arguments, template)
+        nodes = connected(path, inventory, chosen(inventory, names), settings.jobs, template)
         nodes.settle()
-        job = Job(arguments, Task(str(place), template, [Source(tuple(rows))], len(rows), options(arguments)), nodes)
+        job = Job(
+            replace(settings, again=True), Task(str(place), template, [Source(tuple(rows))], len(rows), for_parallel), nodes
+        )
         return None if job.run() else job.elapsed_s
 
-    lines = make_pictures(place, arguments.example, [node.name for node in chosen(inventory, arguments.limit)], compute)
+    lines = make_pictures(place, width, [node.name for node in chosen(inventory, limit)], compute)
     print("\n".join(lines))
     return 0 if lines else 1
-
-
-def options(arguments: argparse.Namespace) -> list[str]:
-    """For GNU parallel."""
-    words = [] if arguments.max_args == 1 else ["--max-args", str(arguments.max_args)]
-    for name, value, _ in FOR_PARALLEL:
-        given = getattr(arguments, name.removeprefix("--").replace("-", "_"))
-        if given:
-            words += [name] if value is None else [name, given]
-    return words
 
 
 # ── the inputs ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def read_task(arguments: argparse.Namespace, here: str) -> Task:
+def read_task(words: Sequence[str], options: TaskOptions, here: str) -> Task:
     """The command and its inputs, in which files have the names that they get in the folder of a piece."""
 
     def read(file: str) -> list[str]:
         content = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
-        end = b"\0" if arguments.null else b"\n"
+        end = b"\0" if options.null else b"\n"
         return [os.fsdecode(value) for value in content.removesuffix(end).split(end)] if content else []
 
-    words = command_of(arguments.command)
     template, sources = split_words(words, read)
-    sources = [*(Source(tuple(read(file))) for file in arguments.arg_file), *sources]
+    sources = [*(Source(tuple(read(file))) for file in options.arg_file), *sources]
     if not sources:
         if sys.stdin is None or sys.stdin.isatty():
             raise PiclusterError("there are no inputs; name them after the command, such as ::: *.mov")
@@ -160,12 +169,14 @@ def read_task(arguments: argparse.Namespace, here: str) -> Task:
     for value in (value for source in sources for value in source.values):
         if "*" in value and not Path(value).exists():
             raise PiclusterError(f"no file matches {value}")
-    if not arguments.colsep:
+    if not options.colsep:
         sources = [Source(tuple(sent_name(value, here) for value in source.values), source.in_step) for source in sources]
     home = str(Path.home())
     template = [sent_name(word, here) if word.startswith(f"{home}/") else word for word in template]
-    count = total(sources, in_step=arguments.link, at_once=arguments.max_args)
-    return Task(here, template, sources, count, options(arguments), [sent_name(file, here) for file in arguments.basefile])
+    count = total(sources, in_step=options.link, at_once=options.max_args)
+    return Task(
+        here, template, sources, count, options.words_for_parallel(), [sent_name(file, here) for file in options.basefile]
+    )
 
 
 def sent_name(value: str, here: str) -> str:
@@ -178,11 +189,9 @@ def sent_name(value: str, here: str) -> str:
 # ── the nodes ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def connected(
-    path: Path, inventory: Inventory, nodes: Sequence[Node], arguments: argparse.Namespace, template: Sequence[str]
-) -> Nodes:
+def connected(path: Path, inventory: Inventory, nodes: Sequence[Node], jobs: str, template: Sequence[str]) -> Nodes:
     """Begins to connect to them."""
-    return Nodes([node.name for node in nodes], arguments.jobs, way_to(path, inventory, nodes, template))
+    return Nodes([node.name for node in nodes], jobs, way_to(path, inventory, nodes, template))
 
 
 def way_to(
@@ -210,3 +219,6 @@ def show_plan(nodes: Nodes, count: int) -> int:
         print(f"{name:<{width}}  {f'{slots} at once' if slots else 'nothing'}{f'  ({why})' if why else ''}")
     print(f"{count} pieces, {nodes.total_slots()} at once")
     return 0 if nodes.total_slots() else 2
+
+
+COMMAND = Command(SpreadOptions, run)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 import sys
@@ -13,6 +12,7 @@ from picluster.core.console.dialogue import show_message
 from picluster.core.texts.amounts import duration
 from picluster.errors import PiclusterError
 from picluster.jobs.commands.spread_progress import LogView, NodeState, State, View
+from picluster.jobs.settings import JobSettings
 from picluster.jobs.sources import Task
 from picluster.jobs.speed import speed_up
 from picluster.jobs.system.nodes import Nodes
@@ -28,12 +28,12 @@ LOOK_S = 0.1
 class Job:
     """One run of the verb."""
 
-    def __init__(self, arguments: argparse.Namespace, task: Task, nodes: Nodes) -> None:
-        self._arguments, self._nodes, self._count = arguments, nodes, task.count
+    def __init__(self, settings: JobSettings, task: Task, nodes: Nodes) -> None:
+        self._settings, self._nodes, self._count = settings, nodes, task.count
         record = Record(cache(), task.here, task.template)
-        if arguments.again:
+        if settings.again:
             record.forget_all()
-        self._runs = Runs(nodes, record, task.here, task.also, arguments.timeout, verbose=arguments.verbose)
+        self._runs = Runs(nodes, record, task.here, task.also, settings.timeout_s, verbose=settings.verbose)
         self._began_s = time.monotonic()
         self.elapsed_s = 0.0
         """How long it took, after its end."""
@@ -42,7 +42,7 @@ class Job:
         ]
         first = CORES_GUESSED * len(nodes.members)
         self._parallel = Parallel(task.options, task.template, marks, self._runs.run, first)
-        self._view = view(arguments)
+        self._view = view(in_json=settings.in_json)
 
     def run(self) -> int:
         """Until all pieces have ended; returns the exit code."""
@@ -76,7 +76,7 @@ class Job:
         for stream, data in zip((sys.stdout, sys.stderr), told, strict=True):
             if data:
                 self._view.leave()
-                place = sys.stderr if self._arguments.json else stream
+                place = sys.stderr if self._settings.in_json else stream
                 place.flush()
                 place.buffer.write(data)
                 place.flush()
@@ -107,7 +107,7 @@ class Job:
         runs, faster = self._runs, self._faster(self.elapsed_s)
         if runs.done == self._count:
             runs.record.forget_outputs()
-        if self._arguments.json:
+        if self._settings.in_json:
             print(json.dumps(self._as_json(faster), indent=2))
         else:
             for failed in list(runs.failed.values()):
@@ -144,8 +144,8 @@ class Job:
         }
 
 
-def view(arguments: argparse.Namespace) -> View:
-    if arguments.json:
+def view(*, in_json: bool) -> View:
+    if in_json:
         return View()
     on_terminal = sys.stderr is not None and sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
     if not on_terminal:

@@ -9,13 +9,14 @@ Exit code 0: all went well; 1: two Pis answered at once, or none took over.
 
 from __future__ import annotations
 
-import argparse
 import sys
 import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
+from picluster.core.console.command import Command
+from picluster.core.console.options import Options, flag, option
 from picluster.core.model.inventory import DEFAULT_PORT
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 from picluster.core.portable.terminal import Terminal
@@ -48,34 +49,42 @@ BEFORE_CUT_S, AFTER_CUT_S = 3.0, 10.0
 """How long the animation shows the healthy cluster, and the takeover."""
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "--nodes", type=int, default=FEWEST_PIS, help=f"how many Pis, {FEWEST_PIS} to {MOST_PIS} (default: %(default)s)"
+class DemoOptions(Options):
+    nodes: int = option(
+        "--nodes", parse=int, default=FEWEST_PIS, help=f"how many Pis, {FEWEST_PIS} to {MOST_PIS} (default: %(default)s)"
     )
-    modes = [mode.value for mode in Mode]
-    parser.add_argument("--mode", choices=modes, default="auto", help="auto: namespaces if they work, otherwise loopback")
-    parser.add_argument("--script", action="store_true", help="run without keys, print the results, exit 0 or 1")
-    parser.add_argument("--json", action="store_true", help="like --script, with the results as JSON")
-    parser.add_argument("--picture", type=Path, metavar="FILE", help="like --script; draw the dashboard after the power cut")
-    parser.add_argument("--animation", type=Path, metavar="FILE", help="pull one plug, and save that as an animated SVG")
-    parser.add_argument(
-        "--record", type=Path, metavar="FILE", help="record the terminal, for `asciinema play` (asciicast v2)"
+    mode: str = option(
+        "--mode",
+        choices=[mode.value for mode in Mode],
+        default="auto",
+        help="auto: namespaces if they work, otherwise loopback",
     )
-    parser.add_argument("--keep-logs", type=Path, metavar="DIR", help="save the agents' logs there")
+    script: bool = flag("--script", help="run without keys, print the results, exit 0 or 1")
+    json: bool = flag("--json", help="like --script, with the results as JSON")
+    picture: Path | None = option(
+        "--picture", parse=Path, metavar="FILE", help="like --script; draw the dashboard after the power cut"
+    )
+    animation: Path | None = option(
+        "--animation", parse=Path, metavar="FILE", help="pull one plug, and save that as an animated SVG"
+    )
+    record: Path | None = option(
+        "--record", parse=Path, metavar="FILE", help="record the terminal, for `asciinema play` (asciicast v2)"
+    )
+    keep_logs: Path | None = option("--keep-logs", parse=Path, metavar="DIR", help="save the agents' logs there")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    stack = Stack(arguments.nodes, diary=True)
-    choice = choose(Mode(arguments.mode))
-    scripted = arguments.script or arguments.json or arguments.picture or not Terminal.usable()
+def run(options: DemoOptions) -> int:
+    stack = Stack(options.nodes, diary=True)
+    choice = choose(Mode(options.mode))
+    scripted = options.script or options.json or options.picture or not Terminal.usable()
     # Resolved before the lab gets its own file system.
-    picture = arguments.picture.resolve() if arguments.picture else None
-    keep_logs = arguments.keep_logs.resolve() if arguments.keep_logs else None
-    play: Callable[[World, Choice], int] = partial(play_script, as_json=arguments.json, picture=picture)
-    if arguments.animation:
-        play = partial(play_animation, arguments.animation.resolve())
+    picture = options.picture.resolve() if options.picture else None
+    keep_logs = options.keep_logs.resolve() if options.keep_logs else None
+    play: Callable[[World, Choice], int] = partial(play_script, as_json=options.json, picture=picture)
+    if options.animation:
+        play = partial(play_animation, options.animation.resolve())
     elif not scripted:
-        tape = Recording(arguments.record.open("w", encoding="utf-8"), "picluster demo") if arguments.record else None
+        tape = Recording(options.record.open("w", encoding="utf-8"), "picluster demo") if options.record else None
         play = partial(play_along, open_page(), tape)
 
     def body(world: World) -> int:
@@ -239,3 +248,6 @@ def play_script(world: World, choice: Choice, *, as_json: bool, picture: Path | 
     if as_json:
         print(demo_report.as_json(choice.mode.value, choice.reason, world.stack, started_s, results, failure))
     return int(failed)
+
+
+COMMAND = Command(DemoOptions, run)

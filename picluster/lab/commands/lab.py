@@ -1,35 +1,21 @@
 """Run a lab of virtual Pis that boot: Debian with systemd in each, and the agent as a service. Needs root.
 
-  up      create the root file system if it is missing (half a minute), and boot the Pis; they stay up. With --fresh each is
-          like a new card with Raspberry Pi OS, without picluster, to try `new`, `up` and `reset`. They boot Debian 13, or
-          what --debian says. With --slow their cards and links carry 10 MB/s. With --like they have the processor, the
-          memory and the card of a Pi 3 or a Pi 4
-  status  power and state of each Pi, and the holder of the floating address; for one Pi, whether it has power
-  cut     pull a Pi's power cable            plug    plug it in again: the same disk boots. Both take --all
-  freeze  stop all of a Pi but its kernel    thaw    let it continue
-  reboot  shut a Pi down cleanly, and boot it again
-  stall   let a Pi's card pause, while you go on:  picluster lab stall pi1 5
-  switch  turn the network switch off or on, or only the port of one Pi:  picluster lab switch on pi2
-  shell   a shell on a Pi, or a command:  picluster lab shell pi1 journalctl -u picluster
-  run     a command on this machine, in the Pis' network:  picluster lab run picluster up
-  flash   put a fresh card into a Pi, and boot it (in a fresh lab)
-  plugs   the inventory sections by which picluster switches the Pis' power here (docs/guides/power.md)
-  down    end the lab, and keep only the root file system for the next time
-
 After cut, plug, freeze, thaw and reboot it prints the outage that a client with 1,000 requests a second measured.
 docs/project/lab.md has more.
 """
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 import sys
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
 
+from picluster.core.console.command import Command, CommandGroup, Subcommand
+from picluster.core.console.options import JsonOption, Options, flag, option, remainder, repeated, word
 from picluster.core.console.sudo import go_on_as_root
 from picluster.errors import LabError
 from picluster.lab.booted import lab_client
@@ -43,7 +29,9 @@ Their network has no internet, and a client that keeps requesting {FLOATING["web
   picluster lab run picluster new lab --address web={FLOATING["web"]}
   picluster lab run picluster up
 To let picluster pull their plugs:  picluster lab plugs >>inventory/lab.toml"""
-ACTIONS = ("cut", "plug", "freeze", "thaw", "reboot")
+UP_DETAILS = """It creates the root file system if that is missing, which takes half a minute. With --fresh each Pi is like a
+new card with Raspberry Pi OS, to try `new`, `up` and `reset`. With --like they have the processor, the memory and the
+card of a Pi 3 or a Pi 4."""
 PLUG = """
 [nodes.{name}.power]
 kind = "command"
@@ -52,96 +40,147 @@ on = ["picluster", "lab", "plug", "{name}"]
 status = ["picluster", "lab", "status", "{name}"]"""
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    verbs = parser.add_subparsers(dest="do", required=True, metavar="VERB")
-    up = verbs.add_parser("up", help="boot the Pis")
-    up.add_argument("--nodes", type=int, default=FEWEST_PIS, help=f"{FEWEST_PIS} to {MOST_PIS} (default: %(default)s)")
-    up.add_argument("--fresh", action="store_true", help="Pis with fresh cards, without picluster")
-    up.add_argument("--slow", action="store_true", help="cards and links of 10 MB/s")
-    up.add_argument("--like", choices=tuple(PROFILES), help="as slow and as small as this board")
-    up.add_argument(
-        "--debian", action="append", default=[], metavar="[PI=]RELEASE", help="12 or 13 (default), for all Pis or for one"
+class LabUpOptions(JsonOption):
+    nodes: int = option("--nodes", parse=int, default=FEWEST_PIS, help=f"{FEWEST_PIS} to {MOST_PIS} (default: %(default)s)")
+    fresh: bool = flag("--fresh", help="Pis with fresh cards, without picluster")
+    slow: bool = flag("--slow", help="cards and links of 10 MB/s")
+    like: str = option("--like", choices=tuple(PROFILES), default="", help="as slow and as small as this board")
+    debian: tuple[str, ...] = repeated("--debian", metavar="[PI=]RELEASE", help="12 or 13 (default), for all Pis or for one")
+
+
+class LabStatusOptions(JsonOption):
+    pi: str = word("PI", default="", help="only whether this one has power: on or off")
+
+
+class CableOptions(JsonOption):
+    pi: str = word("PI", default="", exclusive="which", help="such as pi1")
+    all: bool = flag("--all", exclusive="which", help="all Pis at once")
+
+
+class PiOptions(JsonOption):
+    pi: str = word("PI", help="such as pi1")
+
+
+class FreezeOptions(PiOptions):
+    agent: bool = flag("--agent", help="stop only its agent; the watchdog restarts it")
+
+
+class LabFlashOptions(PiOptions):
+    secrets: str | None = option(
+        "--secrets", metavar="DIR", help="use a card written by picluster, with the keys in this folder"
     )
-    verbs.add_parser("down", help="end the lab")
-    verbs.add_parser("plugs", help="print the inventory sections that switch the Pis' power")
-    status = verbs.add_parser("status", help="the state of all Pis")
-    status.add_argument("pi", nargs="?", help="only whether this one has power: on or off")
-    with_json = [up, status]
-    for action in ACTIONS:
-        to_one = verbs.add_parser(action)
-        if action in {"cut", "plug"}:
-            which = to_one.add_mutually_exclusive_group(required=True)
-            which.add_argument("pi", nargs="?", help="such as pi1")
-            which.add_argument("--all", action="store_true", help="all Pis at once")
-        else:
-            to_one.add_argument("pi", help="such as pi1")
-        with_json.append(to_one)
-        if action == "freeze":
-            to_one.add_argument("--agent", action="store_true", help="stop only its agent; the watchdog restarts it")
-    shell = verbs.add_parser("shell", help="open a shell on a Pi")
-    shell.add_argument("pi")
-    shell.add_argument("command", nargs=argparse.REMAINDER, help="a command (default: a shell)")
-    beside = verbs.add_parser("run", help="run a command on this machine, in the Pis' network")
-    beside.add_argument("command", nargs=argparse.REMAINDER, help="a command (default: a shell)")
-    flash = verbs.add_parser("flash", help="put a fresh card into a Pi")
-    flash.add_argument("pi")
-    flash.add_argument("--secrets", metavar="DIR", help="use a card written by picluster, with the keys in this folder")
-    stall = verbs.add_parser("stall", help="let a Pi's card pause")
-    stall.add_argument("pi", help="such as pi1")
-    stall.add_argument("seconds", type=float, help="for how long")
-    switch = verbs.add_parser("switch", help="turn the network switch off or on")
-    switch.add_argument("position", choices=("off", "on"))
-    switch.add_argument("pi", nargs="?", default="", help="only the port of this Pi")
-    with_json += [flash, stall, switch]
-    for verb in with_json:
-        verb.add_argument("--json", action="store_true", help="print the answer as JSON")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    if os.geteuid() != 0 and (arguments.do == "up" or lab_client.is_there()):
-        go_on_as_root("a lab needs root")
-    match arguments.do:
-        case "up":
-            releases = read_releases(arguments.debian, Stack(arguments.nodes).names)
-            hardware = Hardware(*releases, slow=arguments.slow, like=arguments.like or "")
-            show(arguments, lab_client.bring_up(arguments.nodes, emit, fresh=arguments.fresh, hardware=hardware))
-            if arguments.fresh:
-                emit(HOW_TO_GO_ON)
-        case "down":
-            print("the lab is gone" if lab_client.take_down() else "no lab is up")
-        case "status":
-            show_status(arguments)
-        case "plugs":
-            print(*(PLUG.format(name=pi["name"]) for pi in lab_client.ask_lab(do="status")["pis"]), sep="\n")
-        case "shell":
-            become(lab_client.inside(arguments.pi, arguments.command))
-        case "run":
-            # So that `picluster` means this installation.
-            os.environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ.get('PATH', os.defpath)}"
-            # There is no package index in that network: `picluster up` finds the wheels for the Pis here.
-            wheels = (Path(directory).as_uri() for directory in lab_client.ask_lab(do="wheels")["directories"])
-            os.environ.update(PIP_NO_INDEX="1", PIP_FIND_LINKS=" ".join(wheels))
-            become(lab_client.beside(arguments.command[arguments.command[:1] == ["--"] :]))
-        case _:
-            show(arguments, lab_client.ask_lab(**build_request(arguments)))
+class StallOptions(PiOptions):
+    seconds: float = word("SECONDS", parse=float, help="for how long")
+
+
+class SwitchOptions(JsonOption):
+    position: str = word("off|on", choices=("off", "on"), help="the new position")
+    pi: str = word("PI", default="", help="only the port of this Pi")
+
+
+class ShellOptions(Options):
+    pi: str = word("PI", help="such as pi1")
+    command: tuple[str, ...] = remainder("COMMAND", help="a command (default: a shell)")
+
+
+class BesideOptions(Options):
+    command: tuple[str, ...] = remainder("COMMAND", help="a command (default: a shell)")
+
+
+def run_up(options: LabUpOptions) -> int:
+    become_root(creates_lab=True)
+    releases = read_releases(options.debian, Stack(options.nodes).names)
+    hardware = Hardware(*releases, slow=options.slow, like=options.like)
+    show(lab_client.bring_up(options.nodes, emit, fresh=options.fresh, hardware=hardware), in_json=options.json)
+    if options.fresh:
+        emit(HOW_TO_GO_ON)
     return 0
 
 
-def build_request(arguments: argparse.Namespace) -> dict[str, str]:
-    """For an action that the lab's daemon carries out."""
-    match arguments.do:
-        case "flash" if arguments.secrets:
-            return {"do": "flash", "pi": arguments.pi, "secrets": str(Path(arguments.secrets).resolve())}
-        case "stall":
-            return {"do": "stall", "pi": arguments.pi, "seconds": str(arguments.seconds)}
-        case "switch":
-            return {"do": f"switch-{arguments.position}", "pi": arguments.pi}
-        case "cut" | "plug" if arguments.all:
-            return {"do": f"{arguments.do}-all"}
-        case "freeze" if arguments.agent:
-            return {"do": "freeze", "pi": arguments.pi, "agent": "yes"}
-        case action:
-            return {"do": action, "pi": arguments.pi}
+def run_down(_options: Options) -> int:
+    become_root()
+    print("the lab is gone" if lab_client.take_down() else "no lab is up")
+    return 0
+
+
+def run_status(options: LabStatusOptions) -> int:
+    if not options.pi:
+        return ask_and_show({"do": "status"}, in_json=options.json)
+    become_root()
+    pi = next((pi for pi in lab_client.ask_lab(do="status")["pis"] if pi["name"] == options.pi), None)
+    if pi is None:
+        raise LabError(f"there is no {options.pi!r} in this lab; see picluster lab status")
+    # A frozen Pi has power too.
+    print(json.dumps(pi, indent=2) if options.json else "off" if pi["power"] == "off" else "on")
+    return 0
+
+
+def run_plugs(_options: Options) -> int:
+    become_root()
+    print(*(PLUG.format(name=pi["name"]) for pi in lab_client.ask_lab(do="status")["pis"]), sep="\n")
+    return 0
+
+
+def run_cable(action: str, options: CableOptions) -> int:
+    if not (options.pi or options.all):
+        raise LabError(f"which Pi? Name one, or all: picluster lab {action} --all")
+    return ask_and_show({"do": f"{action}-all"} if options.all else {"do": action, "pi": options.pi}, in_json=options.json)
+
+
+def run_on_pi(action: str, options: PiOptions) -> int:
+    return ask_and_show({"do": action, "pi": options.pi}, in_json=options.json)
+
+
+def run_freeze(options: FreezeOptions) -> int:
+    request = {"do": "freeze", "pi": options.pi}
+    if options.agent:
+        request["agent"] = "yes"
+    return ask_and_show(request, in_json=options.json)
+
+
+def run_flash(options: LabFlashOptions) -> int:
+    request = {"do": "flash", "pi": options.pi}
+    if options.secrets:
+        request["secrets"] = str(Path(options.secrets).resolve())
+    return ask_and_show(request, in_json=options.json)
+
+
+def run_stall(options: StallOptions) -> int:
+    return ask_and_show({"do": "stall", "pi": options.pi, "seconds": str(options.seconds)}, in_json=options.json)
+
+
+def run_switch(options: SwitchOptions) -> int:
+    return ask_and_show({"do": f"switch-{options.position}", "pi": options.pi}, in_json=options.json)
+
+
+def run_shell(options: ShellOptions) -> int:
+    become_root()
+    become(lab_client.inside(options.pi, options.command))
+
+
+def run_beside(options: BesideOptions) -> int:
+    become_root()
+    # So that `picluster` means this installation.
+    os.environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ.get('PATH', os.defpath)}"
+    # There is no package index in that network: `picluster up` finds the wheels for the Pis here.
+    wheels = (Path(directory).as_uri() for directory in lab_client.ask_lab(do="wheels")["directories"])
+    os.environ.update(PIP_NO_INDEX="1", PIP_FIND_LINKS=" ".join(wheels))
+    become(lab_client.beside(options.command))
+
+
+def become_root(*, creates_lab: bool = False) -> None:
+    """Continue by sudo, unless the command would only say that there is no lab."""
+    if os.geteuid() != 0 and (creates_lab or lab_client.is_there()):
+        go_on_as_root("a lab needs root")
+
+
+def ask_and_show(request: Mapping[str, str], *, in_json: bool) -> int:
+    """Send a request to the lab's daemon, and print its answer."""
+    become_root()
+    show(lab_client.ask_lab(**request), in_json=in_json)
+    return 0
 
 
 def become(command: list[str]) -> NoReturn:
@@ -153,20 +192,8 @@ def emit(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 
-def show_status(arguments: argparse.Namespace) -> None:
-    status = lab_client.ask_lab(do="status")
-    if not arguments.pi:
-        show(arguments, status)
-        return
-    found = next((pi for pi in status["pis"] if pi["name"] == arguments.pi), None)
-    if found is None:
-        raise LabError(f"there is no {arguments.pi!r} in this lab; see picluster lab status")
-    # A frozen Pi has power too.
-    print(json.dumps(found, indent=2) if arguments.json else "off" if found["power"] == "off" else "on")
-
-
-def show(arguments: argparse.Namespace, answer: Mapping[str, Any]) -> None:
-    if arguments.json:
+def show(answer: Mapping[str, Any], *, in_json: bool) -> None:
+    if in_json:
         print(json.dumps(answer, indent=2))
     elif "pis" in answer:
         print(standing_lines(answer))
@@ -204,3 +231,21 @@ def outcome_line(outcome: Mapping[str, Any]) -> str:
     who = f"{held} keeps answering" if held == then else f"{held} answered, then {then}"
     dark = f"dark for {outcome['outage_ms']:.0f} ms, {outcome['lost']} requests lost"
     return f"{who}; {dark}; two at once: {outcome['double_ms']:.0f} ms"
+
+
+COMMAND = CommandGroup(
+    Subcommand("up", "boot the Pis; they stay up", Command(LabUpOptions, run_up), UP_DETAILS),
+    Subcommand("status", "show each Pi, and the holder of the floating address", Command(LabStatusOptions, run_status)),
+    Subcommand("cut", "pull a Pi's power cable", Command(CableOptions, partial(run_cable, "cut"))),
+    Subcommand("plug", "plug a Pi in again; the same disk boots", Command(CableOptions, partial(run_cable, "plug"))),
+    Subcommand("freeze", "stop all of a Pi but its kernel", Command(FreezeOptions, run_freeze)),
+    Subcommand("thaw", "let a frozen Pi continue", Command(PiOptions, partial(run_on_pi, "thaw"))),
+    Subcommand("reboot", "shut a Pi down cleanly, and boot it again", Command(PiOptions, partial(run_on_pi, "reboot"))),
+    Subcommand("stall", "let a Pi's card pause, while you go on", Command(StallOptions, run_stall)),
+    Subcommand("switch", "turn the network switch, or one port, off or on", Command(SwitchOptions, run_switch)),
+    Subcommand("shell", "open a shell on a Pi, or run a command there", Command(ShellOptions, run_shell)),
+    Subcommand("run", "run a command on this machine, in the Pis' network", Command(BesideOptions, run_beside)),
+    Subcommand("flash", "put a new card into a Pi of a fresh lab, and boot it", Command(LabFlashOptions, run_flash)),
+    Subcommand("plugs", "print the inventory sections that switch the Pis' power", Command(Options, run_plugs)),
+    Subcommand("down", "end the lab, and keep only the root file system", Command(Options, run_down)),
+)

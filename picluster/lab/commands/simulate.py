@@ -13,56 +13,60 @@ within the guaranteed time. Exit code 1 if a simulation violates that; its seed 
 
 from __future__ import annotations
 
-import argparse
 import json
 import sys
 import time
 from functools import partial
 
+from picluster.core.console.command import Command
+from picluster.core.console.options import Options, flag, option
 from picluster.errors import PiclusterError
 from picluster.lab.simulation import report as simulation
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--seeds", type=count, default=200, metavar="N", help="how many simulations (default: 200)")
-    parser.add_argument("--first", type=int, default=0, metavar="N", help="the first seed (default: 0)")
-    parser.add_argument("--jobs", type=count, metavar="N", help="processes (default: one for each processor)")
-    parser.add_argument("--json", action="store_true", help="print the report as JSON")
-    parser.add_argument("--seed", type=int, metavar="N", help="only this simulation")
-    parser.add_argument("--services", action="store_true", help="with services that may not run twice")
-    parser.add_argument("--gateway", action="store_true", help='two nodes with two_node = "gateway"')
-    parser.add_argument("--recovery", action="store_true", help="with a recovery from a lost majority")
-    parser.add_argument("--transcript", action="store_true", help="with --seed: print what happens, line by line")
-
-
 def count(word: str) -> int:
-    """A number from 1 on. Raises ValueError, which argparse reports."""
+    """A number from 1 on. Raises ValueError for anything else."""
     value = int(word)
     if value < 1:
         raise ValueError(word)
     return value
 
 
-def run(arguments: argparse.Namespace) -> int:
-    if arguments.transcript and arguments.seed is None:
+class SimulateOptions(Options):
+    seeds: int = option("--seeds", parse=count, default=200, metavar="N", help="how many simulations (default: 200)")
+    first: int = option("--first", parse=int, default=0, metavar="N", help="the first seed (default: 0)")
+    jobs: int | None = option("--jobs", parse=count, metavar="N", help="processes (default: one for each processor)")
+    json: bool = flag("--json", help="print the report as JSON")
+    seed: int | None = option("--seed", parse=int, metavar="N", help="only this simulation")
+    services: bool = flag("--services", help="with services that may not run twice")
+    gateway: bool = flag("--gateway", help='two nodes with two_node = "gateway"')
+    recovery: bool = flag("--recovery", help="with a recovery from a lost majority")
+    transcript: bool = flag("--transcript", help="with --seed: print what happens, line by line")
+
+
+def run(options: SimulateOptions) -> int:
+    if options.transcript and options.seed is None:
         raise PiclusterError("--transcript needs one simulation; name it with --seed")
     report = simulation.Report()
-    kind = simulation.Kind(services=arguments.services, gateway=arguments.gateway, recovery=arguments.recovery)
-    if arguments.seed is not None:
-        play = partial(simulation.transcript, write=print) if arguments.transcript else simulation.play
-        report.add(play(arguments.seed, **kind))
+    kind = simulation.Kind(services=options.services, gateway=options.gateway, recovery=options.recovery)
+    if options.seed is not None:
+        play = partial(simulation.transcript, write=print) if options.transcript else simulation.play
+        report.add(play(options.seed, **kind))
     else:
-        _play_all(arguments, report, kind)
-    print(json.dumps(simulation.as_dictionary(report), indent=2) if arguments.json else simulation.table(report, **kind))
+        _play_all(options.first, options.seeds, options.jobs, report, kind)
+    print(json.dumps(simulation.as_dictionary(report), indent=2) if options.json else simulation.table(report, **kind))
     return 1 if report.failed else 0
 
 
-def _play_all(arguments: argparse.Namespace, report: simulation.Report, kind: simulation.Kind) -> None:
+def _play_all(first: int, seeds: int, jobs: int | None, report: simulation.Report, kind: simulation.Kind) -> None:
     live, began = sys.stderr.isatty(), time.monotonic()
-    for outcome in simulation.outcomes(arguments.first, arguments.seeds, arguments.jobs, **kind):
+    for outcome in simulation.outcomes(first, seeds, jobs, **kind):
         report.add(outcome)
         if live:
-            progress = f"{report.seeds}/{arguments.seeds} worlds, {report.virtual_hours:.2f} virtual hours"
+            progress = f"{report.seeds}/{seeds} worlds, {report.virtual_hours:.2f} virtual hours"
             print(f"\r{progress}, {len(report.failed)} violations", end="", file=sys.stderr, flush=True)
     if live:
         print(f", {time.monotonic() - began:.0f} s", file=sys.stderr)
+
+
+COMMAND = Command(SimulateOptions, run)

@@ -10,24 +10,34 @@ A short press of the board's button also stops it. See docs/guides/lights.md.
 
 from __future__ import annotations
 
-import argparse
-
-from picluster.agent.commands.agent_commands import add_far, add_run_dir, request_agent
+from picluster.agent.commands.agent_commands import AgentOptions, ask_node_agent
 from picluster.agent.requests import Identify
+from picluster.core.console.command import Command
+from picluster.core.console.options import Completion, flag, option, word
 from picluster.core.console.time_arguments import length_s
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("node", nargs="?", help="a node of the inventory, over SSH (default: this one)")
-    how_long = parser.add_mutually_exclusive_group()
-    how_long.add_argument("--seconds", type=length_s, default=60, metavar="N", help="for how long (default: %(default)s)")
-    how_long.add_argument("--off", action="store_const", const=0, dest="seconds", help="stop blinking")
-    add_far(parser)
-    add_run_dir(parser)
+class IdentifyOptions(AgentOptions):
+    node: str | None = word(
+        "NODE", completes=Completion.NODES, default=None, help="a node of the inventory, over SSH (default: this one)"
+    )
+    seconds: float = option(
+        "--seconds",
+        parse=length_s,
+        default=60,
+        metavar="N",
+        exclusive="how_long",
+        help="for how long (default: %(default)s)",
+    )
+    off: bool = flag("--off", exclusive="how_long", help="stop blinking")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    request_agent(arguments, arguments.node, **Identify(arguments.seconds))
-    who = arguments.node or "this board"
-    print(f"{who} blinks for {arguments.seconds:g} s" if arguments.seconds else f"{who} shows its state again")
+def run(options: IdentifyOptions) -> int:
+    seconds = 0.0 if options.off else options.seconds
+    ask_node_agent(options.inventory, options.run_dir, options.node, Identify(seconds))
+    who = options.node or "this board"
+    print(f"{who} blinks for {seconds:g} s" if seconds else f"{who} shows its state again")
     return 0
+
+
+COMMAND = Command(IdentifyOptions, run)

@@ -10,17 +10,23 @@ The picture is drawn from the states that the nodes report. See docs/guides/ligh
 
 from __future__ import annotations
 
-import argparse
 import sys
 import time
 from collections.abc import Iterator
+from pathlib import Path
 
-from picluster.agent.commands.observer_session import add_cluster, joined, observed, seconds
+from picluster.agent.commands.observer_session import (
+    ObserverOptions,
+    observe_cluster,
+    open_feed,
+)
 from picluster.core.console.canvas import Frame
+from picluster.core.console.command import Command
 from picluster.core.console.diff_renderer import DiffRenderer
 from picluster.core.console.glyphs import for_encoding
+from picluster.core.console.options import flag
 from picluster.core.portable.terminal import Terminal
-from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.inventory.commands.inventory_option import find_inventory, inventory_option
 from picluster.inventory.files import read_inventory
 from picluster.lights.boards import BOARDS, Wiring, wiring_of
 from picluster.lights.button import STAGES
@@ -31,29 +37,27 @@ from picluster.lights.state_colours import IDENTIFYING, LIGHTS, LOST, NO_AGENT, 
 REDRAW_S = 0.125
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_cluster(parser)
-    how = parser.add_mutually_exclusive_group()
-    how.add_argument("--show", action="store_true", help="draw the boards of the cluster as they are lit now")
-    how.add_argument("--watch", action="store_true", help="show the boards live")
-    how.add_argument("--wiring", action="store_true", help="show the wiring")
-    parser.add_argument("--wait", type=seconds, default=3.0, metavar="S", help="how long to listen at most (default: 3)")
+class LightsOptions(ObserverOptions):
+    inventory: Path | None = inventory_option("the cluster's inventory", also_word=True)
+    show: bool = flag("--show", exclusive="how", help="draw the boards of the cluster as they are lit now")
+    watch: bool = flag("--watch", exclusive="how", help="show the boards live")
+    wiring: bool = flag("--wiring", exclusive="how", help="show the wiring")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    if not (arguments.show or arguments.watch or arguments.wiring):
+def run(options: LightsOptions) -> int:
+    if not (options.show or options.watch or options.wiring):
         print("\n".join(legend()))
         return 0
-    arguments.inventory = find_inventory(arguments.inventory)
-    wirings = {node.name: wiring_of(node) for node in read_inventory(arguments.inventory).nodes}
-    if arguments.wiring:
+    path = find_inventory(options.inventory)
+    wirings = {node.name: wiring_of(node) for node in read_inventory(path).nodes}
+    if options.wiring:
         print("\n".join(line for node, wiring in wirings.items() for line in plan(node, wiring)))
         return 0
     glyphs = for_encoding(sys.stdout.encoding)
-    if not (arguments.watch and Terminal.usable()):
-        print_boards(observed(arguments)[0], wirings, glyphs)
+    if not (options.watch and Terminal.usable()):
+        print_boards(observe_cluster(options)[0], wirings, glyphs)
         return 0
-    feed, painter = joined(arguments), DiffRenderer.for_this_terminal()
+    feed, painter = open_feed(options), DiffRenderer.for_this_terminal()
     try:
         with Terminal() as terminal:
             while not terminal.closed and "q" not in terminal.keys(REDRAW_S):
@@ -89,3 +93,6 @@ def legend() -> Iterator[str]:
 def row(name: str, light: Light) -> str:
     colour = light.colour.value if light.colour else ""
     return f"{name:<13}{colour:<7}{light.pattern.name.lower():<11}{light.reason}"
+
+
+COMMAND = Command(LightsOptions, run)

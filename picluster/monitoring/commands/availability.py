@@ -12,21 +12,23 @@ Exit code 0: all nodes were read; 1: only some; 2: none.
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 import sys
 from collections.abc import Sequence
+from datetime import datetime
 from pathlib import Path
 
+from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_message
 from picluster.core.console.glyphs import for_encoding
+from picluster.core.console.options import Completion, flag, option
 from picluster.core.console.time_arguments import FORMS, moment
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.units import US_PER_S
 from picluster.errors import PiclusterError
-from picluster.inventory.commands.inventory_option import add_inventory
+from picluster.inventory.commands.inventory_option import InventoryWord
 from picluster.inventory.value_reader import suggestion
 from picluster.monitoring.history.availability import Availability, as_json, measure
 from picluster.monitoring.history.events import local_time
@@ -34,7 +36,7 @@ from picluster.monitoring.history.journals import PATIENCE_S, recall, together
 from picluster.monitoring.history.service_availability import measure_service
 from picluster.monitoring.history.timeline import drawn, summary
 from picluster.monitoring.history.timeline_picture import picture
-from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import open_session, outcome_lines, success
 
@@ -42,38 +44,41 @@ WIDTH = 100
 """The width without a terminal."""
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_inventory(parser)
-    parser.add_argument("--since", type=moment, metavar="TIME", help=f"the beginning: {FORMS} (default: all records)")
-    parser.add_argument("--address", metavar="NAME", help="only this floating address")
-    parser.add_argument("--services", action="store_true", help="show the services instead of the addresses")
-    parser.add_argument("--svg", type=Path, metavar="FILE", help="also draw it as SVG")
-    parser.add_argument("--json", action="store_true", help="print everything as JSON, with each span of time")
+class AvailabilityOptions(InventoryWord):
+    since: datetime | None = option(
+        "--since", parse=moment, metavar="TIME", help=f"the beginning: {FORMS} (default: all records)"
+    )
+    address: str | None = option(
+        "--address", metavar="NAME", completes=Completion.ADDRESSES, help="only this floating address"
+    )
+    services: bool = flag("--services", help="show the services instead of the addresses")
+    svg: Path | None = option("--svg", parse=Path, metavar="FILE", help="also draw it as SVG")
+    json: bool = flag("--json", help="print everything as JSON, with each span of time")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    path, inventory = opened(arguments)
-    addresses = chosen_addresses(inventory, arguments.address)
+def run(options: AvailabilityOptions) -> int:
+    path, inventory = open_inventory(options.inventory)
+    addresses = chosen_addresses(inventory, options.address)
     with open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
         outcomes = session.pool.each(inventory.nodes, lambda node, shell: recall(shell, node.name), 2 * PATIENCE_S)
     for line in outcome_lines({name: outcome for name, outcome in outcomes.items() if not outcome.ok}, ""):
         show_message(line)
     if recollections := [outcome.value for outcome in outcomes.values() if outcome.value is not None]:
         past = together(recollections)
-        since_us = past.since_us if arguments.since is None else round(arguments.since.timestamp() * 1e6)
+        since_us = past.since_us if options.since is None else round(options.since.timestamp() * 1e6)
         if past.since_us > since_us + US_PER_S:
             show_message(f"there are no records before {local_time(past.since_us)}; that time is not counted")
         found = [measure(address, past.story, since_us, past.until_us) for address in addresses]
-        if arguments.services:
+        if options.services:
             absent = {name for name, outcome in outcomes.items() if not outcome.ok}
             found = [
                 measure_service(
                     service.name, past.story, since_us, past.until_us, absent=absent & runs_on(inventory, service)
                 )
                 for service in inventory.services
-                if arguments.address in (None, service.address)
+                if options.address in (None, service.address)
             ]
-        show(found, arguments)
+        show(found, options.svg, in_json=options.json)
     return success(outcomes.values())
 
 
@@ -92,10 +97,10 @@ def chosen_addresses(inventory: Inventory, name: str | None) -> list[str]:
     return [name]
 
 
-def show(found: Sequence[Availability], arguments: argparse.Namespace) -> None:
-    if arguments.svg:
-        arguments.svg.write_text(picture(found), encoding="utf-8")
-    if arguments.json:
+def show(found: Sequence[Availability], svg: Path | None, *, in_json: bool) -> None:
+    if svg:
+        svg.write_text(picture(found), encoding="utf-8")
+    if in_json:
         print(json.dumps([as_json(availability) for availability in found], indent=2))
         return
     width = (os.get_terminal_size().columns if sys.stdout.isatty() else 0) or WIDTH
@@ -104,3 +109,6 @@ def show(found: Sequence[Availability], arguments: argparse.Namespace) -> None:
         heading, *more = summary(availability)
         lines = [f"{availability.address}: {heading}", *drawn(availability, width, glyphs), *(f"  {line}" for line in more)]
         print("\n".join([*([""] if number else []), *map(glyphs.clean, lines)]))
+
+
+COMMAND = Command(AvailabilityOptions, run, only_looks=True)

@@ -13,16 +13,23 @@ Exit code 0: no problems; 1: warnings; 2: faults.
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
+from picluster.core.console.command import Command
+from picluster.core.console.options import Completion, flag, words
 from picluster.core.portable.host import LINUX
 from picluster.core.vitals import Verdict
 from picluster.discovery.commands.network_scan import NetworkScan
-from picluster.inventory.commands.inventory_option import ENVIRONMENT, add_inventory_option, find_inventory, inventories
+from picluster.inventory.commands.inventory_option import (
+    ENVIRONMENT,
+    InventoryOption,
+    find_inventory,
+    inventories,
+)
 from picluster.monitoring.doctor import text
 from picluster.monitoring.doctor.checks import examine
 from picluster.monitoring.doctor.evidence import Network
@@ -33,18 +40,16 @@ COLOURS = {Verdict.BAD: 31, Verdict.WARNING: 33, Verdict.GOOD: 32, Verdict.UNKNO
 """The colours of findings (ECMA-48 SGR)."""
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("nodes", nargs="*", metavar="NODE", help="only these (default: all)")
-    add_inventory_option(parser)
-    parser.add_argument("--all", action="store_true", help="also list the checks that passed")
-    output = parser.add_mutually_exclusive_group()
-    output.add_argument("--json", action="store_true", help="print everything as JSON")
-    output.add_argument("--report", action="store_true", help="write versions, boards, events and crashes into one file")
-    parser.add_argument("-y", "--yes", action="store_true", help="save the report without asking")
+class DoctorOptions(InventoryOption):
+    nodes: tuple[str, ...] = words("NODE", completes=Completion.NODES, help="only these (default: all)")
+    all: bool = flag("--all", help="also list the checks that passed")
+    json: bool = flag("--json", exclusive="output", help="print everything as JSON")
+    report: bool = flag("--report", exclusive="output", help="write versions, boards, events and crashes into one file")
+    yes: bool = flag("-y", "--yes", help="save the report without asking")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    path = find_inventory(arguments.inventory) if arguments.report else place(arguments)
+def run(options: DoctorOptions) -> int:
+    path = find_inventory(options.inventory) if options.report else choose_inventory(options.inventory, options.nodes)
     if path is None:
         from picluster.monitoring.commands.doctor_on_node import of_this_machine  # noqa: PLC0415  it needs Linux
 
@@ -52,23 +57,23 @@ def run(arguments: argparse.Namespace) -> int:
     else:
         from picluster.monitoring.commands.doctor_evidence import of_the_cluster  # noqa: PLC0415  SSH is loaded only if needed
 
-        evidence = of_the_cluster(path, arguments.nodes, around, quiet=arguments.json)
+        evidence = of_the_cluster(path, options.nodes, around, quiet=options.json)
     diagnoses = examine(evidence)
-    if path and arguments.report:
+    if path and options.report:
         from picluster.monitoring.commands.doctor_report import write_report  # noqa: PLC0415  as above
 
-        write_report(path, evidence, diagnoses, arguments)
-    elif arguments.json:
+        write_report(path, evidence, diagnoses, yes=options.yes)
+    elif options.json:
         print(json.dumps(text.as_json(diagnoses), indent=2))
     else:
-        print("\n".join(text.lines(diagnoses, painted, everything=arguments.all)))
+        print("\n".join(text.lines(diagnoses, painted, everything=options.all)))
     return text.exit_code(diagnoses)
 
 
-def place(arguments: argparse.Namespace) -> Path | None:
+def choose_inventory(given: Path | None, nodes: Sequence[str]) -> Path | None:
     """The inventory to use; None if none is named, and none is here."""
-    nobody_said = arguments.inventory is None and not arguments.nodes and not os.environ.get(ENVIRONMENT)
-    return None if LINUX and nobody_said and not inventories() else find_inventory(arguments.inventory)
+    nobody_said = given is None and not nodes and not os.environ.get(ENVIRONMENT)
+    return None if LINUX and nobody_said and not inventories() else find_inventory(given)
 
 
 def around() -> Network:
@@ -82,3 +87,6 @@ def painted(verdict: Verdict, words: str) -> str:
     if not sys.stdout.isatty() or "NO_COLOR" in os.environ:
         return words
     return f"\x1b[{COLOURS[verdict]}m{words}\x1b[0m"
+
+
+COMMAND = Command(DoctorOptions, run, only_looks=True)

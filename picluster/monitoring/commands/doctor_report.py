@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import platform
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -12,7 +11,7 @@ from pathlib import Path
 
 from picluster import __version__
 from picluster.core.conditions.cluster import conditions
-from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.model.encoding import decode
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.readable_sizes import size
@@ -29,7 +28,9 @@ from picluster.monitoring.report_fields import check_lines, condition_line, even
 from picluster.provision.commands.chosen_nodes import chosen
 from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import open_session
-from picluster.provision.nodes.privileges import READS_JOURNAL, run_with_rights
+from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.privileges import Rights
+from picluster.provision.nodes.requests import CommandRequest, Reply
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import place_of
 
@@ -37,13 +38,25 @@ EVENTS, LOG_LINES, READ_LINES = 30, 60, 2_000
 """For each node."""
 
 
-def write_report(path: Path, evidence: Evidence, diagnoses: Sequence[Diagnosis], arguments: argparse.Namespace) -> None:
+class ReadDaemonLog(CommandRequest[list[str]]):
+    """Read the starts and crashes of picluster's own daemons."""
+
+    rights = Rights.JOURNAL
+
+    def command(self) -> str:
+        return log_command(READ_LINES)
+
+    def read(self, reply: Reply) -> list[str]:
+        return list(log_lines(reply.lines))
+
+
+def write_report(path: Path, evidence: Evidence, diagnoses: Sequence[Diagnosis], *, yes: bool) -> None:
     assert evidence.inventory is not None, "it was read from the path"
     report = report_text(path, evidence, diagnoses, _pasts(path, evidence.inventory, evidence.patients))
     file = Path(time.strftime("picluster-report-%Y-%m-%d-%H%M%S.txt"))
     show_lines(report)
     show_message("It has no secrets, commands or logs of your services. It does have names and addresses in your network.")
-    if confirmed(f"Save this as {file}?", arguments):
+    if confirm(f"Save this as {file}?", yes=yes):
         create_file(file, f"{report}\n", 0o600)
         show_message(f"✓ {file} is saved, and was sent nowhere. Attach it to your bug report")
 
@@ -102,10 +115,9 @@ def _pasts(path: Path, inventory: Inventory, reached: Sequence[ExaminedNode]) ->
     """The latest events, and the starts and crashes of picluster's own daemons."""
 
     def read(node: Node, shell: Shell) -> dict[str, list[str]]:
-        log: list[str] = []
-        run_with_rights(shell, log_command(READ_LINES), log.append, READS_JOURNAL)
+        log = send(shell, ReadDaemonLog())
         events = [event_line(told) for told in sorted(recall(shell, node.name).told) if told.event.text]
-        return {f"Events of {node.name}": events[-EVENTS:], f"Log of {node.name}": list(log_lines(log))[-LOG_LINES:]}
+        return {f"Events of {node.name}": events[-EVENTS:], f"Log of {node.name}": log[-LOG_LINES:]}
 
     if not reached:
         return {}

@@ -13,18 +13,20 @@ Exit code 0: all nodes were read; 1: only some; 2: none.
 
 from __future__ import annotations
 
-import argparse
 import json
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 
+from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.console.options import flag, option
 from picluster.core.console.time_arguments import FORMS, count, moment
 from picluster.core.model.inventory import Node
-from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
+from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory
 from picluster.inventory.files import read_inventory
+from picluster.monitoring.commands.logs import JournalStream
 from picluster.monitoring.history.event_filter import EventFilter
 from picluster.monitoring.history.events import (
     HISTORY,
@@ -38,57 +40,64 @@ from picluster.monitoring.history.events import (
     told_line,
 )
 from picluster.monitoring.history.takeovers import Takeovers, without_echoes
-from picluster.provision.commands.chosen_nodes import add_limit, chosen
+from picluster.provision.commands.chosen_nodes import LimitOption, chosen
 from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import open_session
-from picluster.provision.nodes.privileges import READS_JOURNAL
+from picluster.provision.nodes.calls import send_each
 from picluster.provision.nodes.progress import Kind, Progress
-from picluster.provision.nodes.run_command import run_everywhere, worst
+from picluster.provision.nodes.run_command import worst
 
 ECHOES = 10
 """How many lines of a node's journal are read for each line shown: many repeat other nodes' reports."""
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_inventory(parser)
-    add_limit(parser)
-    parser.add_argument("-f", "--follow", action="store_true", help="also show new events")
-    parser.add_argument("--since", type=moment, metavar="TIME", help=f"all since then: {FORMS}")
-    parser.add_argument(
+class EventsOptions(InventoryWord, LimitOption):
+    follow: bool = flag("-f", "--follow", help="also show new events")
+    since: datetime | None = option("--since", parse=moment, metavar="TIME", help=f"all since then: {FORMS}")
+    lines: int | None = option(
         "-n",
         "--lines",
-        type=count,
+        parse=count,
         metavar="N",
         help="how many past events, with -f of each node (default: 50, or all --since)",
     )
-    parser.add_argument("--all", action="store_true", help="also show other nodes' reports of the same events")
-    parser.add_argument("--json", action="store_true", help="print all events, one JSON object a line")
+    all: bool = flag("--all", help="also show other nodes' reports of the same events")
+    json: bool = flag("--json", help="print all events, one JSON object a line")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    path = find_inventory(arguments.inventory)
+def run(options: EventsOptions) -> int:
+    path = find_inventory(options.inventory)
     inventory = read_inventory(path)
-    nodes = chosen(inventory, arguments.limit)
-    most = 50 if arguments.lines is None and arguments.since is None else arguments.lines
-    facts_only = not (arguments.all or arguments.json)
+    nodes = chosen(inventory, options.limit)
+    most = 50 if options.lines is None and options.since is None else options.lines
+    facts_only = not (options.all or options.json)
     printer = EventPrinter(
-        nodes, most, follow=arguments.follow, as_json=arguments.json, since=arguments.since, facts_only=facts_only
+        nodes, most, follow=options.follow, as_json=options.json, since=options.since, facts_only=facts_only
     )
-    journal = " ".join([JOURNAL, *choice(most, arguments.since, follow=arguments.follow)])
-    command = f"{HISTORY}{'' if most is None else f' | tail -n {ECHOES * most}'}; {journal}"
     with open_session(path, inventory, printer) as opened:
-        outcomes = run_everywhere(opened.pool, nodes, command, enough=READS_JOURNAL)
+        outcomes = send_each(opened.pool, nodes, StreamEvents(most, options.since, options.follow))
     printer.end()
     return worst(outcome.value for outcome in outcomes.values())
 
 
-def choice(most: int | None, since: datetime | None, *, follow: bool) -> Iterator[str]:
-    """The options of journalctl."""
-    yield "--no-tail" if most is None else f"--lines={most if follow else ECHOES * most}"
-    if since is not None:
-        yield f"--since=@{since.timestamp():.0f}"
-    if follow:
-        yield "--follow"
+class StreamEvents(JournalStream):
+    """Print a node's stored events, and then those in its journal."""
+
+    most: int | None
+    since: datetime | None
+    follow: bool
+
+    def command(self) -> str:
+        history = HISTORY
+        journal = f"{JOURNAL} --no-tail"
+        if self.most is not None:
+            history = f"{HISTORY} | tail -n {ECHOES * self.most}"
+            journal = f"{JOURNAL} --lines={self.most if self.follow else ECHOES * self.most}"
+        if self.since is not None:
+            journal += f" --since=@{self.since.timestamp():.0f}"
+        if self.follow:
+            journal += " --follow"
+        return f"{history}; {journal}"
 
 
 class EventPrinter(Quiet):
@@ -159,3 +168,6 @@ class EventPrinter(Quiet):
                 print(json.dumps(as_json(told)), flush=True)
             else:
                 show_lines(told_line(told, self._width))
+
+
+COMMAND = Command(EventsOptions, run, only_looks=True)

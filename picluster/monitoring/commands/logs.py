@@ -2,39 +2,62 @@
 
 from __future__ import annotations
 
-import argparse
 import shlex
 from collections.abc import Sequence
+from pathlib import Path
 
-from picluster.core.console.time_arguments import add_log_options
-from picluster.inventory.commands.inventory_option import add_inventory_option
-from picluster.provision.commands.chosen_nodes import chosen, opened
+from picluster.core.console.time_arguments import LogOptions
+from picluster.core.model.inventory import Inventory
+from picluster.provision.commands.chosen_nodes import chosen
 from picluster.provision.commands.console import JournalLines
 from picluster.provision.commands.ssh_session import open_session
-from picluster.provision.nodes.privileges import READS_JOURNAL
-from picluster.provision.nodes.run_command import run_everywhere, worst
+from picluster.provision.nodes.calls import send_each
+from picluster.provision.nodes.privileges import Rights
+from picluster.provision.nodes.requests import CommandRequest, Reply
+from picluster.provision.nodes.run_command import worst
 
 USUAL_LINES = 50
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("nodes", nargs="*", metavar="NAME", help="an app or service, or nodes (default: all nodes)")
-    add_inventory_option(parser)
-    add_log_options(parser)
+class JournalStream(CommandRequest[int]):
+    """A request for lines of a journal, as they come. Its answer is the exit code."""
+
+    rights = Rights.JOURNAL
+    is_stream = True
+
+    def read(self, reply: Reply) -> int:
+        return reply.code
 
 
-def run(arguments: argparse.Namespace) -> int:
-    path, inventory = opened(arguments)
-    nodes = chosen(inventory, arguments.nodes)
-    with open_session(path, inventory, JournalLines(nodes)) as opened_session:
-        command = journal(arguments, ["--unit=picluster"])
-        outcomes = run_everywhere(opened_session.pool, nodes, command, enough=READS_JOURNAL)
+class StreamLog(JournalStream):
+    """Print the lines with these matches of journalctl(1). They have no host name, since each is shown with its node."""
+
+    matches: tuple[str, ...]
+    selection: LogOptions
+
+    def command(self) -> str:
+        since = self.selection.since
+        lines = self.selection.lines
+        if lines is None:
+            lines = "all" if since else USUAL_LINES
+        words = [
+            "journalctl",
+            "--no-pager",
+            "--no-hostname",
+            "--quiet",
+            "--all",
+            "--output=short-precise",
+            f"--lines={lines}",
+        ]
+        if since:
+            words.append(f"--since=@{since.timestamp():.0f}")
+        if self.selection.follow:
+            words.append("--follow")
+        return shlex.join([*words, *self.matches])
+
+
+def show_agent_logs(path: Path, inventory: Inventory, node_names: Sequence[str], selection: LogOptions) -> int:
+    nodes = chosen(inventory, node_names)
+    with open_session(path, inventory, JournalLines(nodes)) as session:
+        outcomes = send_each(session.pool, nodes, StreamLog(("--unit=picluster",), selection))
     return worst(outcome.value for outcome in outcomes.values())
-
-
-def journal(arguments: argparse.Namespace, matches: Sequence[str]) -> str:
-    """The command that prints the journal. Without host names: each line is already prefixed by its node."""
-    lines = ("all" if arguments.since else USUAL_LINES) if arguments.lines is None else arguments.lines
-    words = ["journalctl", "--no-pager", "--no-hostname", "--quiet", "--all", "--output=short-precise", f"--lines={lines}"]
-    words += [f"--since=@{arguments.since.timestamp():.0f}"] if arguments.since else []
-    return shlex.join([*words, *["--follow"] * arguments.follow, *matches])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import itertools
 import os
 import sys
@@ -11,6 +10,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from picluster.core.console.dialogue import show_lines, typed
+from picluster.core.console.options import YesOption, option
 from picluster.core.console.qr_code import show_qr_code
 from picluster.core.model.encoding import decode
 from picluster.core.secret_files import lines_of, value_of
@@ -26,15 +26,25 @@ QUESTIONS = {
 }
 
 
-def new_receiver(kind: Kind, cluster: str, taken: Collection[str], arguments: argparse.Namespace) -> Receiver:
+class ReceiverOptions(YesOption):
+    """Answers the questions about a new receiver in advance."""
+
+    server: str | None = option("--server", metavar="URL", help=f"the ntfy server (default: {PUBLIC_SERVER})")
+    secret_file: str | None = option(
+        "--secret-file", metavar="FILE", help="the URL, and a token in a second line; - for stdin"
+    )
+    name: str | None = option("--name", help="the receiver's name (default: its kind)")
+
+
+def new_receiver(kind: Kind, cluster: str, taken: Collection[str], options: ReceiverOptions) -> Receiver:
     """Raises PiclusterError."""
-    if arguments.server and (kind is not Kind.NTFY or arguments.secret_file):
+    if options.server and (kind is not Kind.NTFY or options.secret_file):
         raise PiclusterError("--server is for a new topic of ntfy. Leave it out, or give neither a kind nor --secret-file")
-    if arguments.name and (arguments.name in taken or not NAME.fullmatch(arguments.name)):
-        raise PiclusterError(f"the name {arguments.name!r} is taken or invalid. Choose one of letters a-z, digits and -")
+    if options.name and (options.name in taken or not NAME.fullmatch(options.name)):
+        raise PiclusterError(f"the name {options.name!r} is taken or invalid. Choose one of letters a-z, digits and -")
     numbered = (f"{kind.value}-{number}" if number > 1 else kind.value for number in itertools.count(1))
-    name = arguments.name or next(name for name in numbered if name not in taken)
-    url, token = _from_file(arguments.secret_file) if arguments.secret_file else _asked(kind, cluster, arguments)
+    name = options.name or next(name for name in numbered if name not in taken)
+    url, token = _from_file(options.secret_file) if options.secret_file else _asked(kind, cluster, options)
     if token and kind is Kind.APPRISE:
         raise PiclusterError("Apprise takes its tokens in the URL. Remove the second line of the file")
     receiver = Receiver(name, kind, os.urandom(4).hex(), url, token)
@@ -50,17 +60,17 @@ def _from_file(file: str) -> tuple[str, str]:
     return lines[0], "".join(lines[1:])
 
 
-def _asked(kind: Kind, cluster: str, arguments: argparse.Namespace) -> tuple[str, str]:
+def _asked(kind: Kind, cluster: str, options: ReceiverOptions) -> tuple[str, str]:
     try:
         if kind is not Kind.NTFY:
             return typed(QUESTIONS[kind], secret=True).strip(), ""
-        server, token = arguments.server or "", ""
-        if not server and not arguments.yes:
+        server, token = options.server or "", ""
+        if not server and not options.yes:
             server = typed(f"The ntfy server [{PUBLIC_SERVER}, which is free and can read the messages]: ", secret=False)
             token = typed("Its access token, if it needs one (not shown): ", secret=True).strip() if server else ""
     except AccessError as error:
-        options = "--server URL" if kind is Kind.NTFY else "--secret-file FILE"
-        raise PiclusterError(f"there is no terminal to ask for the address at. Give it by {options}") from error
+        hint = "--server URL" if kind is Kind.NTFY else "--secret-file FILE"
+        raise PiclusterError(f"there is no terminal to ask for the address at. Give it by {hint}") from error
     # Whoever knows a topic can read it, so its name is the password.
     return f"{(server or PUBLIC_SERVER).rstrip('/')}/{cluster}-{os.urandom(10).hex()}", token
 

@@ -5,31 +5,36 @@ systemd normally starts it. With --status or --test it asks the notifier that ru
 
 from __future__ import annotations
 
-import argparse
 import json
 from pathlib import Path
 
+from picluster.core.console.command import Command
+from picluster.core.console.options import Options, flag, option
 from picluster.core.console.time_arguments import length_s
 from picluster.notifications.places import RUN, SETTINGS, STATE
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--config", type=Path, default=Path("/etc/picluster/agent.toml"), help="default: %(default)s")
-    parser.add_argument("--settings", type=Path, default=Path(SETTINGS), metavar="FILE", help="default: %(default)s")
-    parser.add_argument("--state-dir", type=Path, default=Path(STATE), metavar="DIR", help="default: %(default)s")
-    parser.add_argument("--run-dir", type=Path, default=Path(RUN), metavar="DIR", help="default: %(default)s")
-    asking = parser.add_mutually_exclusive_group()
-    asking.add_argument("--status", action="store_true", help="print the state of the running notifier")
-    asking.add_argument("--test", type=length_s, metavar="S", help="let it send a test, and wait so long for the result")
+class NotifierOptions(Options):
+    config: Path = option("--config", parse=Path, default=Path("/etc/picluster/agent.toml"), help="default: %(default)s")
+    settings: Path = option("--settings", parse=Path, default=Path(SETTINGS), metavar="FILE", help="default: %(default)s")
+    state_dir: Path = option("--state-dir", parse=Path, default=Path(STATE), metavar="DIR", help="default: %(default)s")
+    run_dir: Path = option("--run-dir", parse=Path, default=Path(RUN), metavar="DIR", help="default: %(default)s")
+    status: bool = flag("--status", exclusive="asking", help="print the state of the running notifier")
+    test: float | None = option(
+        "--test", parse=length_s, metavar="S", exclusive="asking", help="let it send a test, and wait so long for the result"
+    )
 
 
-def run(arguments: argparse.Namespace) -> int:
-    if arguments.status or arguments.test is not None:
+def run(options: NotifierOptions) -> int:
+    if options.status or options.test is not None:
         from picluster.notifications.system.status_socket import GetStatus, SendTest, ask_notifier  # noqa: PLC0415
 
-        print(json.dumps(ask_notifier(arguments.run_dir, GetStatus() if arguments.status else SendTest(arguments.test))))
+        print(json.dumps(ask_notifier(options.run_dir, GetStatus() if options.test is None else SendTest(options.test))))
     else:
         from picluster.notifications.daemon.entry import Paths, run_notifier  # noqa: PLC0415  help has to be quick
 
-        run_notifier(Paths(arguments.config, arguments.settings, arguments.state_dir, arguments.run_dir))
+        run_notifier(Paths(options.config, options.settings, options.state_dir, options.run_dir))
     return 0
+
+
+COMMAND = Command(NotifierOptions, run)

@@ -8,52 +8,56 @@ Exit code 0: all is well; 1: a node or a receiver has a problem; 2: the command 
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 from dataclasses import replace
 from pathlib import Path
 
+from picluster.core.console.command import Command, CommandGroup, Subcommand
 from picluster.core.console.dialogue import show_lines, show_message
-from picluster.core.console.parts import Part
+from picluster.core.console.options import JsonOption, YesOption, flag, word
 from picluster.core.model.inventory import Inventory
-from picluster.errors import PiclusterError, ProvisionError
-from picluster.inventory.commands.inventory_option import add_inventory_option
+from picluster.errors import PiclusterError
+from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.inventory.value_reader import suggestion
-from picluster.notifications.commands.new_receiver import new_receiver, show_subscription
+from picluster.notifications.commands.new_receiver import ReceiverOptions, new_receiver, show_subscription
 from picluster.notifications.commands.stored_settings import store, stored
 from picluster.notifications.overview import overview
 from picluster.notifications.places import SETTINGS
 from picluster.notifications.settings import Kind, Receiver, Settings
 from picluster.notifications.status import Status
-from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import Quiet
-from picluster.provision.commands.ssh_session import add_yes, alone, open_session
-from picluster.provision.nodes.calls import PICLUSTER, Call, Reply, call_each
+from picluster.provision.commands.ssh_session import alone, open_session
+from picluster.provision.nodes.calls import send_each
 from picluster.provision.nodes.pool import Outcome
+from picluster.provision.nodes.requests import PICLUSTER, Reply, SoftwareRequest
 
 KINDS = [kind.value for kind in Kind]
-VERB_PARTS = {
-    "": Part("", "list the receivers, and check that the nodes reach them", "--json"),
-    "add": Part(
-        "[KIND]",
-        "add a receiver, such as your phone",
-        "--server --secret-file --name --no-up --yes",
-        details="""    ntfy       a topic of ntfy, with a QR code for your phone (default)
+KINDS_HELP = """    ntfy       a topic of ntfy, with a QR code for your phone (default)
     webhook    any URL that takes JSON
     apprise    mail, Telegram and a hundred more
-    ping       a URL that raises an alarm when all Pis are silent""",
-    ),
-    "test": Part("", "let the cluster send a message", "--json"),
-    "show": Part("[NAME]", "show the QR code again"),
-    "versions": Part("on|off", "switch the weekly message about new versions of images", "--no-up --yes"),
-    "remove": Part("[NAME]", "remove a receiver", "--no-up --yes"),
-}
+    ping       a URL that raises an alarm when all Pis are silent"""
 TEST_S = 60
 NOT_INSTALLED = "it has no notifier. Install it: picluster up"
 IF_INSTALLED = ("sh", "-c", f"""if test -e {SETTINGS}; then exec "$0" "$@"; else echo '{NOT_INSTALLED}'; fi""", *PICLUSTER)
-STATUS = Call(("notifier", "--status"), IF_INSTALLED, only_reads=True, timeout_s=2 * TEST_S)
-TEST = Call(("notifier", "--test", str(TEST_S)), IF_INSTALLED, timeout_s=2 * TEST_S)
+
+
+class AskNotifier(SoftwareRequest[Status]):
+    """Get the status of a node's notifier, after it has sent a test if that is wanted."""
+
+    program = IF_INSTALLED
+    timeout_s = 2 * TEST_S
+    sends_test: bool = False
+
+    def arguments(self) -> tuple[str, ...]:
+        return ("notifier", "--test", str(TEST_S)) if self.sends_test else ("notifier", "--status")
+
+    def only_reads(self) -> bool:
+        return not self.sends_test
+
+    def read(self, reply: Reply) -> Status:
+        return reply.read(Status)
 
 
 def ask_notifiers(path: Path, inventory: Inventory, *, test: bool) -> tuple[dict[str, Status | str], str]:
@@ -61,58 +65,72 @@ def ask_notifiers(path: Path, inventory: Inventory, *, test: bool) -> tuple[dict
     statuses, tester = dict[str, Status | str](), ""
     with open_session(path, inventory, Quiet(inventory.nodes)) as opened:
         for node in inventory.nodes if test else ():
-            statuses[node.name] = _read_status(call_each(opened.pool, [node], TEST)[node.name])
+            statuses[node.name] = _read_status(send_each(opened.pool, [node], AskNotifier(sends_test=True))[node.name])
             if isinstance(statuses[node.name], Status):
                 tester = node.name
                 break
-        others = call_each(opened.pool, [node for node in inventory.nodes if node.name not in statuses], STATUS)
+        others = send_each(opened.pool, [node for node in inventory.nodes if node.name not in statuses], AskNotifier())
     return statuses | {name: _read_status(outcome) for name, outcome in others.items()}, tester
 
 
-def _read_status(outcome: Outcome[Reply]) -> Status | str:
-    try:
-        return outcome.value.read(Status) if outcome.value else str(outcome.failure)
-    except ProvisionError as error:
-        return str(error).removeprefix("picluster notifier: ")
+def _read_status(outcome: Outcome[Status]) -> Status | str:
+    return outcome.value or str(outcome.failure).removeprefix("picluster notifier: ")
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("do", nargs="?", choices=[name for name in VERB_PARTS if name], metavar="PART")
-    parser.add_argument("which", nargs="?", metavar="KIND|NAME")
-    add_inventory_option(parser)
-    parser.add_argument("--server", metavar="URL", help="the ntfy server (default: https://ntfy.sh)")
-    parser.add_argument("--secret-file", metavar="FILE", help="the URL, and a token in a second line; - for stdin")
-    parser.add_argument("--name", help="the receiver's name (default: its kind)")
-    parser.add_argument("--no-up", action="store_true", help="leave the nodes to the next `picluster up`")
-    parser.add_argument("--json", action="store_true", help="print the result as JSON")
-    add_yes(parser)
+class CheckOptions(InventoryOption, JsonOption):
+    pass
 
 
-def run(arguments: argparse.Namespace) -> int:
-    path, inventory = opened(arguments)
-    if arguments.do == "add":
-        return add(path, inventory, arguments)
+class ShowOptions(InventoryOption):
+    name: str | None = word("NAME", default=None, help="the receiver (default: the only one)")
+
+
+class ChangeOptions(InventoryOption, YesOption):
+    no_up: bool = flag("--no-up", help="leave the nodes to the next `picluster up`")
+
+
+class AddOptions(ReceiverOptions, ChangeOptions):
+    # It has no `choices`, whose error would repeat a secret address that was given here by mistake.
+    kind: str = word("KIND", default=Kind.NTFY.value, help="one of the kinds above")
+
+
+class RemoveOptions(ShowOptions, ChangeOptions):
+    pass
+
+
+class VersionsOptions(ChangeOptions):
+    switch: str = word("on|off", choices=("on", "off"), if_missing="on or off?", help="whether the message is sent")
+
+
+def run_list(options: CheckOptions) -> int:
+    path, inventory = open_inventory(options.inventory)
     settings = stored(path)
     if settings is None or not settings.receivers:
-        if arguments.do is not None:
-            raise PiclusterError("the cluster has no receiver. Add one: picluster notify add")
-        print(
-            json.dumps({"receivers": [], "nodes": []}) if arguments.json else "no receivers. Add one: picluster notify add"
-        )
+        print(json.dumps({"receivers": [], "nodes": []}) if options.json else "no receivers. Add one: picluster notify add")
         return 0
-    if arguments.do == "remove":
-        return remove(path, chosen(settings, arguments.which), arguments)
-    if arguments.do == "versions":
-        return switch_versions(path, arguments)
-    if arguments.do == "show":
-        receiver = chosen(settings, arguments.which)
-        if receiver.kind is not Kind.NTFY:
-            raise PiclusterError(f"{receiver.name} is no topic of ntfy, so there is nothing to subscribe to")
-        show_subscription(receiver)
-        return 0
-    if arguments.which:
-        raise PiclusterError("a test goes to all receivers. Run: picluster notify test")
-    return check(path, inventory, settings, test=arguments.do == "test", as_json=arguments.json)
+    return check(path, inventory, settings, test=False, as_json=options.json)
+
+
+def run_test(options: CheckOptions) -> int:
+    path, inventory = open_inventory(options.inventory)
+    return check(path, inventory, require_receivers(path), test=True, as_json=options.json)
+
+
+def run_show(options: ShowOptions) -> int:
+    path, _ = open_inventory(options.inventory)
+    receiver = chosen(require_receivers(path), options.name)
+    if receiver.kind is not Kind.NTFY:
+        raise PiclusterError(f"{receiver.name} is no topic of ntfy, so there is nothing to subscribe to")
+    show_subscription(receiver)
+    return 0
+
+
+def require_receivers(path: Path) -> Settings:
+    """Return the stored settings, or raise PiclusterError if they have no receiver."""
+    settings = stored(path)
+    if settings is None or not settings.receivers:
+        raise PiclusterError("the cluster has no receiver. Add one: picluster notify add")
+    return settings
 
 
 def chosen(settings: Settings, name: str | None) -> Receiver:
@@ -124,54 +142,55 @@ def chosen(settings: Settings, name: str | None) -> Receiver:
     return receivers[name] if name else settings.receivers[0]
 
 
-def add(path: Path, inventory: Inventory, arguments: argparse.Namespace) -> int:
-    if (arguments.which or Kind.NTFY.value) not in KINDS:
+def run_add(options: AddOptions) -> int:
+    path, inventory = open_inventory(options.inventory)
+    if options.kind not in KINDS:
         raise PiclusterError(f"the kind of a receiver is one of {', '.join(KINDS)}. Its address is asked for afterwards")
     with alone(path, "notify add"):
         settings = stored(path) or Settings(os.urandom(32).hex())
         taken = [receiver.name for receiver in settings.receivers]
-        receiver = new_receiver(Kind(arguments.which or Kind.NTFY.value), inventory.cluster, taken, arguments)
+        receiver = new_receiver(Kind(options.kind), inventory.cluster, taken, options)
         if twin := next((other for other in settings.receivers if other.url == receiver.url), None):
             raise PiclusterError(
                 f"{twin.name} has this address already. To change it, run: picluster notify remove {twin.name}"
             )
         settings = replace(settings, receivers=(*settings.receivers, receiver))
         store(path, settings)
-    code = update_nodes(path, arguments)
+    code = 0 if options.no_up else update_nodes(path, yes=options.yes)
     if receiver.kind is Kind.NTFY:
         show_subscription(receiver)
-    if arguments.no_up or code == 2:
+    if options.no_up or code == 2:
         show_lines(f"{receiver.name} is saved, and gets messages after: picluster up")
         return code
     return max(code, check(path, inventory, settings, test=True, as_json=False))
 
 
-def remove(path: Path, receiver: Receiver, arguments: argparse.Namespace) -> int:
+def run_remove(options: RemoveOptions) -> int:
+    path, _ = open_inventory(options.inventory)
+    receiver = chosen(require_receivers(path), options.name)
     with alone(path, "notify remove"):
         if settings := stored(path):
             store(path, replace(settings, receivers=tuple(other for other in settings.receivers if other != receiver)))
-    code = update_nodes(path, arguments)
+    code = 0 if options.no_up else update_nodes(path, yes=options.yes)
     show_lines(f"{receiver.name} is removed from the secrets. Nodes that were not updated use it until: picluster up")
     return code
 
 
-def switch_versions(path: Path, arguments: argparse.Namespace) -> int:
-    if arguments.which not in ("on", "off"):
-        raise PiclusterError("on or off? For example: picluster notify versions off")
+def run_versions(options: VersionsOptions) -> int:
+    path, _ = open_inventory(options.inventory)
+    require_receivers(path)
     with alone(path, "notify versions"):
         if settings := stored(path):
-            store(path, replace(settings, new_versions=arguments.which == "on"))
-    code = update_nodes(path, arguments)
-    show_lines(f"the weekly message is {arguments.which}{' after: picluster up' if arguments.no_up or code else ''}")
+            store(path, replace(settings, new_versions=options.switch == "on"))
+    code = 0 if options.no_up else update_nodes(path, yes=options.yes)
+    show_lines(f"the weekly message is {options.switch}{' after: picluster up' if options.no_up or code else ''}")
     return code
 
 
-def update_nodes(path: Path, arguments: argparse.Namespace) -> int:
+def update_nodes(path: Path, *, yes: bool) -> int:
     from picluster.controller.commands import up  # noqa: PLC0415  loads all of provisioning
 
-    if arguments.no_up:
-        return 0
-    return up.set_up(path, up.UpOptions(yes=arguments.yes, only=("packages", "agent")))
+    return up.set_up(path, up.UpOptions(yes=yes, only=("packages", "agent")))
 
 
 def check(path: Path, inventory: Inventory, settings: Settings, *, test: bool, as_json: bool) -> int:
@@ -184,3 +203,15 @@ def check(path: Path, inventory: Inventory, settings: Settings, *, test: bool, a
     else:
         show_lines(*found.lines())
     return 0 if found.is_well else 1
+
+
+COMMAND = CommandGroup(
+    Subcommand(
+        "", "list the receivers, and check that the nodes reach them", Command(CheckOptions, run_list, only_looks=True)
+    ),
+    Subcommand("add", "add a receiver, such as your phone", Command(AddOptions, run_add), KINDS_HELP),
+    Subcommand("test", "let the cluster send a message", Command(CheckOptions, run_test)),
+    Subcommand("show", "show the QR code again", Command(ShowOptions, run_show, only_looks=True)),
+    Subcommand("versions", "switch the weekly message about new versions of images", Command(VersionsOptions, run_versions)),
+    Subcommand("remove", "remove a receiver", Command(RemoveOptions, run_remove)),
+)

@@ -17,7 +17,6 @@ done.
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 import sys
@@ -27,8 +26,10 @@ from contextlib import ExitStack, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 
+from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_message, typed
 from picluster.core.console.glyphs import for_encoding
+from picluster.core.console.options import Completion, DryRunOption, YesOption, flag, option, words
 from picluster.core.model.inventory import FloatingAddress, Inventory
 from picluster.core.model.services import Service
 from picluster.core.system.termination import as_interrupts
@@ -36,7 +37,7 @@ from picluster.core.units import NS_PER_S
 from picluster.errors import AccessError, PiclusterError
 from picluster.failover.system.address_probe import PORT, TcpProber
 from picluster.inventory.apps import services_named
-from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory, named
+from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory, named
 from picluster.inventory.files import read_inventory
 from picluster.inventory.value_reader import suggestion
 from picluster.power.commands.outlet_options import outlet, own_boot_id, warn
@@ -64,47 +65,51 @@ ANSWERING_S = 30
 """How long a service may take to answer after it has started."""
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_inventory_option(parser)
-    words = "a service to measure as well, or the inventory"
-    parser.add_argument("words", nargs="*", metavar="SERVICE", help=words)
-    parser.add_argument("--address", metavar="NAME", help="which floating address (default: that of the service)")
-    parser.add_argument(
-        "--port", type=port, default=PORT, metavar="N", help="TCP port to ask, open or closed (default: %(default)s)"
-    )
-    parser.add_argument("--by", choices=WAYS, help="how to cut it (default: its power, if the inventory has a plug)")
-    parser.add_argument("--force", action="store_true", help="even if the cluster already has problems")
-    parser.add_argument("--dry-run", action="store_true", help="only show what would be done")
-    parser.add_argument("--history", action="store_true", help="show earlier results")
-    parser.add_argument("--json", action="store_true", help="print the result as JSON (needs --yes)")
-    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
-
-
-def port(word: str) -> int:
-    """A port number. Raises ValueError, which argparse reports."""
+def port_number(word: str) -> int:
+    """A port number. Raises ValueError for anything else."""
     value = int(word)
     if not 0 < value < 1 << 16:
         raise ValueError(word)
     return value
 
 
-def run(arguments: argparse.Namespace) -> int:
-    if arguments.json and not (arguments.yes or arguments.dry_run or arguments.history):
+class DrillOptions(InventoryOption, DryRunOption, YesOption):
+    names: tuple[str, ...] = words(
+        "SERVICE", completes=Completion.INVENTORIES, help="a service to measure as well, or the inventory"
+    )
+    address: str | None = option(
+        "--address",
+        metavar="NAME",
+        completes=Completion.ADDRESSES,
+        help="which floating address (default: that of the service)",
+    )
+    port: int = option(
+        "--port", parse=port_number, default=PORT, metavar="N", help="TCP port to ask, open or closed (default: %(default)s)"
+    )
+    by: str | None = option("--by", choices=WAYS, help="how to cut it (default: its power, if the inventory has a plug)")
+    force: bool = flag("--force", help="even if the cluster already has problems")
+    history: bool = flag("--history", help="show earlier results")
+    json: bool = flag("--json", help="print the result as JSON (needs --yes)")
+
+
+def run(options: DrillOptions) -> int:
+    if options.json and not (options.yes or options.dry_run or options.history):
         raise PiclusterError(
             "--json asks no questions; add --yes to run the drill, or --dry-run to check whether it could run"
         )
-    path, name = meant(arguments.inventory, arguments.words)
+    path, name = meant(options.inventory, options.names)
     inventory = read_inventory(path)
-    if arguments.history:
-        return show_history(path, as_json=arguments.json)
-    if name is None and arguments.address is None:
+    if options.history:
+        return show_history(path, as_json=options.json)
+    if name is None and options.address is None:
         name = usual_service(inventory)
     service = None if name is None else chosen_service(inventory, name)
-    floating = chosen_address(inventory, arguments.address if service is None else service.address)
+    floating = chosen_address(inventory, options.address if service is None else service.address)
     # Lines instead of a live display: drawing would delay the prober's requests.
-    watcher = Quiet(inventory.nodes) if arguments.json else LogWatcher(inventory.nodes)
-    with nullcontext() if arguments.dry_run else alone(path, "drill"), open_session(path, inventory, watcher) as opened:
-        return DrillRun(opened, arguments, service).run(floating)
+    watcher = Quiet(inventory.nodes) if options.json else LogWatcher(inventory.nodes)
+    with nullcontext() if options.dry_run else alone(path, "drill"), open_session(path, inventory, watcher) as opened:
+        drill = DrillRun(opened, service, options.port, in_json=options.json)
+        return drill.run(floating, options.by, force=options.force, dry_run=options.dry_run, yes=options.yes)
 
 
 def meant(given: Path | None, words: Sequence[str]) -> tuple[Path, str | None]:
@@ -170,8 +175,11 @@ def chosen_service(inventory: Inventory, name: str) -> Service:
 class DrillRun:
     """One run of the verb."""
 
-    def __init__(self, opened: Session, arguments: argparse.Namespace, service: Service | None = None) -> None:
-        self._session, self._arguments, self._service = opened, arguments, service
+    def __init__(self, opened: Session, service: Service | None, port: int, *, in_json: bool) -> None:
+        self._session = opened
+        self._service = service
+        self._port = port
+        self._in_json = in_json
         self._drill = Drill(
             opened.inventory,
             opened.pool,
@@ -180,26 +188,24 @@ class DrillRun:
             emit=warn,
         )
 
-    def run(self, floating: FloatingAddress) -> int:
-        prospect = self._drill.survey(floating, self._arguments.by)
+    def run(self, floating: FloatingAddress, by: str | None, *, force: bool, dry_run: bool, yes: bool) -> int:
+        prospect = self._drill.survey(floating, by)
         self._say(drill_text.intention(prospect, self._service))
-        if prospect.troubles and not self._arguments.force:
+        if prospect.troubles and not force:
             troubles = "; ".join(prospect.troubles)
             raise PiclusterError(f"the cluster has problems, so a drill shows little: {troubles}. --force runs it anyway")
-        if self._arguments.dry_run:
-            if self._arguments.json:
+        if dry_run:
+            if self._in_json:
                 print(json.dumps(drill_text.prospect_json(prospect), indent=2))
             return 0
-        if not self._agreed(prospect):
+        if not (yes or self._agreed(prospect)):
             show_message("nothing was done")
             return 0
         self._session.ask_for_password([prospect.holder])
         return self._carry_out(prospect)
 
     def _agreed(self, prospect: DrillPlan) -> bool:
-        """Whether `--yes` is given, or the user types the node's name."""
-        if self._arguments.yes:
-            return True
+        """Tell whether the user types the node's name."""
         name = prospect.holder.name
         try:
             return typed(f"Type {name} to cut it: ", secret=False) == name
@@ -208,7 +214,7 @@ class DrillRun:
 
     def _carry_out(self, prospect: DrillPlan) -> int:
         address, service, result = prospect.floating.address, self._service, None
-        with as_interrupts(), TcpProber(address, self._arguments.port) as prober, ExitStack() as last:
+        with as_interrupts(), TcpProber(address, self._port) as prober, ExitStack() as last:
             client = None
             if service is not None:
                 client = last.enter_context(TcpProber(address, port_of(service), CLIENT_NS, accepted=True))
@@ -218,7 +224,7 @@ class DrillRun:
                 timing = prospect.floating.timing or self._session.inventory.configuration.timing
                 result = ServiceResult(service, prospect.floating, timing, away)
         there = [other for other in self._session.inventory.services if other.address == prospect.floating.name]
-        measured = replace(measured, verdict=verdict_at(self._arguments.port, there, measured.verdict, measured.move))
+        measured = replace(measured, verdict=verdict_at(self._port, there, measured.verdict, measured.move))
         told = drill_text.entry(prospect, measured, time.time())
         if result is not None:
             told["service"] = result.as_json()
@@ -231,7 +237,7 @@ class DrillRun:
         self._say(
             [*drill_text.return_lines(prospect, returned), drill_text.verdict_line(measured, with_length=not is_timed)]
         )
-        if self._arguments.json:
+        if self._in_json:
             print(json.dumps(drill_text.as_json(prospect, measured, returned, told), indent=2))
         is_away = result is not None and result.away.reached and result.away.away_ms is None
         return 0 if measured.verdict.met and returned.well and not is_away else 1
@@ -267,10 +273,13 @@ class DrillRun:
         return outcomes[node.name].value or Start()
 
     def _say(self, lines: list[str]) -> None:
-        if not self._arguments.json:
+        if not self._in_json:
             self._session.watcher.leave()
             print("\n".join(lines), flush=True)
 
 
 def terminal_width() -> int:
     return (os.get_terminal_size().columns if sys.stdout.isatty() else 0) or WIDTH
+
+
+COMMAND = Command(DrillOptions, run, only_looks=lambda options: options.history)

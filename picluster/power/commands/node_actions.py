@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from picluster.agent.commands.own_machine import add_own_machine, own_agreed, own_node
-from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.agent.commands.own_machine import OwnMachineOption, confirm_own_machine, own_node
+from picluster.core.console.dialogue import confirm, show_lines, show_message
+from picluster.core.console.options import YesOption
 from picluster.core.model.inventory import Inventory, Node
-from picluster.inventory.commands.inventory_option import add_inventory_option
-from picluster.provision.commands.chosen_nodes import add_limit, chosen, opened
+from picluster.inventory.commands.inventory_option import InventoryOption
+from picluster.provision.commands.chosen_nodes import LimitOption, chosen, open_inventory
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import Session, add_yes, alone, open_session, outcome_lines, success
+from picluster.provision.commands.ssh_session import Session, alone, open_session, outcome_lines, success
 from picluster.provision.nodes.pool import Outcome
 
 
@@ -27,22 +27,18 @@ class Action:
     """The result for a node: `is back`."""
 
 
-def add_nodes(parser: argparse.ArgumentParser) -> None:
-    """Add the options of such an action."""
-    add_inventory_option(parser)
-    add_limit(parser)
-    add_yes(parser)
-    add_own_machine(parser)
+class NodeActionOptions(InventoryOption, LimitOption, YesOption, OwnMachineOption):
+    """Says on which nodes to act, and what is confirmed already."""
 
 
-def carry_out(operation: Action, arguments: argparse.Namespace) -> int:
+def carry_out(operation: Action, options: NodeActionOptions) -> int:
     """Ask, lock the cluster, run the action, and print a line for each node; returns the exit code. This machine comes
     last, and only if all others succeeded, since the action ends this command too."""
-    path, inventory = opened(arguments)
-    nodes = chosen(inventory, arguments.limit)
+    path, inventory = open_inventory(options.inventory)
+    nodes = chosen(inventory, options.limit)
     names = [node.name for node in nodes]
-    agreed = confirmed(operation.question(inventory, nodes), arguments)
-    if not agreed or not own_agreed(inventory, names, arguments, operation.verb):
+    agreed = confirm(operation.question(inventory, nodes), yes=options.yes)
+    if not agreed or not confirm_own_machine(inventory, names, options.own_machine, operation.verb):
         show_message("nothing was done")
         return 0
     own = own_node(inventory)

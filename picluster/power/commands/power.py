@@ -14,25 +14,27 @@ Exit code 0: all nodes were switched; 1: only some; 2: none.
 
 from __future__ import annotations
 
-import argparse
 import json
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-from picluster.agent.commands.own_machine import add_own_machine, own_agreed
-from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.agent.commands.own_machine import OwnMachineOption, confirm_own_machine
+from picluster.core.console.command import Command
+from picluster.core.console.dialogue import confirm, show_lines, show_message
+from picluster.core.console.options import Completion, YesOption, flag, word
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.system.termination import as_interrupts
 from picluster.errors import PiclusterError
-from picluster.inventory.commands.inventory_option import add_inventory_option
+from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.power.commands.outlet_options import outlet, own_boot_id, warn, without_outlet
 from picluster.power.outlets import Outlet, Pace, cycle, on_each, switch, together
 from picluster.power.rolling_reboot import why_not_dark
-from picluster.provision.commands.chosen_nodes import chosen, names, opened
+from picluster.provision.commands.chosen_nodes import chosen, names, open_inventory
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import add_yes, alone, open_session, success
+from picluster.provision.commands.ssh_session import alone, open_session, success
 from picluster.provision.nodes.pool import Outcome
 
 ALL = "all"
@@ -41,48 +43,36 @@ QUESTIONS = {"off": "Switch off the power of {}?", "cycle": "Switch the power of
 """The questions before power is cut."""
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("nodes", type=names, metavar="NODES", help=f"such as pi1,pi2, or {ALL}")
-    parser.add_argument("do", choices=ACTIONS, help="what to do with their power")
-    add_inventory_option(parser)
-    parser.add_argument("--force", action="store_true", help="even if no majority is left; skips the checks")
-    parser.add_argument("--dry-run", action="store_true", help="only show what would be switched, and its state")
-    parser.add_argument("--json", action="store_true", help="print the result as JSON (off and cycle need --yes)")
-    add_yes(parser)
-    add_own_machine(parser)
+class PowerOptions(InventoryOption, YesOption, OwnMachineOption):
+    nodes: tuple[str, ...] = word("NODES", parse=names, completes=Completion.NODES, help=f"such as pi1,pi2, or {ALL}")
+    action: str = word("|".join(ACTIONS), choices=ACTIONS, help="what to do with their power")
+    force: bool = flag("--force", help="even if no majority is left; skips the checks")
+    dry_run: bool = flag("--dry-run", help="only show what would be switched, and its state")
+    json: bool = flag("--json", help="print the result as JSON (off and cycle need --yes)")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    path, inventory = opened(arguments)
-    nodes = switchable(inventory, arguments.nodes)
+def run(options: PowerOptions) -> int:
+    path, inventory = open_inventory(options.inventory)
+    nodes = switchable(inventory, options.nodes)
     outlets = {node.name: one for node in nodes if (one := outlet(path, node)) is not None}
-    if arguments.do in QUESTIONS:
-        return take(path, inventory, outlets, arguments)
-    if arguments.do == "status" or arguments.dry_run:
-        return look(outlets, arguments)
-    return show(arguments, outlets, on_each(outlets, switched_on, warn))
-
-
-def take(path: Path, inventory: Inventory, outlets: Mapping[str, Outlet], arguments: argparse.Namespace) -> int:
-    """Switch off, or off and on again."""
-    if arguments.json and not (arguments.yes or arguments.dry_run):
+    cuts_power = options.action in QUESTIONS
+    show_outcomes = partial(show, outlets, in_json=options.json)
+    if cuts_power and options.json and not (options.yes or options.dry_run):
         raise PiclusterError("--json asks no questions; add --yes to switch, or --dry-run to see the present state")
-    with nullcontext() if arguments.dry_run else alone(path, "power"):
-        if not arguments.force:
-            refuse_dark(path, inventory, chosen(inventory, tuple(outlets)), as_json=arguments.json)
-        if arguments.dry_run:
-            return look(outlets, arguments)
-        lost = [node.name for node in together(inventory, chosen(inventory, tuple(outlets)))]
-        agreed = confirmed(f"{QUESTIONS[arguments.do].format(', '.join(lost))} Unwritten data is lost.", arguments)
-        if not agreed or not own_agreed(inventory, lost, arguments, "cut"):
+    with alone(path, "power") if cuts_power and not options.dry_run else nullcontext():
+        if cuts_power and not options.force:
+            refuse_dark(path, inventory, nodes, as_json=options.json)
+        if options.action == "status" or options.dry_run:
+            return show_outcomes("status", on_each(outlets, lambda _name, plug: plug.is_on(), warn))
+        if not cuts_power:
+            return show_outcomes("on", on_each(outlets, switched_on, warn))
+        lost = [node.name for node in together(inventory, nodes)]
+        agreed = confirm(f"{QUESTIONS[options.action].format(', '.join(lost))} Unwritten data is lost.", yes=options.yes)
+        if not agreed or not confirm_own_machine(inventory, lost, options.own_machine, "cut"):
             show_message("nothing was done")
             return 0
         with as_interrupts():
-            return show(arguments, outlets, on_each(outlets, switched_off if arguments.do == "off" else cycled, warn))
-
-
-def look(outlets: Mapping[str, Outlet], arguments: argparse.Namespace) -> int:
-    return show(arguments, outlets, on_each(outlets, lambda _name, one: one.is_on(), warn))
+            return show_outcomes(options.action, on_each(outlets, switched_off if options.action == "off" else cycled, warn))
 
 
 def switchable(inventory: Inventory, named: Sequence[str]) -> list[Node]:
@@ -117,14 +107,14 @@ def cycled(name: str, one: Outlet) -> bool:
     return True
 
 
-def show(arguments: argparse.Namespace, outlets: Mapping[str, Outlet], outcomes: Mapping[str, Outcome[bool]]) -> int:
-    looked = arguments.dry_run or arguments.do == "status"
-    if arguments.json:
+def show(outlets: Mapping[str, Outlet], action: str, outcomes: Mapping[str, Outcome[bool]], *, in_json: bool) -> int:
+    looked = action == "status"
+    if in_json:
         print(json.dumps({name: as_json(outcome, outlets[name], looked) for name, outcome in outcomes.items()}, indent=2))
     else:
         width = max(map(len, outcomes))
         for name, outcome in outcomes.items():
-            words = sentence(outcome.value, arguments.do, looked) if outcome.ok else str(outcome.failure)
+            words = sentence(outcome.value, action, looked) if outcome.ok else str(outcome.failure)
             by = f"  by {outlets[name]}" if outcome.ok else ""
             show_lines(f"{'✓' if outcome.ok else '✗'} {name:<{width}}  {words}{by}")
     return success(outcomes.values())
@@ -147,3 +137,6 @@ def as_json(one: Outcome[bool], by: Outlet, looked: bool) -> dict[str, Any]:
     if not one.ok:
         return {**data, "error": str(one.failure)}
     return {**data, "on" if looked else "changed": one.value}
+
+
+COMMAND = Command(PowerOptions, run)

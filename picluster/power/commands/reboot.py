@@ -6,26 +6,26 @@ before the next one; otherwise the others are not rebooted. Exit code 0: all are
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import Mapping, Sequence
 from functools import partial
 
 from picluster.agent.clients.cluster import Cluster
+from picluster.core.console.command import Command
+from picluster.core.console.options import flag
 from picluster.core.model.inventory import Inventory, Node
-from picluster.power.commands.node_actions import Action, add_nodes, carry_out
+from picluster.power.commands.node_actions import Action, NodeActionOptions, carry_out
 from picluster.power.rolling_reboot import reboot_all, reboot_rolling
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.nodes.pool import Outcome
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_nodes(parser)
-    parser.add_argument("--rolling", action="store_true", help="one after the other; the addresses stay available")
+class RebootOptions(NodeActionOptions):
+    rolling: bool = flag("--rolling", help="one after the other; the addresses stay available")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    rolling = arguments.rolling
-    return carry_out(Action("reboot", partial(question, rolling), partial(reboot, rolling), "is back"), arguments)
+def run(options: RebootOptions) -> int:
+    rolling = options.rolling
+    return carry_out(Action("reboot", partial(question, rolling), partial(reboot, rolling), "is back"), options)
 
 
 def question(rolling: bool, inventory: Inventory, nodes: Sequence[Node]) -> str:
@@ -43,3 +43,6 @@ def question(rolling: bool, inventory: Inventory, nodes: Sequence[Node]) -> str:
 def reboot(rolling: bool, session: Session, nodes: Sequence[Node]) -> Mapping[str, Outcome[None]]:
     cluster = Cluster(session.pool, session.inventory)
     return reboot_rolling(cluster, nodes) if rolling else reboot_all(cluster, nodes)
+
+
+COMMAND = Command(RebootOptions, run)

@@ -8,23 +8,19 @@ Exit code 0: all nodes are down; 1: only some; 2: none.
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import Mapping, Sequence
 
 from picluster.agent.clients.cluster import Cluster
+from picluster.core.console.command import Command
 from picluster.core.model.inventory import Inventory, Node
-from picluster.power.commands.node_actions import Action, add_nodes, carry_out
+from picluster.power.commands.node_actions import Action, NodeActionOptions, carry_out
 from picluster.power.rolling_reboot import shut_down
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.nodes.pool import Outcome
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_nodes(parser)
-
-
-def run(arguments: argparse.Namespace) -> int:
-    return carry_out(Action("shutdown", question, switch_off, "is down"), arguments)
+def run(options: NodeActionOptions) -> int:
+    return carry_out(Action("shutdown", question, switch_off, "is down"), options)
 
 
 def question(_inventory: Inventory, nodes: Sequence[Node]) -> str:
@@ -36,3 +32,6 @@ def question(_inventory: Inventory, nodes: Sequence[Node]) -> str:
 
 def switch_off(session: Session, nodes: Sequence[Node]) -> Mapping[str, Outcome[None]]:
     return shut_down(Cluster(session.pool, session.inventory), nodes)
+
+
+COMMAND = Command(NodeActionOptions, run)

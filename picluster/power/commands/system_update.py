@@ -13,7 +13,6 @@ Exit code 0: all nodes are up to date, or --dry-run has listed all updates; 1: o
 
 from __future__ import annotations
 
-import argparse
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import nullcontext
@@ -22,16 +21,18 @@ from typing import Any
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.commands.own_machine import own_node
-from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.console.command import Command
+from picluster.core.console.dialogue import confirm, show_lines, show_message
+from picluster.core.console.options import JsonOption, YesOption, flag
 from picluster.core.model.inventory import Inventory, Node, Role
 from picluster.core.model.serialization import plain
-from picluster.inventory.commands.inventory_option import add_inventory_option
+from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.power.package_updates import Updates
 from picluster.power.readiness import bound_to
 from picluster.power.system_update import Survey, SystemUpdate, Turn
-from picluster.provision.commands.chosen_nodes import add_limit, chosen, opened
+from picluster.provision.commands.chosen_nodes import LimitOption, chosen, open_inventory
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import Session, add_yes, alone, open_session, who
+from picluster.provision.commands.ssh_session import Session, alone, open_session, who
 from picluster.provision.facts import Question
 from picluster.provision.node_context import COMMAND_LINE, is_board
 from picluster.provision.nodes.node_client import FACTS_S, ask_facts
@@ -40,13 +41,9 @@ from picluster.provision.nodes.pool import Outcome
 DOING = "system-update"
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_inventory_option(parser)
-    add_limit(parser)
-    parser.add_argument("--dry-run", action="store_true", help="only refresh the package lists, and list the updates")
-    parser.add_argument("--no-reboot", action="store_true", help="install, but only say which nodes need a reboot")
-    parser.add_argument("--json", action="store_true", help="print the result as JSON")
-    add_yes(parser)
+class SystemUpdateOptions(InventoryOption, LimitOption, JsonOption, YesOption):
+    dry_run: bool = flag("--dry-run", help="only refresh the package lists, and list the updates")
+    no_reboot: bool = flag("--no-reboot", help="install, but only say which nodes need a reboot")
 
 
 @dataclass(slots=True)
@@ -68,35 +65,37 @@ class NodeResult:
         return not (self.error or self.updates.stale_lists or (self.turn.after or self.updates).packages)
 
 
-def run(arguments: argparse.Namespace) -> int:
-    path, inventory = opened(arguments)
-    nodes = chosen(inventory, arguments.limit)
+def run(options: SystemUpdateOptions) -> int:
+    path, inventory = open_inventory(options.inventory)
+    nodes = chosen(inventory, options.limit)
     with (
-        nullcontext() if arguments.dry_run else alone(path, DOING),
-        open_session(path, inventory, watcher_for(nodes, quiet=arguments.json)) as session,
+        nullcontext() if options.dry_run else alone(path, DOING),
+        open_session(path, inventory, watcher_for(nodes, quiet=options.json)) as session,
     ):
-        nodes = nodes if arguments.limit else without_guests(session, nodes)
+        nodes = nodes if options.limit else without_guests(session, nodes)
         update = SystemUpdate(Cluster(session.pool, inventory), who())
         results = {name: result_of(inventory, outcome, update) for name, outcome in update.survey(nodes).items()}
         session.watcher.leave()
-        if not arguments.json:
+        if not options.json:
             show_lines(*plan_lines(results))
-        due = [node for node in nodes if is_due(node, results[node.name].updates, inventory, arguments)]
-        acts = bool(due) and not arguments.dry_run and not any(result.error for result in results.values())
-        if acts and not confirmed(f"Update {', '.join(node.name for node in due)}, one after the other?", arguments):
+        due = [
+            node for node in nodes if is_due(node, results[node.name].updates, inventory, may_reboot=not options.no_reboot)
+        ]
+        acts = bool(due) and not options.dry_run and not any(result.error for result in results.values())
+        if acts and not confirm(f"Update {', '.join(node.name for node in due)}, one after the other?", yes=options.yes):
             show_message("nothing was done")
             return 0
         if acts:
-            carry_out(update, due, results, own_node(inventory), may_reboot=not arguments.no_reboot)
-    if arguments.json:
+            carry_out(update, due, results, own_node(inventory), may_reboot=not options.no_reboot)
+    if options.json:
         data = {name: words_of(result) for name, result in results.items()}
-        print(json.dumps({"dry_run": arguments.dry_run, "nodes": data}, indent=2))
+        print(json.dumps({"dry_run": options.dry_run, "nodes": data}, indent=2))
     elif acts:
         show_lines(*result_lines(results))
-    elif due and not arguments.dry_run:
+    elif due and not options.dry_run:
         show_message("nothing was installed. To go on without a node that has failed, name the others with --limit")
     listed = [not (result.error or result.updates.stale_lists) for result in results.values()]
-    good = listed if arguments.dry_run else [result.is_current for result in results.values()]
+    good = listed if options.dry_run else [result.is_current for result in results.values()]
     return 0 if all(good) else 1 if any(good) or any(result.turn.after for result in results.values()) else 2
 
 
@@ -118,8 +117,8 @@ def result_of(inventory: Inventory, outcome: Outcome[Survey], update: SystemUpda
     return NodeResult(outcome.value.updates, pauses, update.turns[outcome.node])
 
 
-def is_due(node: Node, updates: Updates, inventory: Inventory, arguments: argparse.Namespace) -> bool:
-    reboots = bool(updates.reboot) and not arguments.no_reboot and node.name != own_node(inventory)
+def is_due(node: Node, updates: Updates, inventory: Inventory, *, may_reboot: bool) -> bool:
+    reboots = bool(updates.reboot) and may_reboot and node.name != own_node(inventory)
     return bool(updates.packages) or updates.interrupted or reboots
 
 
@@ -212,3 +211,6 @@ def words_of(result: NodeResult) -> dict[str, object]:
         "up_to_date": result.is_current,
         "error": result.error or result.updates.stale_lists or None,
     }
+
+
+COMMAND = Command(SystemUpdateOptions, run)

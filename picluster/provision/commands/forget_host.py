@@ -6,26 +6,26 @@ otherwise compare the key on the node itself first, as the error message describ
 
 from __future__ import annotations
 
-import argparse
 from pathlib import Path
 
+from picluster.core.console.command import Command
+from picluster.core.console.options import Completion, word
 from picluster.core.model.encoding import decode
 from picluster.core.system.files import replace_file
-from picluster.inventory.commands.inventory_option import add_inventory_option
-from picluster.provision.commands.chosen_nodes import chosen, opened
+from picluster.inventory.commands.inventory_option import InventoryOption
+from picluster.provision.commands.chosen_nodes import chosen, open_inventory
 from picluster.provision.commands.ssh_session import alone
 from picluster.provision.secrets import open_secrets
 from picluster.provision.trust.known_hosts import KnownHosts
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("node", help="such as pi3")
-    add_inventory_option(parser)
+class ForgetHostOptions(InventoryOption):
+    node: str = word("NODE", completes=Completion.NODES, help="such as pi3")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    path, inventory = opened(arguments)
-    [node] = chosen(inventory, (arguments.node,))
+def run(options: ForgetHostOptions) -> int:
+    path, inventory = open_inventory(options.inventory)
+    [node] = chosen(inventory, (options.node,))
     with alone(path, "forget-host"):
         forgotten = forget(path, node.name)
     print(f"the host key of {node.name} is forgotten" if forgotten else f"{node.name} had no known host key")
@@ -44,3 +44,6 @@ def forget(path: Path, name: str) -> bool:
         return False
     replace_file(file, left.text.encode("utf-8", errors="surrogateescape"))
     return True
+
+
+COMMAND = Command(ForgetHostOptions, run)

@@ -11,17 +11,18 @@ Exit code 0: the command succeeded on all nodes; 1: only on some; 2: on none.
 
 from __future__ import annotations
 
-import argparse
 import json
 import shlex
 from collections.abc import Mapping, Sequence
 
+from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_message
+from picluster.core.console.options import flag, option, remainder
 from picluster.core.console.time_arguments import length_s
 from picluster.core.model.inventory import Node
 from picluster.errors import PiclusterError
-from picluster.inventory.commands.inventory_option import add_inventory_option
-from picluster.provision.commands.chosen_nodes import add_limit, chosen, command_of, opened
+from picluster.inventory.commands.inventory_option import InventoryOption
+from picluster.provision.commands.chosen_nodes import LimitOption, chosen, open_inventory
 from picluster.provision.commands.console import Prefixed, Quiet
 from picluster.provision.commands.ssh_session import open_session
 from picluster.provision.nodes.pool import Outcome
@@ -29,34 +30,30 @@ from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.run_command import run_everywhere, worst
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_inventory_option(parser)
-    add_limit(parser)
-    parser.add_argument("--root", action="store_true", help="run it as root, by sudo")
-    parser.add_argument("--timeout", type=seconds, metavar="S", help="how long it may take (default: no limit)")
-    parser.add_argument("--json", action="store_true", help="print everything as JSON, when all have ended")
-    parser.add_argument("command", nargs=argparse.REMAINDER, metavar="-- COMMAND", help="what to run")
-
-
 def seconds(word: str) -> float:
-    """A time above zero. Raises ValueError, which argparse reports."""
+    """A time above zero. Raises ValueError for anything else."""
     value = length_s(word)
     if not 0 < value < 1e6:
         raise ValueError(word)
     return value
 
 
-def run(arguments: argparse.Namespace) -> int:
-    words = command_of(arguments.command)
+class RunOptions(InventoryOption, LimitOption):
+    root: bool = flag("--root", help="run it as root, by sudo")
+    timeout: float | None = option("--timeout", parse=seconds, metavar="S", help="how long it may take (default: no limit)")
+    json: bool = flag("--json", help="print everything as JSON, when all have ended")
+    command: tuple[str, ...] = remainder("-- COMMAND", help="what to run")
+
+
+def run(options: RunOptions) -> int:
+    words = options.command
     if not words:
         raise PiclusterError("no command is given; run: picluster run -- COMMAND")
-    path, inventory = opened(arguments)
-    nodes = chosen(inventory, arguments.limit)
-    watcher: Quiet = Kept(nodes) if arguments.json else Prefixed(nodes)
+    path, inventory = open_inventory(options.inventory)
+    nodes = chosen(inventory, options.limit)
+    watcher: Quiet = Kept(nodes) if options.json else Prefixed(nodes)
     with open_session(path, inventory, watcher) as opened_session:
-        outcomes = run_everywhere(
-            opened_session.pool, nodes, line_of(words), root=arguments.root, timeout_s=arguments.timeout
-        )
+        outcomes = run_everywhere(opened_session.pool, nodes, line_of(words), root=options.root, timeout_s=options.timeout)
     if isinstance(watcher, Kept):
         print(json.dumps(as_json(outcomes, watcher.lines), indent=2))
     else:
@@ -100,3 +97,6 @@ def as_json(outcomes: Mapping[str, Outcome[int]], lines: Mapping[str, Sequence[s
         for name, outcome in outcomes.items()
     ]
     return {"nodes": nodes}
+
+
+COMMAND = Command(RunOptions, run)

@@ -1,4 +1,4 @@
-"""Runs a command on many nodes in parallel: shows each line of output as it comes, and returns the exit codes."""
+"""Runs the owner's command on many nodes in parallel, shows each line of output as it comes, and returns the exit codes."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from collections.abc import Iterable
 
 from picluster.core.model.inventory import Node
 from picluster.provision.nodes.pool import NodePool, Outcome
-from picluster.provision.nodes.privileges import run_with_rights
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.shell import Shell
 
@@ -18,19 +17,15 @@ def run_everywhere(
     command: str,
     *,
     root: bool = False,
-    enough: str = "",
     timeout_s: float | None = None,
 ) -> dict[str, Outcome[int]]:
     """Run a shell line on all nodes; the values are exit codes. Lines are sent as OUTPUT. A command may be silent up to
-    `timeout_s`: a lost connection is detected anyway. `enough`: run it as root only if the login user may not
-    (`picluster.provision.nodes.privileges`)."""
+    `timeout_s`: a lost connection is detected anyway."""
 
     def task(node: Node, shell: Shell) -> int:
         def emit(line: str) -> None:
             pool.prompts.emit(Progress(node.name, Kind.OUTPUT, line))
 
-        if enough:
-            return run_with_rights(shell, command, emit, enough, timeout_s=timeout_s)
         return shell.run(command, emit, root=root, timeout_s=timeout_s)
 
     return pool.each(nodes, task, math.inf)

@@ -1,9 +1,5 @@
 """List the HTTPS certificates of your sites, or export the root certificate for phones and laptops.
 
-    picluster certificates                      show each site's expiry date and issuer
-    picluster certificates root                 export the root certificate, with installation steps
-    picluster certificates root --to ~/share    export it to this folder
-
 `picluster up` issues and renews those for private domains; the Pis renew public ones themselves. See
 docs/guides/certificates.md.
 
@@ -12,15 +8,17 @@ Exit code 0: all are valid; 1: a site has no certificate, or one that browsers r
 
 from __future__ import annotations
 
-import argparse
 import json
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from picluster.core.console.command import Command, CommandGroup, Subcommand
+from picluster.core.console.dialogue import show_lines
+from picluster.core.console.options import JsonOption, option
 from picluster.core.system.files import create_file
 from picluster.errors import PiclusterError
-from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory
+from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 from picluster.inventory.files import read_inventory
 from picluster.sites.acme.rules.notes import ADVICE
 from picluster.sites.certificates.devices import SYSTEMS
@@ -33,29 +31,31 @@ if TYPE_CHECKING:  # loaded where it is wanted
 PUBLIC = 0o644
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("what", nargs="?", choices=("root",), help="write the root certificate")
-    add_inventory_option(parser)
-    parser.add_argument("--to", type=Path, default=Path(), metavar="DIR", help="root: write it there (default: here)")
-    parser.add_argument("--json", action="store_true", help="print everything as JSON")
+class CertificatesOptions(InventoryOption, JsonOption):
+    pass
 
 
-def run(arguments: argparse.Namespace) -> int:
-    from picluster.core.console.dialogue import show_lines  # noqa: PLC0415  loaded where it is wanted
-    from picluster.sites.commands.site_certificates import certificates_of, store_of  # noqa: PLC0415  as above
+class RootOptions(CertificatesOptions):
+    to: Path = option("--to", parse=Path, default=Path(), metavar="DIR", help="write it there (default: here)")
 
-    path = find_inventory(arguments.inventory)
-    inventory = read_inventory(path)
-    if arguments.what == "root":
-        certificates = certificates_of(path, inventory)
-        store = certificates.store(())
-        written = write_roots(certificates, store.roots, arguments.to)
-        show_lines(
-            json.dumps(roots_as_json(store, written)) if arguments.json else "\n".join(describe_roots(store, written))
-        )
-        return 0
-    store = store_of(path, inventory)
-    show_lines(json.dumps(as_json(store), indent=2) if arguments.json else "\n".join(describe_store(store)))
+
+def run_root(options: RootOptions) -> int:
+    from picluster.sites.commands.site_certificates import certificates_of  # noqa: PLC0415  the help has to be quick
+
+    path = find_inventory(options.inventory)
+    certificates = certificates_of(path, read_inventory(path))
+    store = certificates.store(())
+    written = write_roots(certificates, store.roots, options.to)
+    show_lines(json.dumps(roots_as_json(store, written)) if options.json else "\n".join(describe_roots(store, written)))
+    return 0
+
+
+def run_list(options: CertificatesOptions) -> int:
+    from picluster.sites.commands.site_certificates import store_of  # noqa: PLC0415  as above
+
+    path = find_inventory(options.inventory)
+    store = store_of(path, read_inventory(path))
+    show_lines(json.dumps(as_json(store), indent=2) if options.json else "\n".join(describe_store(store)))
     return 1 if any(problem_of(site, store) for site in (*store.sites, *store.served)) else 0
 
 
@@ -151,3 +151,9 @@ def roots_as_json(store: Store, written: Mapping[str, Path]) -> list[dict[str, o
         | ({"file": str(written[domain])} if domain in written else {})
         for domain, root in store.roots.items()
     ]
+
+
+COMMAND = CommandGroup(
+    Subcommand("", "show each site's expiry date and issuer", Command(CertificatesOptions, run_list)),
+    Subcommand("root", "export the root certificate, with installation steps", Command(RootOptions, run_root)),
+)

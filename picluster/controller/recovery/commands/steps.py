@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import argparse
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
+from pathlib import Path
 
 from picluster.agent.clients.agents import CHANGE_S, bring_address
 from picluster.agent.clients.cluster import Cluster
@@ -28,7 +28,7 @@ from picluster.controller.recovery.procedure import Outcome
 from picluster.controller.recovery.text import choices, findings, next_steps, question
 from picluster.core.conditions.cluster import of_kind
 from picluster.core.conditions.condition import Condition, Kind
-from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Node
 from picluster.core.model.services import Service
@@ -53,18 +53,30 @@ OTHER_IMAGE = "If an image has left its registry, run picluster services update 
 NOT_SERVING = (Kind.NO_MAJORITY, Kind.ADDRESS_VACANT, Kind.SERVICE_DOWN, Kind.SERVICE_CHANGING)
 
 
+@dataclass(frozen=True, slots=True)
+class RecoverySettings:
+    choices: Mapping[str, str] = field(default_factory=dict)
+    """By service, this is the data that the owner has chosen."""
+    wheels: Path | None = None
+    with_edits: bool = False
+    dry_run: bool = False
+    yes: bool = False
+
+
 class Recovery:
     """Every method raises PiclusterError."""
 
-    def __init__(self, session: Session, arguments: argparse.Namespace) -> None:
-        self._session, self._arguments, self._agents = session, arguments, Cluster(session.pool, session.inventory)
+    def __init__(self, session: Session, settings: RecoverySettings) -> None:
+        self._session = session
+        self._settings = settings
+        self._agents = Cluster(session.pool, session.inventory)
         self._installed = Installed()
         self._unable: dict[str, str] = {}
         """By service, why no node can run it."""
         self.has_begun = False
 
     def survey(self) -> Found:
-        found = survey(self._session, self._agents, dict(self._arguments.use), with_edits=self._arguments.with_edits)
+        found = survey(self._session, self._agents, self._settings.choices, with_edits=self._settings.with_edits)
         self._installed = found.installed
         return found
 
@@ -72,9 +84,9 @@ class Recovery:
         if not found.nodes:
             return False
         show_lines(*findings(found, decision))
-        if not has_steps(found, decision) or self._arguments.dry_run:
+        if not has_steps(found, decision) or self._settings.dry_run:
             return False
-        is_agreed = confirmed("Go on?" if self.has_begun and not decision.voters else question(found), self._arguments)
+        is_agreed = confirm("Go on?" if self.has_begun and not decision.voters else question(found), yes=self._settings.yes)
         self.has_begun |= is_agreed
         return is_agreed
 
@@ -187,8 +199,8 @@ class Recovery:
 
     def _up(self, names: list[str], only: tuple[str, ...], lost: frozenset[str]) -> Sequence[NodePlan]:
         """That the others are missed is no failure."""
-        options = UpOptions(yes=True, json=True, only=only, wheels=self._arguments.wheels, installed=self._installed)
-        options.lost, options.keeps_versions, options.expects_data = lost, not self._arguments.with_edits, True
+        options = UpOptions(yes=True, json=True, only=only, wheels=self._settings.wheels, installed=self._installed)
+        options.lost, options.keeps_versions, options.expects_data = lost, not self._settings.with_edits, True
         self._session.watcher.leave()
         show_message(f"setting up {listed(names)}")
         try:

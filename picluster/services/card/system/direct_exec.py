@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 import stat
@@ -11,6 +10,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from picluster.core.console.options import Options, flag, option, repeated
+from picluster.core.console.parser import parse_options
 from picluster.core.portable.processes import become
 from picluster.provision.remote.card.containers import find_first_process, list_containers
 from picluster.provision.remote.failure import Failure
@@ -21,23 +22,27 @@ NOT_STARTED = 125
 LONGEST_TABLE = 1 << 20
 
 
-def parse_words(words: Sequence[str]) -> argparse.Namespace:
-    """`words` follow `podman exec`, and each option is one of them."""
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--interactive", action="store_true")
-    parser.add_argument("--tty", action="store_true")
-    parser.add_argument("--env", action="append", default=[])
-    parser.add_argument("--user")
-    parser.add_argument("--workdir")
+class ProcessOptions(Options):
+    """The options of `podman exec` that picluster uses."""
+
+    interactive: bool = flag("--interactive", help="keep the input open")
+    tty: bool = flag("--tty", help="give the command a terminal")
+    env: tuple[str, ...] = repeated("--env", help="a variable, as NAME=VALUE")
+    user: str | None = option("--user", help="a user of the container")
+    workdir: str | None = option("--workdir", help="the working directory")
+
+
+def parse_words(words: Sequence[str]) -> tuple[ProcessOptions, str, list[str]]:
+    """Return the options, the container's name and the command. `words` follow `podman exec`; each option is one word."""
     name_index = next(index for index, word in enumerate(words) if not word.startswith("--"))
-    parser.set_defaults(name=words[name_index], command=list(words[name_index + 1 :]))
-    return parser.parse_args(words[:name_index])
+    name, *command = words[name_index:]
+    return parse_options(ProcessOptions, words[:name_index], "podman exec"), name, command
 
 
-def build_process(first: dict[str, Any], options: argparse.Namespace, root: Path) -> dict[str, Any]:
+def build_process(first: dict[str, Any], options: ProcessOptions, command: list[str], root: Path) -> dict[str, Any]:
     """A process like the container's `first` one (OCI runtime specification). Raises Failure."""
     variables = {pair.partition("=")[0]: pair for pair in (*first["env"], *options.env)}
-    process: dict[str, Any] = first | {"args": options.command, "terminal": options.tty, "env": list(variables.values())}
+    process: dict[str, Any] = first | {"args": command, "terminal": options.tty, "env": list(variables.values())}
     if options.workdir:
         process["cwd"] = options.workdir
     if options.user:
@@ -69,17 +74,17 @@ def _find_record(file: Path, name: str) -> list[str]:
 
 
 def main(words: Sequence[str]) -> int:
-    options = parse_words(words)
+    options, name, command = parse_words(words)
     node = Node()
     try:
         for container in list_containers(node):
-            if container.name == options.name and (pid := find_first_process(node, container)):
+            if container.name == name and (pid := find_first_process(node, container)):
                 first = json.loads(container.configuration.read_bytes())["process"]
                 # Variables may be secrets, so they are not put into the command line.
                 descriptor = os.memfd_create("process", 0)
-                os.write(descriptor, json.dumps(build_process(first, options, Path(f"/proc/{pid}/root"))).encode())
+                os.write(descriptor, json.dumps(build_process(first, options, command, Path(f"/proc/{pid}/root"))).encode())
                 become(["crun", "exec", f"--process=/proc/self/fd/{descriptor}", container.id])
-        print(f"{options.name} does not run here any more. See picluster services", file=sys.stderr)
+        print(f"{name} does not run here any more. See picluster services", file=sys.stderr)
     except (Failure, OSError, ValueError) as error:
         print(f"the command was not started: {error}", file=sys.stderr)
     return NOT_STARTED

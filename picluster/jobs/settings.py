@@ -1,0 +1,16 @@
+"""How one job is run, whatever its command and inputs are."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class JobSettings:
+    jobs: str = "100%"
+    """So many tasks run at once on each node, in the notation of GNU parallel."""
+    timeout_s: float | None = None
+    again: bool = False
+    """Tasks that an earlier run has finished are repeated."""
+    verbose: bool = False
+    in_json: bool = False
