@@ -1,6 +1,5 @@
 """Every file that users write is read the same, however it was saved. A new kind of file gets a line in `FILES`."""
 
-import argparse
 import codecs
 from pathlib import Path
 
@@ -12,7 +11,7 @@ from picluster.core.secret_files import value_of
 from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.inventory.files import read_document, read_inventory
-from picluster.notifications.commands.new_receiver import Kind, new_receiver
+from picluster.notifications.commands.new_receiver import Kind, ReceiverOptions, new_receiver
 from picluster.power.outlets import read_secret
 from picluster.power.system.device_secrets import options_of
 from picluster.services.system.registry_logins import Logins
@@ -22,7 +21,7 @@ from tests.provision.example_nodes import INVENTORY
 
 
 def token_of(file):
-    return new_receiver(Kind.WEBHOOK, "home", (), argparse.Namespace(server="", name="", secret_file=str(file))).token
+    return new_receiver(Kind.WEBHOOK, "home", (), ReceiverOptions(secret_file=str(file))).token
 
 
 def configuration_of(file):

@@ -1,11 +1,10 @@
 """One job with GNU parallel, on nodes that cannot be reached."""
 
-from argparse import Namespace
-
 import pytest
 
 from picluster.errors import PiclusterError
 from picluster.jobs.commands import spread_job
+from picluster.jobs.settings import JobSettings
 from picluster.jobs.sources import Source, Task
 from picluster.jobs.system.nodes import NobodyError, Nodes
 from tests.needs import need
@@ -26,8 +25,8 @@ def test_the_cause_is_named_although_all_pieces_fail_between_two_looks(nodes, tm
     need("parallel")
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.setattr(spread_job, "LOOK_S", 60.0)
-    arguments = Namespace(again=False, timeout=None, verbose=False, json=True)
-    job = spread_job.Job(arguments, Task(str(tmp_path), ["echo"], [Source(("a",))], 1), nodes)
+    settings = JobSettings(in_json=True)
+    job = spread_job.Job(settings, Task(str(tmp_path), ["echo"], [Source(("a",))], 1), nodes)
     with pytest.raises(PiclusterError, match=r"pi1: Permission denied\npi2: Permission denied\n.*picluster up"):
         job.run()
 

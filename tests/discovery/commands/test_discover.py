@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 from pathlib import Path
 
 import pytest
@@ -30,5 +29,5 @@ def test_an_inventory_keeps_its_encoding_and_line_ends(tmp_path: Path, encoding:
     )
     path.write_text(text, encoding=encoding, newline="")
     offer = Offer("pi2", {"mac": "dc:a6:32:00:00:01"}, Sign.NAME)
-    write(path, [offer], argparse.Namespace(write=True, json=False))
+    write(path, [offer], is_agreed=True, in_json=False)
     assert path.read_bytes() == f'{text}mac = "dc:a6:32:00:00:01"\r\n'.encode(encoding)

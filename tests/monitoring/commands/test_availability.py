@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 from pathlib import Path
 
@@ -13,10 +12,6 @@ from picluster.monitoring.history.availability import measure
 from tests.controller.stories import Stack
 
 
-def options(**given: object) -> argparse.Namespace:
-    return argparse.Namespace(**{"svg": None, "json": False, **given})
-
-
 def test_each_address_has_its_figure_its_lines_and_the_rest_in_words(capsys: pytest.CaptureFixture[str]) -> None:
     stack = Stack()
     since_us = stack.now_us
@@ -24,7 +19,7 @@ def test_each_address_has_its_figure_its_lines_and_the_rest_in_words(capsys: pyt
     stack.wait(60)
     stack.look()
     web, dns = (measure(name, stack.story, since_us, stack.now_us) for name in ("web", "dns"))
-    show([web, dns], options())
+    show([web, dns], None, in_json=False)
     lines = capsys.readouterr().out.splitlines()
     assert lines[0] == "web: available 100 % of 60 s"
     assert lines[1].startswith("  pi1 ")
@@ -33,7 +28,7 @@ def test_each_address_has_its_figure_its_lines_and_the_rest_in_words(capsys: pyt
 
 
 def test_a_picture_and_json_are_for_others(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    show([measure("web", (), 0, 1_000_000)], options(svg=tmp_path / "home.svg", json=True))
+    show([measure("web", (), 0, 1_000_000)], tmp_path / "home.svg", in_json=True)
     assert (tmp_path / "home.svg").read_text(encoding="utf-8").startswith("<svg")
     [web] = json.loads(capsys.readouterr().out)
     assert (web["address"], web["availability"], web["unknown_s"]) == ("web", None, 1.0)

@@ -10,7 +10,7 @@ import picluster
 from picluster.errors import PiclusterError
 from picluster.provision.remote.failure import Failure
 from picluster.services.card.schedule import is_check_due
-from picluster.services.card.system.direct_exec import build_process, parse_words
+from picluster.services.card.system.direct_exec import ProcessOptions, build_process, parse_words
 from picluster.services.install.seed_archives import seed_archive
 
 FIRST = {"env": ["A=1", "B=2"], "cwd": "/", "user": {"uid": 5, "gid": 5}, "capabilities": {"bounding": ["CAP_CHOWN"]}}
@@ -50,13 +50,14 @@ def test_a_command_gets_the_settings_of_its_container_and_its_own_options(tmp_pa
     (tmp_path / "etc").mkdir()
     (tmp_path / "etc/passwd").write_text("www:x:33:34::/:/bin/sh\n")
     (tmp_path / "etc/group").write_text("staff:x:50:\n")
-    process = build_process(FIRST, parse_words(f"{options} wiki rm --user=x -- -f".split()), tmp_path)
+    parsed, _, command = parse_words(f"{options} wiki rm --user=x -- -f".split())
+    process = build_process(FIRST, parsed, command, tmp_path)
     assert {key: process[key] for key in expected} == expected
 
 
 def test_an_unknown_user_is_refused(tmp_path):
     with pytest.raises(Failure, match="/etc/passwd has no www"):
-        build_process(FIRST, parse_words(["--user=www", "wiki", "sh"]), tmp_path)
+        build_process(FIRST, ProcessOptions(user="www"), ["sh"], tmp_path)
 
 
 def test_the_manual_has_a_limit_for_each_folder_that_picluster_keeps_on_a_card():
