@@ -19,6 +19,8 @@ def exported(inventory: Inventory) -> str:
     for part in parts("inventory", Section):
         if part.kind is not None and (part.read is not None or part.complete is not None):
             told[part.exported] = plain(inventory.setting(part.kind))
+        if part.amend_export is not None:
+            part.amend_export(inventory, told)
     for node, section in zip(inventory.nodes, told["nodes"], strict=True):
         section.pop("settings")
         for part in parts("inventory", Section):

@@ -37,5 +37,7 @@ class Section:
     """Reads a node's value from its section `[nodes.NAME]`."""
     complete: Callable[[Table, Inventory], Inventory] | None = None
     """In place of `read`, for a value that depends on the rest of the inventory, or adds services to it."""
+    amend_export: Callable[[Inventory, dict[str, Any]], None] | None = None
+    """Changes the JSON of the whole inventory, where its public form differs from the fields of the feature's values."""
     expand: Callable[[Table, Mapping[str, Any], str], Expansion] | None = None
     """Replaces `[apps]`, before anything is read. It gets the whole file as a table, parsed, and as text."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from picluster.core.model.containers import Volume
+from picluster.core.model.containers import Container, Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import size
 from picluster.core.model.services import Run, Service
@@ -26,10 +26,9 @@ def homes_of(inventory: Inventory, service: Service) -> list[str]:
     return [name for name in nodes if floating is None or floating.is_home(name)]
 
 
-def keeps_no_data(image: str, options: Sequence[str]) -> bool:
+def keeps_no_data(container: Container) -> bool:
     """For a container without a volume: whether it is a database that is meant to have one."""
-    has_mount = any(option.startswith(("--tmpfs", "--volume", "--mount")) for option in options)
-    return program_of(image) in DATABASES and not has_mount
+    return program_of(container.image) in DATABASES and not container.tmpfs and not container.unmanaged_mounts
 
 
 def program_of(image: str) -> str:
@@ -63,7 +62,7 @@ def survival_lines(inventory: Inventory) -> list[str]:
     """A line for each app and each other service; those that do not survive come last."""
     groups: dict[str, list[Service]] = {}
     for service in inventory.services:
-        groups.setdefault(service.title, []).append(service)
+        groups.setdefault(service.app_name, []).append(service)
     names = sorted(groups, key=lambda name: not survives(inventory, name, groups[name]))
     return [describe_survival(inventory, name, groups[name]) for name in names]
 
@@ -95,16 +94,13 @@ def _lack_of_room(services: Sequence[Service]) -> str:
 def is_reached(inventory: Inventory, parts: Sequence[Service]) -> bool:
     """From outside, or by a container that is, such as the owner's own proxy."""
 
-    def options(some: Iterable[Service]) -> list[str]:
-        return [option for service in some if service.container for option in service.container.options]
-
     def is_open(service: Service) -> bool:
-        published = (option for option in options([service]) if option.startswith("--publish="))
-        return service.is_used_by_clients or any("127.0.0.1" not in word and "[::1]" not in word for word in published)
+        published = service.container.network.unmanaged_ports if service.container else ()
+        return service.is_used_by_clients or any(not ports.is_loopback for ports in published)
 
-    own = tuple(option.replace("--ip=", ":") for option in options(parts) if option.startswith("--ip="))
-    doors = (service for service in inventory.services if is_open(service))
-    return any(map(is_open, parts)) or any(word.startswith("--add-host=") and word.endswith(own) for word in options(doors))
+    addresses = {part.container.network.address for part in parts if part.container}
+    doors = (service.container for service in inventory.services if service.container and is_open(service))
+    return any(map(is_open, parts)) or any(host.address in addresses for door in doors for host in door.network.hosts)
 
 
 def _obstacle(inventory: Inventory, services: Sequence[Service]) -> str:
@@ -118,7 +114,7 @@ def _obstacle(inventory: Inventory, services: Sequence[Service]) -> str:
     for service in services:
         if len(homes := homes_of(inventory, service)) < 2:
             return _why_alone(inventory, service, homes)
-        if service.container and not service.volumes and keeps_no_data(service.container.image, service.container.options):
+        if service.container and not service.volumes and keeps_no_data(service.container):
             return f"the database {service.name} has no volume, so it would start empty. Give it one"
     return ""
 

@@ -62,9 +62,12 @@ def _in_file(content: str) -> Iterator[str]:
 def _in_inventory(inventory: Inventory) -> Iterator[str]:
     """Passwords that the owner wrote into a container's environment or command."""
     for container in (service.container for service in inventory.services if service.container):
-        words = (*container.command, *container.options)
+        options = (*container.podman_health, *container.unknown_options)
+        words = (*(container.entrypoint or ()), *container.command, *map(str, options))
         pairs = (
             *container.environment,
+            *container.labels,
+            *container.annotations,
             *(word.rpartition("=")[::2] for word in words),
             *pairwise(words),
         )

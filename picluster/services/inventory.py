@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from typing import Any
 from urllib.parse import urlsplit
 
 from picluster.core.model.containers import Port, Volume, health_file, unit_of
@@ -411,6 +412,13 @@ def complete(root: Table, inventory: Inventory) -> Inventory:
     return with_dhcp(replace(inventory, configuration=configuration, services=services), sections)
 
 
+def amend_export(inventory: Inventory, exported: dict[str, Any]) -> None:
+    from picluster.services.containers.json_form import export_container  # noqa: PLC0415  daemons do not need it
+
+    for service, fields in zip(inventory.services, exported["services"], strict=True):
+        fields["container"] = service.container and export_container(service.container)
+
+
 PART = Section(
     keys={
         "": ("services",),
@@ -423,4 +431,5 @@ PART = Section(
         "services.*.check": ("tcp", "http", "dns", "command", "inside", "every_s", "timeout_s", "failures"),
     },
     complete=complete,
+    amend_export=amend_export,
 )

@@ -13,7 +13,6 @@ from picluster.core.model.services import Check, CheckKind, Run, Service
 from picluster.inventory.apps import services_named
 from picluster.inventory.section import Section
 from picluster.inventory.value_reader import Table, quoted, suggestion
-from picluster.services.containers.container_mounts import option_values
 from picluster.services.name_records import is_pihole
 from picluster.sites.acme.section import read_domains, renewing_service
 from picluster.sites.backends import agent_port, candidates, servers
@@ -179,11 +178,11 @@ def _read_port(section: Table, service: Service) -> int:
 
 def _check_published(section: Table, service: str, container: Container, number: int) -> None:
     """For a port that is not in the container's `ports`; an option may publish it."""
-    published = option_values(container.options, "--publish", "-p")
-    if any(re.match(rf"(?:127\.[\d.]+|\[::1\]):{number}:", value) for value in published):
+    published = container.network.unmanaged_ports
+    if any(ports.is_loopback and ports.number <= number < ports.number + ports.count for ports in published):
         problem = f"{service} opens port {number} on the loopback address only, where the site cannot reach it"
         section.warn("port", problem, f"Move it from the options of {service} to its ports")
-    elif not published and not option_values(container.options, "--network", "--net"):
+    elif not published and not container.network.podman_networks:
         fix = f'Add ports = ["{number}"] to [services.{service}], or write one of its ports on the node here'
         section.warn("port", f"the container of {service} does not publish port {number}", fix)
 

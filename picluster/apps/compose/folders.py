@@ -7,10 +7,10 @@ from collections.abc import Mapping, Sequence
 
 from picluster.apps.compose.draft import Keys, Stack, Volume
 from picluster.apps.compose.section import Section
-from picluster.core.model.containers import image_folder, is_within
+from picluster.core.model.containers import Container, image_folder, is_within
 from picluster.inventory.value_reader import quoted
-from picluster.services.containers.container_mounts import mount_targets
 from picluster.services.containers.image_facts import facts_in
+from picluster.services.containers.option_reader import read_options
 from picluster.volumes.inventory import is_path
 
 
@@ -53,7 +53,12 @@ def add_volumes_from(section: Section, keys: Keys, services: Mapping[str, Keys],
 def add_image_volumes(name: str, keys: Keys, stack: Stack) -> None:
     """Each VOLUME of its image that nothing mounts. Docker would make a volume without a name, and keep it."""
     writable = [target for _, target, *how in (mount.split(":") for mount in keys.volumes) if not how]
-    taken = {*mount_targets(keys.options), *keys.files, *keys.secrets, *(mount.split(":")[1] for mount in keys.volumes)}
+    taken = {
+        *read_options(Container(""), keys.options).mount_targets,
+        *keys.files,
+        *keys.secrets,
+        *(mount.split(":")[1] for mount in keys.volumes),
+    }
     for path in facts_in(stack.target.images, keys.image).volumes:
         if path not in taken and is_path(path) and not any(is_within(path, outer) for outer in writable):
             folder = image_folder(stack.target.name, keys.name, path)

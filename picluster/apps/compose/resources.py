@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from picluster.apps.compose.draft import Keys
 from picluster.apps.compose.section import Section
+from picluster.core.model.containers import Container
 from picluster.inventory.apps import Weight
 from picluster.inventory.value_reader import quoted
-from picluster.services.containers.limits import limits_of, megabytes
+from picluster.services.containers.limits import megabytes
+from picluster.services.containers.option_reader import read_options
 
 OPTIONS = {
     "mem_limit": "--memory",
@@ -48,7 +50,7 @@ def _limits(section: Section, options: dict[str, str]) -> dict[str, str]:
     found = {}
     for key, option in options.items():
         if value := (section.text(key) or "").replace(" ", ""):
-            if limits_of([f"{option}={value}"]).ignored:
+            if read_options(Container(""), [f"{option}={value}"]).unknown_options:
                 section.notes.mistake(section.at(key), f"{quoted(value)} is no such limit", 'Write a number, or "512m"')
             else:
                 found[option] = value

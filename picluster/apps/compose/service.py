@@ -17,10 +17,11 @@ from picluster.apps.compose.order import read_order
 from picluster.apps.compose.ports import read_ports
 from picluster.apps.compose.resources import read_resources
 from picluster.apps.compose.section import Reasons, Section
+from picluster.core.model.containers import WORDS_FILE, Container
 from picluster.inventory.survival import keeps_no_data
 from picluster.inventory.value_reader import quoted
+from picluster.services.containers import option_reader
 from picluster.services.containers.image_facts import facts_in
-from picluster.services.containers.install import WORDS_FILE
 from picluster.services.containers.inventory import IMAGE, is_argument
 
 LEFT: Reasons = {
@@ -233,7 +234,7 @@ def _read_devices(section: Section, keys: Keys) -> None:
 def _note_lost_data(section: Section, keys: Keys, stack: Stack) -> None:
     if (
         not keys.volumes
-        and keeps_no_data(keys.image, keys.options)
+        and keeps_no_data(option_reader.read_options(Container(keys.image), keys.options))
         and not facts_in(stack.target.images, keys.image).volumes
     ):
         problem = "this database has no volume, so its data is not copied or backed up, and a failover finds it empty"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import enum
+import posixpath
 import re
 import zlib
 from collections.abc import Sequence
@@ -20,6 +22,10 @@ IMAGE_FOLDERS = "_images"
 SEEDS = "/var/lib/picluster/seeds"
 READ_ONLY_SEED = "picluster.read-only"
 """A header of the archive of a `Seed`."""
+WORDS_FILE = "/run/secrets/picluster-words"
+SECRET_WORD = re.compile(r"\$\{PICLUSTER_WORD_[0-9]+\}")
+"""Stands for a word of a command with a password. systemd takes it from the secret at `WORDS_FILE`, since every user of a
+node can read its inventory and its units."""
 INITIAL_MB = 300
 """The least space that a growing volume takes from a card."""
 
@@ -110,33 +116,248 @@ class Seed:
 
 
 @dataclass(frozen=True, slots=True)
+class Tmpfs:
+    """A folder of a container that is kept in memory."""
+
+    target: str
+    flags: tuple[str, ...] = ()
+    """Mount options, such as `size=64m`."""
+
+
+@dataclass(frozen=True, slots=True)
+class UnmanagedMount:
+    """A mount that Podman makes as it is written. picluster neither prepares its source, nor counts it as data."""
+
+    source: str
+    """A path of the node, a volume of Podman, or nothing."""
+    target: str
+    flags: tuple[str, ...] = ()
+    """Mount options, such as `rshared`."""
+    kind: str = ""
+    """Podman's type of mount, such as `bind`. If it is empty, the source decides."""
+
+
+@dataclass(frozen=True, slots=True)
+class Device:
+    """A device of the node, as a container sees it."""
+
+    source: str
+    target: str = ""
+    permissions: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class PortRange:
+    """Consecutive ports that Podman publishes."""
+
+    number: int
+    """The first port on the node. With 0, Podman chooses it."""
+    inside: int
+    """The first port in the container."""
+    count: int = 1
+    protocol: str = "tcp"
+    at: str = ""
+    """The only IP address at which they are open; empty for all addresses of the node."""
+
+    @property
+    def is_loopback(self) -> bool:
+        return self.at.startswith("127.") or self.at == "::1"
+
+
+@dataclass(frozen=True, slots=True)
+class Host:
+    """A name that a container can resolve."""
+
+    name: str
+    address: str
+
+
+class NetworkMode(enum.Enum):
+    BRIDGE = "bridge"
+    """The container has a network of its own."""
+    HOST = "host"
+    CONTAINER = "container"
+    """The container uses the network of another one."""
+    NONE = "none"
+
+
+@dataclass(frozen=True, slots=True)
+class Network:
+    """How a container is connected, and which names it knows."""
+
+    mode: NetworkMode = NetworkMode.BRIDGE
+    owner: str = ""
+    """In the mode `CONTAINER`, the service whose network is used."""
+    podman_networks: tuple[str, ...] = ()
+    """Networks that the inventory asks of Podman in place of the default one. picluster knows nothing about them."""
+    address: str = ""
+    """The container's fixed IPv4 address."""
+    mac_address: str = ""
+    hostname: str = ""
+    hosts: tuple[Host, ...] = ()
+    dns_servers: tuple[str, ...] = ()
+    dns_search: tuple[str, ...] = ()
+    dns_options: tuple[str, ...] = ()
+    is_internal: bool = False
+    """Whether the container may reach only the containers among its `hosts`."""
+    unmanaged_ports: tuple[PortRange, ...] = ()
+    """Ports besides those of the service, such as ports on the loopback. No check and no site uses them."""
+
+    @property
+    def is_default_bridge(self) -> bool:
+        return self.mode is NetworkMode.BRIDGE and not self.podman_networks
+
+
+@dataclass(frozen=True, slots=True)
+class Namespaces:
+    """The modes of a container's namespaces, such as `host`. Empty ones have Podman's default."""
+
+    ipc: str = ""
+    uts: str = ""
+    pid: str = ""
+    user: str = ""
+    uid_maps: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """What all processes of a container may use together. 0 means no limit."""
+
+    memory_mb: int = 0
+    memory_and_swap_mb: int = 0
+    """As with Docker, 0 means twice the memory, and -1 no limit."""
+    cpus: float = 0.0
+    cpu_shares: int = 0
+    cpu_set: str = ""
+    processes: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Ulimit:
+    """A limit for each process (man 2 setrlimit). -1 means no limit."""
+
+    name: str
+    soft: int
+    hard: int
+
+
+@dataclass(frozen=True, slots=True)
+class PodmanOption:
+    """An option of `podman run`."""
+
+    name: str
+    """Its long name, with the hyphens. A word that is no option is kept whole here."""
+    value: str | None = None
+
+    def __str__(self) -> str:
+        return self.name if self.value is None else f"{self.name}={self.value}"
+
+
+@dataclass(frozen=True, slots=True)
 class Container:
-    """How Podman runs a service."""
+    """How Podman runs a service. `picluster.services.containers.podman_command` turns it into Podman's words."""
 
     image: str
     """With its registry: `docker.io/library/eclipse-mosquitto:2`."""
     command: tuple[str, ...] = ()
     """Replaces the command of the image."""
-    host_network: bool = False
-    """Whether it uses the node's network, and not one of its own."""
+    entrypoint: tuple[str, ...] | None = None
+    """Replaces the entry point of the image, also if it is empty."""
     environment: tuple[tuple[str, str], ...] = ()
+    environment_files: tuple[str, ...] = ()
+    """Files of the node with more variables."""
+    unset_variables: tuple[str, ...] = ()
+    user: str = ""
+    groups: tuple[str, ...] = ()
+    working_directory: str = ""
+    time_zone: str = ""
+    stop_signal: str = ""
+    has_init: bool = False
+    has_terminal: bool = False
+    keeps_input_open: bool = False
+    labels: tuple[tuple[str, str], ...] = ()
+    annotations: tuple[tuple[str, str], ...] = ()
+
     mounts: tuple[Mount, ...] = ()
-    options: tuple[str, ...] = ()
-    """More options for `podman run`."""
+    tmpfs: tuple[Tmpfs, ...] = ()
+    unmanaged_mounts: tuple[UnmanagedMount, ...] = ()
+    shares: tuple[str, ...] = ()
+    """Paths of the node that must be on a mounted file system, such as a share of a NAS, before it starts."""
+    image_volume_mode: str = ""
+    """What Podman does with each VOLUME of the image. If it is empty, picluster gives each a folder."""
+    is_read_only: bool = False
+    shared_memory_mb: int | None = None
+    devices: tuple[Device, ...] = ()
+    """The container also gets the devices of its service, under their own names."""
+
+    network: Network = Network()
+    door_ports: tuple[int, ...] = ()
+    """The numbers of those of its service's ports that only the front door may reach."""
+    door: str = ""
+    """The front door's IP address, if it has any such port."""
+
+    is_privileged: bool = False
+    added_capabilities: tuple[str, ...] = ()
+    dropped_capabilities: tuple[str, ...] = ()
+    security_options: tuple[str, ...] = ()
+    sysctls: tuple[tuple[str, str], ...] = ()
+    namespaces: Namespaces = Namespaces()
+    limits: Limits = Limits()
+    ulimits: tuple[Ulimit, ...] = ()
+    oom_score_adjustment: int | None = None
+
     ready: tuple[str, ...] = ()
     """A command in the container. The start is complete when it has exited with 0."""
     oneshot: bool = False
     """Whether it prepares something and exits. The start is complete when it has exited with 0."""
     health: tuple[str, ...] = ()
     """A command in the container that its unit repeats, for the service's check."""
-    network_of: str = ""
-    """The service whose container's network it uses."""
-    shares: tuple[str, ...] = ()
-    """Paths of the node that must be on a mounted file system, such as a share of a NAS, before it starts."""
-    door_ports: tuple[int, ...] = ()
-    """The numbers of those of its service's ports that only the front door may reach."""
-    door: str = ""
-    """The front door's IP address, if it has any such port."""
+    podman_health: tuple[PodmanOption, ...] = ()
+    """The settings of a health check that Podman runs itself."""
+    like_docker: bool = False
+    """Whether it gets Docker's defaults, name server and stop time, and no time limit for its start."""
+
+    secret_options: tuple[str, ...] = ()
+    """A `SECRET_WORD` for each entry point, label or annotation that has a password."""
+    unknown_options: tuple[PodmanOption, ...] = ()
+    """Options for which there is no field, or whose value cannot be read. Podman gets them as they are."""
+    options: tuple[str, ...] = field(default=(), compare=False, repr=False)
+    """The key `options` in the spelling of its inventory. Only the JSON form of earlier releases may use it."""
+
+    @property
+    def host_network(self) -> bool:
+        """Whether it uses the node's network, and not one of its own."""
+        return self.network.mode is NetworkMode.HOST
+
+    @property
+    def network_of(self) -> str:
+        """The service whose container's network it uses; empty if there is none."""
+        return self.network.owner
+
+    @property
+    def has_prepared_network(self) -> bool:
+        """Whether it is on Podman's default bridge before its program exists. With a user namespace, it is not."""
+        return self.network.is_default_bridge and not self.namespaces.user and not self.namespaces.uid_maps
+
+    @property
+    def mount_targets(self) -> frozenset[str]:
+        """All paths in the container at which something is mounted."""
+        mounts: tuple[Mount | Tmpfs | UnmanagedMount, ...] = (*self.mounts, *self.tmpfs, *self.unmanaged_mounts)
+        return frozenset(posixpath.normpath(mount.target) for mount in mounts)
+
+    def without_unit_settings(self) -> Container:
+        """Return only the settings that the daemons of a node act on. The others matter to its unit alone."""
+        return Container(
+            "",
+            mounts=self.mounts,
+            shares=self.shares,
+            network=Network(self.network.mode, self.network.owner),
+            door_ports=self.door_ports,
+            door=self.door,
+            ready=self.ready,
+            oneshot=self.oneshot,
+            health=self.health,
+        )
 
 
 def is_within(path: str, folder: str) -> bool:

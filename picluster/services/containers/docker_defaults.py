@@ -1,12 +1,11 @@
-"""What Docker gives every container unasked, as options of Podman. `picluster.apps.compose.differences` has what stays
-different."""
+"""What Docker gives every container unasked. `picluster.apps.compose.differences` has what stays different."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
+from dataclasses import replace
 
-from picluster.core.model.containers import Container
-from picluster.services.containers.container_mounts import option_values
+from picluster.core.model.containers import Container, Tmpfs, UnmanagedMount
 
 CAPABILITIES = ("NET_RAW", "AUDIT_WRITE")
 """Docker also grants MKNOD. But nothing filters devices here, so root in a container could open the card with it."""
@@ -15,7 +14,7 @@ PLACE = "/usr/local/share/picluster-docker"
 MARK, SETTINGS = f"{PLACE}/dockerenv", f"{PLACE}/containers.conf"
 FILES = {MARK: "", SETTINGS: '[containers]\nbase_hosts_file = "none"\nhost_containers_internal_ip = "none"\n'}
 """Otherwise the node's own name would be 127.0.1.1 in each container. Podman 4.3 does not read the settings."""
-OF_ANOTHER = ("--network", "--net", "--userns", "--uidmap")
+SHARED_MEMORY_MB = 64
 
 
 def unit_settings(container: Container) -> Iterator[str]:
@@ -24,31 +23,31 @@ def unit_settings(container: Container) -> Iterator[str]:
         yield f"Environment=CONTAINERS_CONF_OVERRIDE={SETTINGS}"
 
 
-def with_defaults(container: Container, options: Sequence[str]) -> tuple[str, ...]:
-    """The app's own options come last, and win."""
-    dropped = {
-        name.upper().removeprefix("CAP_") for some in option_values(options, "--cap-drop") for name in some.split(",")
-    }
-    found = [f"--cap-add={name}" for name in CAPABILITIES if not dropped & {name, "ALL"} and "--privileged" not in options]
-    if not (container.host_network or container.network_of or option_values(options, *OF_ANOTHER)):
-        own = {setting.partition("=")[0] for setting in option_values(options, "--sysctl")}
-        found += [f"--sysctl={name}={value}" for name, value in SYSCTLS.items() if name not in own]
-    if not option_values(options, "--shm-size", "--ipc"):
-        found.append("--shm-size=64m")
-    if not any(mount.target == "/.dockerenv" for mount in container.mounts):
-        found.append(f"--volume={MARK}:/.dockerenv:ro")
-    unset = ("container", *(() if "--tty" in options else ("TERM",)))
-    found += [f"--unsetenv={name}" for name in unset if name not in dict(container.environment)]
-    return (*found, *map(_as_with_docker, options))
+def add_docker_defaults(container: Container) -> Container:
+    """Return the container with Docker's value wherever it has none of its own."""
+    dropped = {name.upper().removeprefix("CAP_") for name in container.dropped_capabilities}
+    capabilities = [name for name in CAPABILITIES if not dropped & {name, "ALL"} and not container.is_privileged]
+    if container.has_prepared_network:
+        container = replace(container, sysctls=tuple((SYSCTLS | dict(container.sysctls)).items()))
+    if container.shared_memory_mb is None and not container.namespaces.ipc:
+        container = replace(container, shared_memory_mb=SHARED_MEMORY_MB)
+    mark = UnmanagedMount(MARK, "/.dockerenv", ("ro",))
+    if mark.target not in container.mount_targets:
+        container = replace(container, unmanaged_mounts=(mark, *container.unmanaged_mounts))
+    podman_variables = ("container",) if container.has_terminal else ("container", "TERM")
+    unset = [name for name in podman_variables if name not in dict(container.environment)]
+    return replace(
+        container,
+        added_capabilities=(*capabilities, *container.added_capabilities),
+        unset_variables=(*unset, *container.unset_variables),
+        tmpfs=tuple(map(_add_tmpfs_defaults, container.tmpfs)),
+    )
 
 
-def _as_with_docker(option: str) -> str:
+def _add_tmpfs_defaults(tmpfs: Tmpfs) -> Tmpfs:
     """A tmpfs is empty, and runs no programs. Podman knows no owner for it but the container's user."""
-    if not option.startswith("--tmpfs="):
-        return option
-    place, _, text = option.partition(":")
-    words = [word for word in text.split(",") if word]
-    kept = [word for word in words if not word.startswith(("uid=", "gid="))]
-    kept += ["U"] * any(word not in (*kept, "uid=0", "gid=0") for word in words)
-    kept += [f"no{word}" for word in ("exec", "tmpcopyup") if not {word, f"no{word}"} & {*words}]
-    return f"{place}:{','.join(kept)}"
+    flags = [flag for flag in tmpfs.flags if not flag.startswith(("uid=", "gid="))]
+    if any(flag not in (*flags, "uid=0", "gid=0") for flag in tmpfs.flags):
+        flags.append("U")
+    flags += [f"no{flag}" for flag in ("exec", "tmpcopyup") if {flag, f"no{flag}"}.isdisjoint(tmpfs.flags)]
+    return replace(tmpfs, flags=tuple(flags))

@@ -7,8 +7,9 @@ import re
 import zlib
 from collections.abc import Iterator, Mapping, Sequence
 
-from picluster.core.model.containers import SEEDS, Container, Mount, Port, Seed, Volume, place_of
+from picluster.core.model.containers import SEEDS, Container, Mount, Network, NetworkMode, Port, Seed, Volume, place_of
 from picluster.inventory.value_reader import Table, quoted, suggestion
+from picluster.services.containers.option_reader import read_options
 from picluster.volumes.inventory import is_path
 
 CONTAINER_KEYS = (
@@ -65,18 +66,21 @@ def read_container(section: Table, mounts: tuple[Mount, ...], files: tuple[str, 
     elif "ports" in section:
         section.add("ports", "it has no network of its own", f"Move them to [services.{network.removeprefix(JOINED)}]")
     added = tuple(Mount(place_of(service, path), path, read_only=True) for path in files)
-    return Container(
+    mode, _, owner = network.partition(":")
+    options = section.words("options", '["--cap-add=NET_ADMIN"]') if "options" in section else ()
+    container = Container(
         _checked_image(section, image),
         section.words("command", '["--verbose"]', is_argument) if "command" in section else (),
-        network == "host",
-        _read_environment(section),
-        (*mounts, *added),
-        section.words("options", '["--cap-add=NET_ADMIN"]') if "options" in section else (),
-        section.words("ready", '["pg_isready", "-h", "localhost"]', is_argument) if "ready" in section else (),
-        oneshot,
-        network_of=network.removeprefix(JOINED) if network.startswith(JOINED) else "",
+        network=Network(NetworkMode(mode), owner),
+        environment=_read_environment(section),
+        mounts=(*mounts, *added),
+        ready=section.words("ready", '["pg_isready", "-h", "localhost"]', is_argument) if "ready" in section else (),
+        oneshot=oneshot,
         shares=section.words("shares", '["/mnt/nas"]', is_path) if "shares" in section else (),
+        like_docker=bool(section.text("app", '"immich"')),
+        options=options,
     )
+    return read_options(container, options)
 
 
 def is_argument(word: str) -> bool:

@@ -8,55 +8,14 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator
+
+from picluster.core.model.containers import Limits
 
 PODMAN_MB, PODMAN_TASKS = 32, 64
 """Added to a limit, since Podman itself runs in the same control group while it starts and stops the container."""
 SIZE = re.compile(r"(\d{1,18}(?:\.\d{1,18})?)\s*([kmgt]?)i?b?", re.IGNORECASE | re.ASCII)
 BYTES = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40}
-VALUES = {
-    "--memory": SIZE,
-    "--memory-swap": re.compile(f"-1|{SIZE.pattern}", SIZE.flags),
-    "--cpus": re.compile(r"[0-9]{1,4}(?:\.[0-9]{0,9})?|\.[0-9]{1,9}"),
-    "--cpu-shares": re.compile(r"[0-9]{1,6}"),
-    "--cpuset-cpus": re.compile(r"[0-9]{1,4}(?:[-,][0-9]{1,4})*"),
-    "--pids-limit": re.compile(r"-1|[0-9]{1,7}"),
-}
-"""The options that are enforced, with their valid values. 0 and -1 mean no limit."""
-SHORT = {"-m": "--memory", "-c": "--cpu-shares"}
-OTHERS = re.compile(r"--(?:memory-|cpu-|cpuset-|blkio-|device-(?:read|write)-|oom-kill-disable|cgroup-conf).*")
-
-
-@dataclass(frozen=True, slots=True)
-class Limits:
-    settings: tuple[str, ...]
-    """Lines for the unit."""
-    options: tuple[str, ...]
-    """The options that are left for Podman."""
-    ignored: tuple[str, ...]
-    """The names of those among them that are limits, too, or have an invalid value."""
-    memory_mb: int
-    """0: no limit."""
-
-
-def limits_of(options: Sequence[str]) -> Limits:
-    found: dict[str, str] = {}
-    left: list[str] = []
-    ignored: list[str] = []
-    ahead = list(options)
-    while ahead:
-        word = ahead.pop(0)
-        name, equals, value = word.partition("=")
-        name = SHORT.get(name, name)
-        if name in VALUES and VALUES[name].fullmatch(value if equals else "".join(ahead[:1])):
-            found[name] = value if equals else ahead.pop(0)
-        else:
-            left.append(word)
-            ignored += [name] if name in VALUES or OTHERS.fullmatch(name) else []
-    memory_mb = megabytes(found.get("--memory", "0")) or 0
-    settings = (*_memory(memory_mb, found.get("--memory-swap", "0")), *_processors(found))
-    return Limits(settings, tuple(left), tuple(ignored), memory_mb)
 
 
 def megabytes(text: str) -> int | None:
@@ -65,23 +24,53 @@ def megabytes(text: str) -> int | None:
     return math.ceil(float(match[1]) * BYTES[match[2].lower()] / (1 << 20)) if match else None
 
 
-def _memory(memory_mb: int, with_swap: str) -> list[str]:
-    """As with Docker, swap is limited to the same amount by default, and only the largest process is killed."""
-    if not memory_mb:
-        return []
-    total_mb = megabytes(with_swap)
-    swap = [] if total_mb is None else [f"MemorySwapMax={max(0, (total_mb or 2 * memory_mb) - memory_mb)}M"]
-    return [f"MemoryMax={memory_mb + PODMAN_MB}M", *swap, "OOMPolicy=continue"]
+def parse_size(text: str) -> int:
+    """Return megabytes. Like the other parsers here, it raises ValueError."""
+    size_mb = megabytes(text)
+    if size_mb is None:
+        raise ValueError("this is not a size")
+    return size_mb
 
 
-def _processors(found: dict[str, str]) -> list[str]:
-    lines = []
-    if cpus := float(found.get("--cpus", 0)):
-        lines.append(f"CPUQuota={max(1, round(100 * cpus))}%")
-    if shares := int(found.get("--cpu-shares", 0)):
-        lines.append(f"CPUWeight={min(10_000, max(1, round(100 * shares / 1_024)))}")
-    if cores := found.get("--cpuset-cpus"):
-        lines.append(f"AllowedCPUs={cores}")
-    if (tasks := int(found.get("--pids-limit", 0))) > 0:
-        lines.append(f"TasksMax={tasks + PODMAN_TASKS}")
-    return lines
+def parse_swap_size(text: str) -> int:
+    return -1 if text == "-1" else parse_size(text)
+
+
+def parse_cpus(text: str) -> float:
+    return float(_require_match(r"[0-9]{1,4}(?:\.[0-9]{0,9})?|\.[0-9]{1,9}", text))
+
+
+def parse_cpu_shares(text: str) -> int:
+    return int(_require_match(r"[0-9]{1,6}", text))
+
+
+def parse_cpu_set(text: str) -> str:
+    return _require_match(r"[0-9]{1,4}(?:[-,][0-9]{1,4})*", text)
+
+
+def parse_process_limit(text: str) -> int:
+    return max(0, int(_require_match(r"-1|[0-9]{1,7}", text)))
+
+
+def _require_match(pattern: str, text: str) -> str:
+    if not re.fullmatch(pattern, text):
+        raise ValueError("this is not a limit")
+    return text
+
+
+def build_limit_settings(limits: Limits) -> Iterator[str]:
+    """Yield the lines for the container's unit. As with Docker, a lack of memory kills only the largest process."""
+    if limits.memory_mb:
+        yield f"MemoryMax={limits.memory_mb + PODMAN_MB}M"
+        if limits.memory_and_swap_mb >= 0:
+            total_mb = limits.memory_and_swap_mb or 2 * limits.memory_mb
+            yield f"MemorySwapMax={max(0, total_mb - limits.memory_mb)}M"
+        yield "OOMPolicy=continue"
+    if limits.cpus:
+        yield f"CPUQuota={max(1, round(100 * limits.cpus))}%"
+    if limits.cpu_shares:
+        yield f"CPUWeight={min(10_000, max(1, round(100 * limits.cpu_shares / 1_024)))}"
+    if limits.cpu_set:
+        yield f"AllowedCPUs={limits.cpu_set}"
+    if limits.processes:
+        yield f"TasksMax={limits.processes + PODMAN_TASKS}"

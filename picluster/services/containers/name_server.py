@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:  # each start of a container waits for the hook, which imports this module
+    from picluster.core.model.containers import Container
     from picluster.core.model.services import Service
 
 ADDRESS = "127.0.0.11"
@@ -20,31 +21,26 @@ HOOKS = "/usr/local/share/picluster-hooks"
 HOOK = f"{HOOKS}/names.json"
 NAMES, UPSTREAM, INTERNAL = "picluster.names", "picluster.upstream", "picluster.internal"
 """Annotations of the container. Podman 5 fills its /etc/hosts and resolv.conf only after the hooks."""
-OWN_NETWORK = ("--network", "--net", "--userns", "--uidmap")
-"""With these options its network may not exist before its program does."""
 HOST = re.compile(r"\w[\w.-]*:[0-9.]+", re.ASCII)
 SEARCH_PATH = "PATH=/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 def has_name_server(service: Service) -> bool:
-    from picluster.services.containers.container_mounts import option_values  # noqa: PLC0415  see the top
-
     container = service.container
-    if not service.app or container is None or container.host_network or container.network_of:
+    if container is None or not container.like_docker:
         return False
-    is_usual = all(option.startswith("--dns=") for option in container.options if option.partition("=")[0] == "--dns")
-    return is_usual and "--dns=none" not in container.options and not option_values(container.options, *OWN_NETWORK)
+    return container.has_prepared_network and "none" not in container.network.dns_servers
 
 
-def with_name_server(options: Sequence[str]) -> tuple[str, ...]:
-    """The name servers that the options name become those to which it forwards."""
-    from picluster.services.containers.container_mounts import option_values  # noqa: PLC0415  see the top
-
-    names = " ".join(filter(HOST.fullmatch, option_values(options, "--add-host")))
-    upstream = " ".join(option_values(options, "--dns")).replace(",", " ")
-    notes = (f"--annotation={key}={value}" for key, value in ((NAMES, names), (UPSTREAM, upstream)) if value)
-    others = (option for option in options if not option.startswith("--dns="))
-    return f"--hooks-dir={HOOKS}", f"--dns={ADDRESS}", *notes, *others
+def add_name_server(container: Container) -> Container:
+    """Return the container as a client of its name server, which forwards to the servers that the container had."""
+    network = container.network
+    records = (f"{host.name}:{host.address}" for host in network.hosts)
+    settings = {NAMES: " ".join(filter(HOST.fullmatch, records)), UPSTREAM: " ".join(network.dns_servers)}
+    annotations = [(name, value) for name, value in settings.items() if value]
+    return replace(
+        container, annotations=(*annotations, *container.annotations), network=replace(network, dns_servers=(ADDRESS,))
+    )
 
 
 def hook_text(python: str = "/opt/picluster/bin/python3") -> str:

@@ -1,69 +1,235 @@
-"""Turns a container into the words of `podman run`."""
+"""Turns a container into the words of `podman run`. No other code writes them."""
 
 from __future__ import annotations
 
+import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 
-from picluster.core.model.containers import Container
+from picluster.core.model.containers import (
+    Container,
+    Device,
+    Limits,
+    Mount,
+    Namespaces,
+    Network,
+    NetworkMode,
+    PortRange,
+    UnmanagedMount,
+)
 from picluster.core.model.services import Service
-from picluster.services.containers import docker_defaults
-from picluster.services.containers.container_mounts import STARTER, device_option, earlier_places, mounts_of, option_values
-from picluster.services.containers.name_server import has_name_server, with_name_server
+from picluster.services.containers.container_mounts import STARTER, earlier_places, mounts_of
+from picluster.services.containers.docker_defaults import add_docker_defaults
+from picluster.services.containers.name_server import HOOKS, INTERNAL, add_name_server, has_name_server
 
 PODMAN = "/usr/bin/podman"
 IPV4 = re.compile(r"[0-9]{1,3}(?:\.[0-9]{1,3}){3}")
 
 
-def _network_options(service: Service, container: Container) -> Iterator[str]:
-    if container.host_network or container.network_of:
-        yield "--network=host" if container.host_network else f"--network=container:{container.network_of}"
-        return
-    yield f"--hostname={service.name}"
-    for port in service.ports:
-        yield f"--publish={f'{port.at}:' if port.at else ''}{port.number}:{port.inside}/{port.protocol}"
-    fixed = ["", *option_values(container.options, "--ip")][-1]
-    if IPV4.fullmatch(fixed) and not option_values(container.options, "--mac-address"):
-        # With a new MAC address at each start, the others would use the old one until their ARP entry expires.
-        yield f"--mac-address=02:70:{':'.join(f'{int(number):02x}' for number in fixed.split('.'))}"
-
-
 def build_run_command(
     service: Service, container: Container, number: str, declared: Sequence[str], log: str
 ) -> tuple[str, ...]:
+    """`number` is the ID of the image, which declares volumes at the paths `declared`. `log` is a file for its output."""
     mounts = mounts_of(service, container, declared)
-    user = ["", *option_values(container.options, "--user", "-u")][-1]
     moved = [mount for mount in mounts.filled if service.app and mount.target in declared]
     folders = [
         path for mount in moved for earlier in earlier_places(service, mount) for path in (mount.source, f"from:{earlier}")
     ]
     folders += [path for mount in mounts.filled for path in (mount.source, mount.target)]
     folders += [path for mount in mounts.parts for path in (mount.source, "")]
-    asks_podman = service.check is not None and "healthcheck" in " ".join(service.check.target).split()
-    uses_health = asks_podman or any(option.startswith("--health") for option in container.options)
-    waiting = ("--sdnotify=ignore",) if container.oneshot else ("--detach", "--sdnotify=conmon")
-    driver = "none" if container.oneshot else "k8s-file" if log else "journald"  # in the foreground its output is the unit's
-    options = with_name_server(container.options) if has_name_server(service) else container.options
+    starter = [STARTER, service.name, number, container.user, *folders, "--"] if folders else []
+    return (*starter, *build_podman_command(service, container, number, mounts.bound, log))
+
+
+def build_podman_command(
+    service: Service, container: Container, number: str, bound_mounts: Sequence[Mount], log: str
+) -> tuple[str, ...]:
+    """`number` is the ID of the image, and `bound_mounts` take the place of the container's `mounts`. `log` is a file that
+    takes the output in place of the journal."""
     return (
-        *([STARTER, service.name, number, user, *folders, "--"] if folders else []),
-        *(
-            PODMAN,
-            "run",
-            f"--name={service.name}",
-            "--replace",
-            *(() if service.restart else ("--rm",)),
-            *waiting,
-            "--cgroups=disabled",
-        ),
-        *("--pull=never", f"--log-driver={driver}", "--image-volume=ignore"),
-        *([f"--log-opt=path={log}", "--log-opt=max-size=4mb"] if driver == "k8s-file" else []),
-        # Podman would run the image's check by a timer, and write each result to the card.
-        *([] if uses_health else ["--no-healthcheck"]),
-        *_network_options(service, container),
-        *(f"--volume={mount.source}:{mount.target}{':ro' if mount.read_only else ''}" for mount in mounts.bound),
-        *map(device_option, service.devices),
-        *(f"--env={name}={value}" for name, value in container.environment),
-        *(docker_defaults.with_defaults(container, options) if service.app else options),
+        PODMAN,
+        "run",
+        *_write_supervision(service, container, log),
+        *_write_connection(service, container),
+        *(f"--volume={mount.source}:{mount.target}{':ro' if mount.read_only else ''}" for mount in bound_mounts),
+        *(_write_device(Device(path, path)) for path in service.devices),
+        *_write_pairs("--env", container.environment),
+        *write_options(_add_defaults(service, container)),
         number,
         *container.command,
     )
+
+
+def write_options(container: Container) -> tuple[str, ...]:
+    """Return the words for all fields that have no key of their own in the inventory. `read_options` is the inverse.
+
+    The digests of versions depend on the order and the spelling, so these must stay as they are.
+    """
+    network = container.network
+    return (
+        *_write_entrypoint(container.entrypoint),
+        *map(_write_ports, network.unmanaged_ports),
+        *map(_write_mount, container.unmanaged_mounts),
+        *_write_value("--image-volume", container.image_volume_mode),
+        *_write_value("--tz", container.time_zone),
+        *_write_each("--env-file", container.environment_files),
+        *_write_each("--unsetenv", container.unset_variables),
+        *map(_write_device, container.devices),
+        *_write_value("--hostname", network.hostname),
+        *_write_value("--user", container.user),
+        *_write_value("--workdir", container.working_directory),
+        *_write_namespaces(container.namespaces),
+        *_write_value("--stop-signal", container.stop_signal),
+        *_write_value("--mac-address", network.mac_address),
+        *([] if container.oom_score_adjustment is None else [f"--oom-score-adj={container.oom_score_adjustment}"]),
+        *_write_each("--cap-add", container.added_capabilities),
+        *_write_each("--cap-drop", container.dropped_capabilities),
+        *_write_each("--dns", network.dns_servers),
+        *_write_each("--dns-search", network.dns_search),
+        *_write_each("--dns-option", network.dns_options),
+        *_write_each("--group-add", container.groups),
+        *(f"--tmpfs={_join_parts(tmpfs.target, ','.join(tmpfs.flags))}" for tmpfs in container.tmpfs),
+        *_write_pairs("--sysctl", container.sysctls),
+        *_write_pairs("--label", container.labels),
+        *_write_pairs("--annotation", container.annotations),
+        *container.secret_options,
+        *_write_value("--privileged", container.is_privileged),
+        *_write_value("--init", container.has_init),
+        *_write_value("--read-only", container.is_read_only),
+        *_write_value("--tty", container.has_terminal),
+        *_write_value("--interactive", container.keeps_input_open),
+        *_write_each("--security-opt", container.security_options),
+        *([] if container.shared_memory_mb is None else [f"--shm-size={container.shared_memory_mb}m"]),
+        *(f"--ulimit={ulimit.name}={ulimit.soft}:{ulimit.hard}" for ulimit in container.ulimits),
+        *_write_limits(container.limits),
+        *_write_network(network),
+        *map(str, container.podman_health),
+        *map(str, container.unknown_options),
+    )
+
+
+def _add_defaults(service: Service, container: Container) -> Container:
+    """Return the container as Podman runs it. Its limits are left out, since its unit enforces them."""
+    if has_name_server(service):
+        container = add_name_server(container)
+    if container.like_docker:
+        container = add_docker_defaults(container)
+    network = container.network
+    if network.mode is NetworkMode.BRIDGE and IPV4.fullmatch(network.address) and not network.mac_address:
+        # With a new MAC address at each start, the others would use the old one until their ARP entry expires.
+        octets = ":".join(f"{int(number):02x}" for number in network.address.split("."))
+        network = replace(network, mac_address=f"02:70:{octets}")
+    return replace(container, network=network, limits=Limits())
+
+
+def _write_supervision(service: Service, container: Container, log: str) -> Iterator[str]:
+    """Yield the options by which the container becomes a part of its unit."""
+    yield from (f"--name={service.name}", "--replace")
+    if not service.restart:
+        yield "--rm"
+    yield from ("--sdnotify=ignore",) if container.oneshot else ("--detach", "--sdnotify=conmon")
+    driver = "none" if container.oneshot else "k8s-file" if log else "journald"  # in the foreground its output is the unit's
+    yield from ("--cgroups=disabled", "--pull=never", f"--log-driver={driver}", "--image-volume=ignore")
+    if driver == "k8s-file":
+        yield from (f"--log-opt=path={log}", "--log-opt=max-size=4mb")
+    asks_podman = service.check is not None and "healthcheck" in " ".join(service.check.target).split()
+    if not asks_podman and not container.podman_health:
+        yield "--no-healthcheck"  # Podman would run the image's check by a timer, and write each result to the card
+
+
+def _write_connection(service: Service, container: Container) -> Iterator[str]:
+    if container.network.mode is NetworkMode.HOST:
+        yield "--network=host"
+    elif container.network.mode is NetworkMode.CONTAINER:
+        yield f"--network=container:{container.network.owner}"
+    else:
+        if not container.network.hostname:
+            yield f"--hostname={service.name}"
+        yield from (_write_ports(PortRange(port.number, port.inside, 1, port.protocol, port.at)) for port in service.ports)
+    if has_name_server(service):
+        yield f"--hooks-dir={HOOKS}"
+
+
+def _write_entrypoint(entrypoint: Sequence[str] | None) -> Iterator[str]:
+    if entrypoint is not None:
+        words = json.dumps(entrypoint, ensure_ascii=False) if entrypoint else ""
+        yield f"--entrypoint={words if words.isprintable() else json.dumps(entrypoint)}"
+
+
+def _write_namespaces(namespaces: Namespaces) -> Iterator[str]:
+    yield from _write_value("--ipc", namespaces.ipc)
+    yield from _write_value("--uts", namespaces.uts)
+    yield from _write_value("--pid", namespaces.pid)
+    yield from _write_value("--userns", namespaces.user)
+    yield from _write_each("--uidmap", namespaces.uid_maps)
+
+
+def _write_limits(limits: Limits) -> Iterator[str]:
+    if limits.memory_mb:
+        yield f"--memory={limits.memory_mb}m"
+    if limits.memory_and_swap_mb:
+        yield "--memory-swap=-1" if limits.memory_and_swap_mb < 0 else f"--memory-swap={limits.memory_and_swap_mb}m"
+    if limits.cpus:
+        yield f"--cpus={limits.cpus:.9f}".rstrip("0").rstrip(".")
+    yield from _write_value("--cpu-shares", limits.cpu_shares)
+    yield from _write_value("--cpuset-cpus", limits.cpu_set)
+    yield from _write_value("--pids-limit", limits.processes)
+
+
+def _write_network(network: Network) -> Iterator[str]:
+    if network.mode is NetworkMode.NONE:
+        yield "--network=none"
+    yield from _write_each("--network", network.podman_networks)
+    if network.is_internal:
+        yield f"--annotation={INTERNAL}=yes"
+    yield from _write_value("--ip", network.address)
+    yield from (f"--add-host={host.name}:{host.address}" for host in network.hosts)
+
+
+def _write_ports(ports: PortRange) -> str:
+    def write_numbers(first: int) -> str:
+        return str(first) if ports.count == 1 else f"{first}-{first + ports.count - 1}"
+
+    address = f"[{ports.at}]" if ":" in ports.at else ports.at
+    outer = write_numbers(ports.number) if ports.number else ""
+    mapping = f"{address}:{outer}:{write_numbers(ports.inside)}".lstrip(":")
+    return f"--publish={mapping}/{ports.protocol}"
+
+
+def _write_mount(mount: UnmanagedMount) -> str:
+    if not mount.kind:
+        return f"--volume={_join_parts(mount.source, mount.target, ','.join(mount.flags))}"
+    source = [f"source={mount.source}"] if mount.source else []
+    settings = (f"type={mount.kind}", *source, f"destination={mount.target}", *mount.flags)
+    return f"--mount={','.join(map(_quote_for_csv, settings))}"
+
+
+def _quote_for_csv(text: str) -> str:
+    escaped = text.replace('"', '""')
+    return f'"{escaped}"' if set(text) & set(',":') else text
+
+
+def _write_device(device: Device) -> str:
+    """`--device` cannot take a name with a colon. Without a target it follows a link such as /dev/serial/by-id/…, and gives
+    the container only the name behind it."""
+    if ":" in device.source:
+        return _write_mount(UnmanagedMount(device.source, device.target or device.source, kind="bind"))
+    return f"--device={_join_parts(device.source, device.target, device.permissions)}"
+
+
+def _join_parts(*parts: str) -> str:
+    return ":".join(part for part in parts if part)
+
+
+def _write_value(option: str, value: str | int) -> Iterator[str]:
+    if value:
+        yield option if value is True else f"{option}={value}"
+
+
+def _write_each(option: str, values: Iterable[str]) -> Iterator[str]:
+    return (f"{option}={value}" for value in values)
+
+
+def _write_pairs(option: str, pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
+    return (f"{option}={name}={value}" for name, value in pairs)

@@ -107,7 +107,8 @@ def test_only_folders_beside_the_file_are_seeds_and_never_that_of_the_inventory(
 @pytest.mark.parametrize("line", ["OOMPolicy=continue", "TimeoutStartSec=infinity", "After=container-news-db.service"])
 def test_only_the_unit_of_an_app_has(tmp_path, line):
     web = Desk(tmp_path).services()["news-web"]
-    texts = [unit_text(one, web.container, "id").splitlines() for one in (web, replace(web, app="", restart=""))]
+    lone = replace(web, app="", restart="", container=replace(web.container, like_docker=False))
+    texts = [unit_text(service, service.container, "id").splitlines() for service in (web, lone)]
     assert [line in text for text in texts] == [True, False]
 
 

@@ -55,7 +55,7 @@ options = ["--cap-add=NET_ADMIN"]
             Mount("/etc/localtime", "/etc/localtime", read_only=True),
             Mount(f"{MOUNTS}/home/config/http.yaml", "/config/http.yaml", read_only=True),
         ),
-        options=("--cap-add=NET_ADMIN",),
+        added_capabilities=("NET_ADMIN",),
     )
     assert service.data_elsewhere("pi1") == ""
     assert service.data_elsewhere("pi2") == "its data is only on pi1"

@@ -10,7 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from picluster.services.containers.name_server import HOOKS, hook_text, with_name_server
+from picluster.core.model.containers import Container
+from picluster.services.containers.name_server import HOOKS, add_name_server, hook_text
+from picluster.services.containers.option_reader import read_options
+from picluster.services.containers.podman_command import write_options
 from picluster.services.system.container_names import settings
 from tests.podman import own_podman, unit_of, words
 
@@ -49,7 +52,8 @@ def said_in_container(script, *options, python=sys.executable):
     with tempfile.TemporaryDirectory() as place, network() as path, own_podman(Path(place)) as podman:
         (hooks := Path(place, "hooks")).mkdir()
         (hooks / "names.json").write_text(hook_text(python))
-        own = [word.replace(HOOKS, str(hooks)) for word in with_name_server(("--add-host=db:10.88.144.9", *options))]
+        container = read_options(Container("app"), ("--add-host=db:10.88.144.9", *options))
+        own = [f"--hooks-dir={hooks}", *write_options(add_name_server(container))]
         common = ("--cgroups=disabled", "--log-driver=none", f"--network=ns:{path}")
         return podman.run("podman", "run", *common, *own, podman.image(), "sh", "-c", script)
 

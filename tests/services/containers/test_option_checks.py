@@ -7,7 +7,9 @@ import pytest
 
 from picluster.core.model.containers import Container
 from picluster.services.containers.image import page_size_advice
-from picluster.services.containers.option_checks import KNOWN, doubts_of
+from picluster.services.containers.option_checks import doubts_of
+from picluster.services.containers.option_names import ALIASES, KNOWN, SWITCHES
+from picluster.services.containers.option_reader import read_options
 
 
 @pytest.mark.parametrize(
@@ -22,13 +24,13 @@ from picluster.services.containers.option_checks import KNOWN, doubts_of
     ],
 )
 def test_what_podman_would_refuse_is_named_once(keys, said):
-    [doubt] = doubts_of(Container("app", **keys))
+    [doubt] = doubts_of(read_options(Container("app", keys.get("command", ())), keys.get("options", ())))
     assert said in ". ".join(doubt)
 
 
 def test_values_in_a_word_of_their_own_and_a_line_for_a_shell_are_accepted():
     options = ("--user", "1000", "-e", "A=b c", "--oom-score-adj", "-500", "--entrypoint", '["sh", "-c"]', "--init")
-    assert not list(doubts_of(Container("app", ("ls -l",), options=options)))
+    assert not list(doubts_of(read_options(Container("app", ("ls -l",)), options)))
 
 
 @pytest.mark.needs("podman")
@@ -36,6 +38,9 @@ def test_all_options_of_the_real_podman_are_known():
     told = subprocess.run(["podman", "run", "--help"], capture_output=True, text=True, check=True, timeout=100).stdout
     names = set(re.findall(r"(?m)^ +(?:-\w, )?--([a-z0-9-]+)", told))
     assert names - set(KNOWN) == {"help"}
+    switches = set(re.findall(r"(?m)^ +(?:-\w, )?(--[a-z0-9-]+)  ", told))
+    assert switches - {"--help"} == {name for name in SWITCHES if name[2:] in names}
+    assert set(re.findall(r"(?m)^ +(-\w), (--[a-z0-9-]+)", told)) <= ALIASES.items()
 
 
 def test_a_program_that_aborts_on_the_pages_of_a_pi_5_gets_the_cure():
