@@ -135,8 +135,6 @@ esac
 """
 INSIDE = "/./"
 """For the starter, it separates a volume from a path in it."""
-TARGET = re.compile(r"(?:^|,)(?:target|dst|destination)=([^,]*)")
-"""In the value of `--mount`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,8 +156,7 @@ def mounts_of(service: Service, container: Container, declared: Sequence[str]) -
     the owner's volume, and delete that at every stop."""
     filled = [mount for mount in container.mounts if not mount.read_only and _is_data(mount.source, service)]
     local: list[Mount] = []
-    taken = {*mount_targets(container.options), *(posixpath.normpath(mount.target) for mount in container.mounts)}
-    for path in () if option_values(container.options, "--image-volume") else sorted(set(declared) - taken):
+    for path in () if container.image_volume_mode else sorted(set(declared) - container.mount_targets):
         around = [mount for mount in (*container.mounts, *local) if is_within(path, mount.target)]
         outer = max(around, key=lambda mount: len(mount.target), default=None)
         if outer is None or outer.read_only:
@@ -190,14 +187,6 @@ def paths_without_volume(service: str, unit: str) -> list[str]:
     return re.findall(rf"--volume={re.escape(f'{LOCAL_DATA}/{service}')}(/[^:]*):", unit.replace(INSIDE, "/"))
 
 
-def device_option(path: str) -> str:
-    """Gives the container the device under this name. With one path, `--device` follows a link such as
-    /dev/serial/by-id/…, and uses the name of its target; and it cannot take a name with a colon."""
-    if ":" in path:
-        return f'--mount=type=bind,"source={path}","destination={path}"'
-    return f"--device={path}:{path}"
-
-
 def option_values(options: Sequence[str], *names: str) -> list[str]:
     """The values of an option of Podman, written as one word or as two."""
     joined = (f"{word}={after}" if word in names else word for word, after in zip(options, (*options[1:], ""), strict=False))
@@ -214,11 +203,3 @@ def _marked(mount: Mount, tops: Sequence[str]) -> Mount:
 
 def _is_data(path: str, service: Service) -> bool:
     return any(is_within(path, volume.path) for volume in service.volumes)
-
-
-def mount_targets(options: Sequence[str]) -> Iterator[str]:
-    """The paths in the container at which options mount something."""
-    found = [value.partition(":")[0] for value in option_values(options, "--tmpfs")]
-    found += [value.split(":")[:2][-1] for value in option_values(options, "--volume", "-v")]
-    found += [path for value in option_values(options, "--mount") for path in TARGET.findall(value)]
-    return map(posixpath.normpath, found)

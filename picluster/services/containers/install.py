@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
-from picluster.core.model.containers import IMAGES, Container, health_file, mount_units, unit_of
+from picluster.core.model.containers import IMAGES, SECRET_WORD, WORDS_FILE, Container, health_file, mount_units, unit_of
 from picluster.core.model.service_notes import end_note, note_path, seed_note
 from picluster.core.model.services import STOP_S, Run, Service
 from picluster.provision import steps
@@ -21,7 +21,7 @@ from picluster.provision.resources import HEADING
 from picluster.provision.restarts import Effect
 from picluster.services.containers import docker_defaults
 from picluster.services.containers.inventory import IMAGE_CHECK
-from picluster.services.containers.limits import limits_of
+from picluster.services.containers.limits import build_limit_settings
 from picluster.services.containers.podman_command import PODMAN, build_run_command
 from picluster.services.install.container_firewall import CLOSE_UNPUBLISHED, door_rules
 
@@ -33,10 +33,6 @@ INIT = "catatonit"
 UNKNOWN = NodeImage("", "", b"", "", ())
 """Stands for an image that has not been looked up yet, in questions to the node."""
 PLAIN_WORD = re.compile(r"[A-Za-z0-9_@+=:,./-]+")
-WORDS_FILE = "/run/secrets/picluster-words"
-SECRET_WORD = re.compile(r"\$\{PICLUSTER_WORD_[0-9]+\}")
-"""Stands for a word of a command with a password. systemd takes it from the secret at `WORDS_FILE`, since every user of a
-node can read its inventory and its units."""
 STOPPED = "129 130 141 143"
 """The exit codes of a program that SIGHUP, SIGINT, SIGPIPE or SIGTERM has ended. For units without a container systemd
 counts these signals as success (man 5 systemd.service, SuccessExitStatus=)."""
@@ -180,8 +176,7 @@ class DataDirectory:
 
 
 def packages_of(container: Container) -> tuple[str, ...]:
-    wants_init = {"--init", "--init=true"}.intersection(container.options)
-    return (*PACKAGES, INIT) if wants_init else PACKAGES
+    return (*PACKAGES, INIT) if container.has_init else PACKAGES
 
 
 def unit_text(
@@ -194,8 +189,7 @@ def unit_text(
 ) -> str:
     """The unit that runs the container. `number` is the ID of its image, which declares volumes at the paths `declared`, and
     has the health check `health`. `log` is a file that takes its output in place of the journal."""
-    limits = limits_of(container.options)
-    run = build_run_command(service, replace(container, options=limits.options), number, declared, log)
+    run = build_run_command(service, container, number, declared, log)
     ready = health if container.ready == IMAGE_CHECK else container.ready
     everywhere = service.run is Run.EVERYWHERE
     lines = [
@@ -231,7 +225,12 @@ def unit_text(
         f"TimeoutStartSec={start_limit(service)}",
         f"TimeoutStopSec={service.stop_s}",
         f"SuccessExitStatus={STOPPED}",
-        *dict.fromkeys((*limits.settings, *(docker_defaults.unit_settings(container) if service.app else ()))),
+        *dict.fromkeys(
+            (
+                *build_limit_settings(container.limits),
+                *(docker_defaults.unit_settings(container) if container.like_docker else ()),
+            )
+        ),
         *(["", "[Install]", "WantedBy=multi-user.target"] if everywhere else []),
     ]
     return HEADING + "".join(f"{line}\n" for line in lines)
@@ -239,7 +238,7 @@ def unit_text(
 
 def start_limit(service: Service) -> str:
     """As under Docker, nothing ends the start of an app: a database takes a folder that is half made for a finished one."""
-    return "infinity" if service.app and service.container else str(service.start_s)
+    return "infinity" if service.container and service.container.like_docker else str(service.start_s)
 
 
 def _door_lines(service: Service, container: Container) -> Iterator[str]:
@@ -255,7 +254,9 @@ def _seed_lines(service: Service) -> Iterator[str]:
 
 
 def _ending_lines(service: Service, container: Container) -> Iterator[str]:
-    stop_s = str(DOCKER_STOP_S if service.app and service.stop_s == STOP_S else max(1, service.stop_s - STOPPING_S))
+    stop_s = str(
+        DOCKER_STOP_S if container.like_docker and service.stop_s == STOP_S else max(1, service.stop_s - STOPPING_S)
+    )
     if service.restart:
         yield f"ExecStop={_line(*SHELL, STOP, service.name, stop_s)}"
         yield f"ExecStopPost=-{_line(*SHELL, NOTE_END, service.name, note_path(end_note(service.name)))}"

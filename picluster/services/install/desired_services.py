@@ -37,7 +37,6 @@ from picluster.services.containers.install import (
     unit_text,
 )
 from picluster.services.containers.inventory import IMAGE_CHECK
-from picluster.services.containers.limits import limits_of
 from picluster.services.containers.name_server import DNSMASQ, HOOK, has_name_server, hook_text
 from picluster.services.install.draining import drain_path, drain_text, is_drained
 from picluster.services.install.service_files import seed_name
@@ -203,7 +202,7 @@ def _container_notes(service: Service, container: Container, image: NodeImage, c
         yield f'{problem}. Add "VOLUME:{paths[0]}" to its volumes, or "--tmpfs={paths[0]}" to its options'
     if container.ready == IMAGE_CHECK and not image.health and image is not UNKNOWN:
         yield f"the image of {service.name} has no HEALTHCHECK, so nothing waits for it. Write a command as its key ready"
-    if limits_of(container.options).memory_mb and not context.counts_memory:
+    if container.limits.memory_mb and not context.counts_memory:
         yield f"the memory limit of {service.name} has no effect until the kernel counts memory. See picluster doctor"
 
 

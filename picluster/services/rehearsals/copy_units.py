@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from picluster.core.model.containers import Container, Mount, Port, health_file, is_within
+from picluster.core.model.containers import Container, Mount, NetworkMode, Port, health_file, is_within
 from picluster.core.model.services import Check, CheckKind, Run, Service
 
 NAME = "picluster-rehearsal"
@@ -22,12 +22,8 @@ GUARD = "[Service]\n" + "".join(
 """Begins each unit. Copies that were killed then call Podman no more, whose locks a takeover needs."""
 DIRECTORIES = ("RuntimeDirectory", "StateDirectory", "CacheDirectory", "LogsDirectory", "ConfigurationDirectory")
 """systemd would make these on the node itself, and remove the first one when the copy ends (man 5 systemd.exec)."""
-REACHING = re.compile(
-    r"--(ip6?|mac-address|net|network|network-alias|publish|device\S*|privileged|pid|ipc|uts|volume|mount|read-only|sysctl"
-    r"|log-driver|log-opt)\b"
-)
-"""Options of Podman by which a container would reach the node, or the first copy. The copy also has to write where
-the first one has a folder of the node for a volume of its image."""
+REACHING = ("--ip", "--network", "--publish", "--device", "--volume", "--mount", "--read-only", "--log-driver", "--log-opt")
+"""Unknown options whose names begin like this would let a container reach the node, or the first copy."""
 DBUS = ("/run/dbus", "/var/run/dbus")
 """A socket also works in a read-only mount. By this one, a copy of Home Assistant could switch Bluetooth devices."""
 
@@ -65,11 +61,35 @@ def container_copy(
         return replace(mount, source=layer) if layer else replace(mount, read_only=True)
 
     mounts = tuple(copied(mount) for mount in container.mounts if not any(is_within(mount.source, bus) for bus in DBUS))
-    options = tuple(option for option in container.options if not REACHING.match(option))
     moved = tuple(replace(volume, path=f"{place}{volume.path}") for volume in service.volumes)  # no link in them is followed
     copy = replace(service, name=name, unit=f"{name}.service", run=Run.ONCE, volumes=moved, devices=(), ports=(), after=())
-    container = replace(container, host_network=True, network_of="", mounts=mounts, options=options)
+    container = _isolate_container(replace(container, mounts=mounts))
     return replace(copy, container=container), container
+
+
+def _isolate_container(container: Container) -> Container:
+    """Remove all by which it would reach the node, or the first copy. It is not read-only, since it has to write where the
+    first one has a folder of the node for a volume of its image."""
+    network = replace(
+        container.network,
+        mode=NetworkMode.HOST,
+        owner="",
+        podman_networks=(),
+        address="",
+        mac_address="",
+        unmanaged_ports=(),
+    )
+    return replace(
+        container,
+        network=network,
+        namespaces=replace(container.namespaces, ipc="", uts="", pid=""),
+        unmanaged_mounts=(),
+        devices=(),
+        sysctls=(),
+        is_privileged=False,
+        is_read_only=False,
+        unknown_options=tuple(option for option in container.unknown_options if not option.name.startswith(REACHING)),
+    )
 
 
 def unit_copy(texts: Iterable[str], service: Service, shown: Mapping[str, str], root: str, place: str) -> str:

@@ -6,22 +6,24 @@ from contextlib import ExitStack
 
 import pytest
 
-from picluster.core.model.containers import Container
+from picluster.core.model.containers import Container, Network, NetworkMode
 from picluster.core.model.services import Run, Service
 from picluster.services.rehearsals.system.second_copy import networks
 
 
 def part(name, **settings):
-    return Service(name, f"container-{name}.service", Run.ONCE, "web", container=Container("image", **settings))
+    return Service(
+        name, f"container-{name}.service", Run.ONCE, "web", container=Container("image", network=Network(**settings))
+    )
 
 
 @pytest.mark.needs("root", "ip")
 def test_containers_keep_their_addresses_and_ports_and_have_no_way_out():
     parts = (
-        part("db", options=("--ip=10.88.144.1",)),
-        part("app", options=("--ip=10.88.144.2",)),
-        part("helper", network_of="app"),
-        part("broker", host_network=True),
+        part("db", address="10.88.144.1"),
+        part("app", address="10.88.144.2"),
+        part("helper", mode=NetworkMode.CONTAINER, owner="app"),
+        part("broker", mode=NetworkMode.HOST),
     )
     with networks(parts, ["192.0.2.50"]) as spaces, ExitStack() as stack:
         assert spaces["helper"] is spaces["app"]

@@ -3,6 +3,7 @@
 from picluster.core.model.containers import Container, Mount, Port, Volume
 from picluster.core.model.services import Check, CheckKind, Run, Service
 from picluster.services.containers.install import unit_text
+from picluster.services.containers.option_reader import read_options
 from picluster.services.rehearsals.copy_units import NAME, container_copy, inner_check, limits, unit_copy
 
 HOME = Volume("home", "/srv/home", ("pi1",))
@@ -11,7 +12,7 @@ HOME = Volume("home", "/srv/home", ("pi1",))
 def test_a_container_gets_the_restored_data_and_nothing_else_of_the_node():
     mounts = (Mount("/srv/home", "/config"), Mount("/media", "/media"), Mount("/run/dbus", "/run/dbus"))
     options = ("--cap-add=NET_ADMIN", "--ip=10.88.0.9", "--privileged", "--device=/dev/video0", "--network-alias=db")
-    container = Container("registry/home:1", mounts=mounts, options=options)
+    container = read_options(Container("registry/home:1", mounts=mounts), options)
     service = Service("home", "container-home.service", Run.ONCE, "web", devices=("/dev/ttyUSB0",), ports=(Port(80, 8123),),
         volumes=(HOME,), container=container)  # fmt: skip
     text = unit_text(*container_copy(service, container, "/spare"), "abc") + limits()

@@ -21,7 +21,6 @@ from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.core.system.programs import run
 from picluster.core.units import MEGABYTE
 from picluster.errors import BackupError
-from picluster.services.containers.container_mounts import option_values
 from picluster.services.containers.docker_defaults import SYSCTLS
 from picluster.services.containers.image import read_health_check
 from picluster.services.containers.install import unit_text
@@ -299,7 +298,7 @@ def networks(services: Sequence[Service], addresses: Sequence[str]) -> Iterator[
         for number, service in enumerate(services):
             container = service.container if is_bridged else None
             spaces[service.name] = spaces.get(container.network_of, node) if container else node
-            for fixed in option_values(container.options, "--ip")[-1:] if container else ():
+            if container and (fixed := container.network.address):
                 own = spaces[service.name] = create()
                 _ip(node, f"link add copy{number} up master bridge0 type veth peer name eth0 netns {_path_of(own)}")
                 _ip(own, f"address add {fixed}/{PREFIX} dev eth0", "link set eth0 up")
