@@ -6,6 +6,7 @@ another node could then continue with older data.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
@@ -17,8 +18,10 @@ from picluster.core.model.inventory import Node
 from picluster.core.model.services import Service
 from picluster.core.model.volume_notes import NOTES_DIR, closing_note
 from picluster.errors import ControlError, ProvisionError
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import NodePool
-from picluster.provision.nodes.shell import Shell
+from picluster.provision.nodes.privileges import Rights
+from picluster.provision.nodes.requests import CommandRequest
 from picluster.services.control import change
 
 COPY_S = 600.0
@@ -62,15 +65,27 @@ def stop_running(agents: Agents, nodes: Collection[str], services: Sequence[Serv
     return {node for name in running for node in places[name]}
 
 
+class AwaitLastCopies(CommandRequest[None]):
+    """Wait until the replicator has emptied the notes of these closed volumes.
+
+    It does so when the other copies have everything, or the voters know that they do not.
+    """
+
+    rights = Rights.ROOT
+    timeout_s = COPY_S
+    volumes: tuple[str, ...]
+
+    def command(self) -> str:
+        notes = shlex.join(f"{NOTES_DIR}/{closing_note(volume)}.note" for volume in self.volumes)
+        return f"while grep -qs . {notes}; do sleep 0.2; done"
+
+
 def await_copies(pool: NodePool, nodes: Iterable[Node], volumes: Iterable[Volume]) -> None:
-    """The replicator empties a closed volume's note when the other copies have everything, or the voters know that they do
-    not. Raises ProvisionError."""
-    notes = " ".join(sorted({f"{NOTES_DIR}/{closing_note(volume.name)}.note" for volume in volumes if volume.is_copied}))
-
-    def task(_node: Node, shell: Shell) -> None:
-        shell.run(f"while grep -qs . {notes}; do sleep 0.2; done", lambda _line: None, root=True, timeout_s=COPY_S)
-
-    for name, outcome in pool.each(nodes, task, COPY_S, "copying the last changes").items():
+    """Wait until these nodes have sent the last changes of the closed volumes. Raises ProvisionError."""
+    request = AwaitLastCopies(tuple(sorted({volume.name for volume in volumes if volume.is_copied})))
+    for name, outcome in pool.each(
+        nodes, lambda _node, shell: send(shell, request), COPY_S, "copying the last changes"
+    ).items():
         if not outcome.ok:
             raise ProvisionError(f"it ends here, since the last changes on {name} were not copied: {outcome.failure}")
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Literal
 
 from picluster.core.model.serialization import rebuilt
-from picluster.provision.nodes.calls import Call, ask_for, call_without_password
-from picluster.provision.nodes.shell import Shell
+from picluster.provision.nodes.requests import RemoteRequest, Reply, SoftwareRequest, last_answer
+from picluster.provision.nodes.shell import Answer
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,10 +52,23 @@ class Updates:
         )
 
 
-def ask_updates(
-    shell: Shell, action: Literal["list", "download", "install", "clean"], who: str, report: Callable[[str], None]
-) -> Updates:
-    """The updates that wait after the action. Raises ProvisionError if apt fails, or another controller is at work there."""
-    if action == "list" and (reply := call_without_password(shell, Call(("updates",)))):
+class UpdatePackages(RemoteRequest[Updates]):
+    """Have apt take one step. The answer is what waits after it."""
+
+    do = "updates"
+    action: Literal["list", "download", "install", "clean"]
+    who: str
+
+    def inspection(self) -> SoftwareRequest[Updates | None] | None:
+        return _InspectUpdates() if self.action == "list" else None
+
+    def read(self, answers: Iterable[Answer]) -> Updates:
+        return rebuilt(Updates, last_answer(answers, "updates")["updates"])
+
+
+class _InspectUpdates(SoftwareRequest[Updates | None]):
+    def arguments(self) -> tuple[str, ...]:
+        return ("updates",)
+
+    def read(self, reply: Reply) -> Updates:
         return reply.read(Updates)
-    return rebuilt(Updates, ask_for(shell, {"do": "updates", "action": action, "who": who}, "updates", report)["updates"])

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from typing import Literal
 
 from picluster.agent.clients.cluster import ANSWER_S
 from picluster.agent.clients.waiting import Wait
 from picluster.core.model.inventory import Node
 from picluster.errors import AccessError, ProvisionError, TrustError
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import NodePool
+from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.progress import Kind, Progress
+from picluster.provision.nodes.requests import CommandRequest, Reply
 from picluster.provision.nodes.shell import Shell
 
 BOOT_S = 300.0
@@ -19,17 +23,44 @@ BETWEEN_CALLS_S = 1.0
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 
 
+class GetBootId(CommandRequest[str]):
+    """Get the node's boot id, which changes with every boot (random(4))."""
+
+    timeout_s = ANSWER_S
+
+    def command(self) -> str:
+        return BOOT_ID
+
+    def read(self, reply: Reply) -> str:
+        return "".join(reply.lines).strip()
+
+
+class ShutDown(CommandRequest[None]):
+    """Stop all units, and then reboot or switch off."""
+
+    rights = Rights.ROOT
+    timeout_s = 30.0
+    verb: Literal["reboot", "poweroff"]
+
+    def command(self) -> str:
+        return f"systemctl {self.verb} 2>&1"
+
+    def read(self, reply: Reply) -> None:
+        if reply.code:
+            raise ProvisionError(f"systemctl {self.verb} ended with {reply.code}: {' '.join(reply.lines)}")
+
+
 def reboot(pool: NodePool, node: Node, shell: Shell, pause: Callable[[float], None] = time.sleep) -> None:
     """Reboot the node, and wait until it is back. In the node's thread. Raises AccessError if it is not back in time,
     and TrustError if another machine answers."""
-    before = boot_id(shell)
+    before = send(shell, GetBootId())
     request_reboot(shell, "reboot")
     pool.hang_up(node.name)
     pool.prompts.emit(Progress(node.name, Kind.STAGE, "rebooting"))
     for _ in Wait(BOOT_S, pause):
         pause(BETWEEN_CALLS_S)
         try:
-            if boot_id(pool.shell(node)) != before:
+            if send(pool.shell(node), GetBootId()) != before:
                 return
             why_not = "it has not shut down yet"
         except TrustError:
@@ -40,21 +71,11 @@ def reboot(pool: NodePool, node: Node, shell: Shell, pause: Callable[[float], No
     raise AccessError(f"not back {BOOT_S:.0f} s after it was told to reboot: {why_not}")
 
 
-def request_reboot(shell: Shell, verb: str) -> None:
-    """Tell systemd to `reboot` or `poweroff`. The connection may end before the answer comes."""
-    lines: list[str] = []
+def request_reboot(shell: Shell, verb: Literal["reboot", "poweroff"]) -> None:
+    """Tell systemd to shut down. The connection may end before the answer comes."""
     try:
-        code = shell.run(f"systemctl {verb} 2>&1", lines.append, root=True, timeout_s=30.0)
+        send(shell, ShutDown(verb))
     except TrustError:
         raise
     except AccessError:
         return
-    if code:
-        raise ProvisionError(f"systemctl {verb} ended with {code}: {' '.join(lines)}")
-
-
-def boot_id(shell: Shell) -> str:
-    """The node's boot id, which changes with every boot (random(4))."""
-    lines: list[str] = []
-    shell.run(BOOT_ID, lines.append, timeout_s=ANSWER_S)
-    return "".join(lines).strip()

@@ -13,7 +13,8 @@ from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import AccessError, ProvisionError, TrustError
 from picluster.power.last_copies import last_copies_made
 from picluster.power.outlets import together
-from picluster.power.reboots import BETWEEN_CALLS_S, boot_id, reboot, request_reboot
+from picluster.power.reboots import BETWEEN_CALLS_S, GetBootId, reboot, request_reboot
+from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.pool import NodePool, Outcome
 from picluster.provision.nodes.shell import Shell
 
@@ -86,6 +87,6 @@ def why_not_dark(pool: NodePool, inventory: Inventory, nodes: Sequence[Node], ow
     if why_not := spared(inventory, accounts, [node.name for node in lost]):
         return f"{why_not}; no floating address would answer"
     there = [node for node in lost if node.name in accounts]
-    lives = pool.each(there, lambda _node, shell: boot_id(shell), ANSWER_S, quietly=True)
+    lives = send_quietly(pool, there, GetBootId(), ANSWER_S)
     own = next((name for name, boot in lives.items() if own_boot_id and boot.value == own_boot_id), None)
     return f"this machine is {own}, and could not switch its own power on again" if own else ""

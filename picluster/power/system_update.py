@@ -22,10 +22,13 @@ from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 from picluster.core.model.status import AgentStatus
 from picluster.errors import ControlError, PiclusterError, ProvisionError
-from picluster.power.package_updates import Updates, ask_updates
+from picluster.power.package_updates import UpdatePackages, Updates
 from picluster.power.readiness import bound_to, problems, unchecked, why_needed
 from picluster.power.reboots import reboot
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import Outcome
+from picluster.provision.nodes.privileges import Rights
+from picluster.provision.nodes.requests import CommandRequest
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.remote.marks import STANDBY_MARK
 
@@ -53,6 +56,17 @@ class Turn:
     rebooted: bool = False
 
 
+class MarkStandby(CommandRequest[None]):
+    """Note on the node that an update has put it on standby, so that the next run may end that."""
+
+    rights = Rights.ROOT
+    timeout_s = AGENTS_S
+    is_set: bool
+
+    def command(self) -> str:
+        return f"{'touch' if self.is_set else 'rm -f'} {STANDBY_MARK}"
+
+
 class SystemUpdate:
     def __init__(self, cluster: Cluster, who: str) -> None:
         self._cluster, self._pool, self._inventory, self._who = cluster, cluster.pool, cluster.inventory, who
@@ -64,7 +78,7 @@ class SystemUpdate:
         """Refresh the package lists, and find what waits."""
 
         def look(node: Node, shell: Shell) -> Survey:
-            updates, status = ask_updates(shell, "list", self._who, lambda _line: None), self._status(node)
+            updates, status = send(shell, UpdatePackages("list", self._who)), self._status(node)
             if updates.new_release:
                 problem = "its package sources name a new release of the system, which this command does not install"
                 raise ProvisionError(f"{problem}. Name the present release in /etc/apt/sources.list, or write a new card")
@@ -78,7 +92,7 @@ class SystemUpdate:
         """Before any node is on standby, so that a full card or a dead line interrupts nothing."""
 
         def fetch(node: Node, shell: Shell) -> Updates:
-            return ask_updates(shell, "download", self._who, self._cluster.reporter(node.name))
+            return send(shell, UpdatePackages("download", self._who), on_progress=self._cluster.reporter(node.name))
 
         return self._pool.each(nodes, fetch, math.inf, "downloading")
 
@@ -101,7 +115,7 @@ class SystemUpdate:
         on_standby = status is not None and _state(status) is NodeState.STANDBY and not updates.on_our_standby
         with self._standby(node, needed=status is not None and not on_standby):
             report("installing")
-            turn.after = ask_updates(shell, "install", self._who, report)
+            turn.after = send(shell, UpdatePackages("install", self._who), on_progress=report)
             if turn.after.reboot and may_reboot:
                 reboot(self._pool, node, shell, self._cluster.pause)
                 turn.rebooted = True
@@ -113,7 +127,7 @@ class SystemUpdate:
             self._recover(node, status.cluster, on_standby=on_standby)
         if turn.rebooted and any(package.boot for package in updates.packages):
             report("removing old kernels")
-            ask_updates(self._pool.shell(node), "clean", self._who, report)
+            send(self._pool.shell(node), UpdatePackages("clean", self._who), on_progress=report)
 
     @contextmanager
     def _standby(self, node: Node, *, needed: bool) -> Iterator[None]:
@@ -135,7 +149,7 @@ class SystemUpdate:
         def not_answering(status: AgentStatus) -> dict[str, str]:
             return {key: text for key, text in self._new(problems(status.cluster)).items() if key in moving}
 
-        shell.run(f"touch {STANDBY_MARK}", lambda _line: None, root=True, timeout_s=AGENTS_S)
+        send(shell, MarkStandby(is_set=True))
         try:
             report("going on standby")
             self._cluster.before_restart(node.name, [service.name for service in services])
@@ -150,7 +164,7 @@ class SystemUpdate:
 
     def _end_standby(self, node: Node) -> None:
         self._cluster.ask(node.name, Activate())
-        self._pool.shell(node).run(f"rm -f {STANDBY_MARK}", lambda _line: None, root=True, timeout_s=AGENTS_S)
+        send(self._pool.shell(node), MarkStandby(is_set=False))
 
     def _recover(self, node: Node, before: ClusterSnapshot, *, on_standby: bool) -> None:
         """Wait until all services answer, and all copies are current."""

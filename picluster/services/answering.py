@@ -17,7 +17,9 @@ from picluster.core.console.log_lines import plain_line
 from picluster.core.model.services import Run, Service, ServiceState
 from picluster.core.model.snapshot import CHANGING, ClusterSnapshot, ServiceView
 from picluster.core.texts.services import describe_place
-from picluster.provision.nodes.privileges import READS_JOURNAL, run_with_rights
+from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.privileges import Rights
+from picluster.provision.nodes.requests import CommandRequest, Reply
 from picluster.provision.nodes.shell import Shell
 from picluster.services.program_log import SEARCHED_LINES, program_lines
 
@@ -162,11 +164,20 @@ def _silent(service: Service, view: ServiceView, failure: Condition | None) -> S
     return Silent(service, f"{service.name} {describe_place(view)}{cure}", last.node if last else "")
 
 
+class GetLastLines(CommandRequest[list[str]]):
+    """Get the end of what a unit's program has logged since the boot."""
+
+    rights = Rights.JOURNAL
+    timeout_s = JOURNAL_S
+    unit: str
+
+    def command(self) -> str:
+        options = f"--boot --all --lines={SEARCHED_LINES} --output=short-unix --no-hostname --no-pager --quiet"
+        return f"journalctl --unit={shlex.quote(self.unit)} {options}"
+
+    def read(self, reply: Reply) -> list[str]:
+        return program_lines([plain_line(line) for line in reply.lines])
+
+
 def last_lines(shell: Shell, unit: str) -> list[str]:
-    """The end of the unit's journal on that node. Raises AccessError."""
-    lines: list[str] = []
-    options = f"--boot --all --lines={SEARCHED_LINES} --output=short-unix --no-hostname --no-pager --quiet"
-    run_with_rights(
-        shell, f"journalctl --unit={shlex.quote(unit)} {options}", lines.append, READS_JOURNAL, timeout_s=JOURNAL_S
-    )
-    return program_lines([plain_line(line) for line in lines])
+    return send(shell, GetLastLines(unit))

@@ -7,12 +7,11 @@ from collections.abc import Sequence
 from picluster.agent.clients.agents import bring_address
 from picluster.agent.clients.cluster import Cluster
 from picluster.core.conditions.older_copies import OlderCopy, find_older_copy
-from picluster.core.model.inventory import Node
 from picluster.core.model.services import Service
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.errors import PiclusterError
-from picluster.provision.nodes.calls import Call, call
-from picluster.provision.nodes.shell import Shell
+from picluster.provision.nodes.calls import send_quietly
+from picluster.volumes.node_requests import GiveUpNewerData
 
 ANSWER_S = 30.0
 
@@ -31,13 +30,10 @@ def take_copy(cluster: Cluster, services: Sequence[Service], node: str) -> None:
 
 
 def _accept_volume(cluster: Cluster, volume: str, name: str) -> None:
-    def find_refusal(_node: Node, shell: Shell) -> str:
-        reply = call(shell, Call(("volumes", "accept", volume), timeout_s=ANSWER_S))
-        return reply.problem if reply.code else ""
 
     nodes = [node for node in cluster.inventory.nodes if node.name == name]
     for _ in cluster.waiting(ANSWER_S):  # the lease reaches the replicator a moment after the address
-        outcome = cluster.pool.each(nodes, find_refusal, ANSWER_S, quietly=True)[name]
-        if outcome.value == "":
+        outcome = send_quietly(cluster.pool, nodes, GiveUpNewerData("accept", volume), ANSWER_S)[name]
+        if outcome.ok:
             return
-    raise PiclusterError(f"{name} has not accepted its copy of {volume}: {outcome.failure or outcome.value}")
+    raise PiclusterError(f"{name} has not accepted its copy of {volume}: {outcome.failure}")

@@ -8,10 +8,9 @@ from __future__ import annotations
 
 import base64
 import hashlib
-import math
 import posixpath
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
 
 from picluster.agent.clients.agents import Agents, holder_of
 from picluster.agent.requests import Move
@@ -20,9 +19,10 @@ from picluster.core.model.containers import VOLUME_CLIENT, Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Run, Service
 from picluster.errors import PiclusterError, ProvisionError
-from picluster.provision.nodes.calls import ask_for
+from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.pool import NodePool
-from picluster.provision.nodes.shell import Answer, Shell
+from picluster.provision.nodes.requests import RemoteRequest, last_answer
+from picluster.provision.nodes.shell import Answer
 from picluster.services.control import change, view_of
 
 MOST_BYTES = 512 * 1024
@@ -54,10 +54,44 @@ def locate(service: Service, written: str) -> VolumeFile:
     )
 
 
-def ask_file(shell: Shell, file: VolumeFile, more: Mapping[str, object]) -> Answer:
-    """The answer of `picluster.provision.remote.volume_file`. Raises ProvisionError."""
-    request = {"do": "volume_file", "volume": file.volume.path, "copied": file.volume.is_copied, "path": file.path}
-    return ask_for(shell, {**request, "most_bytes": MOST_BYTES, **more})
+@dataclass(frozen=True, slots=True)
+class FileAnswer:
+    content: bytes | None
+    """This is None if there is no such file."""
+    is_closed: bool
+    """The volume is not mounted on that node, so nothing was read or written."""
+
+
+class AccessFile(RemoteRequest[FileAnswer]):
+    """Read a file in a volume, or replace it by `new` if it still has the `old` content."""
+
+    do = "volume_file"
+    file: VolumeFile
+    old: bytes | None = None
+    new: bytes | None = None
+    opens_volume: bool = False
+
+    def message(self) -> Mapping[str, object]:
+        volume = self.file.volume
+        message: dict[str, object] = {
+            "volume": volume.path,
+            "copied": volume.is_copied,
+            "path": self.file.path,
+            "most_bytes": MOST_BYTES,
+        }
+        if self.new is not None:
+            message["content"] = base64.b64encode(self.new).decode()
+            message["expected"] = None if self.old is None else hashlib.sha256(self.old).hexdigest()
+        if self.opens_volume:
+            message |= {
+                action: [*VOLUME_CLIENT.split(), action, volume.name, self.file.service.name] for action in ("open", "close")
+            }
+        return message
+
+    def read(self, answers: Iterable[Answer]) -> FileAnswer:
+        answer = last_answer(answers)
+        content = answer.get("content")
+        return FileAnswer(None if content is None else base64.b64decode(content), bool(answer.get("closed")))
 
 
 class VolumeFiles:
@@ -73,27 +107,25 @@ class VolumeFiles:
 
     def read(self, file: VolumeFile) -> bytes | None:
         """None if there is no such file."""
-        content = self._ask(file, {}).get("content")
-        return None if content is None else base64.b64decode(content)
+        return self._ask(AccessFile(file)).content
 
     def replace(self, file: VolumeFile, old: bytes | None, new: bytes) -> None:
         """Only if it still has the `old` content. Owner and mode stay."""
-        expected = None if old is None else hashlib.sha256(old).hexdigest()
-        self._ask(file, {"content": base64.b64encode(new).decode(), "expected": expected})
+        self._ask(AccessFile(file, old, new))
 
-    def _ask(self, file: VolumeFile, more: Mapping[str, object]) -> Answer:
-        service, volume = file.service, file.volume
+    def _ask(self, request: AccessFile) -> FileAnswer:
+        service = request.file.service
+        volume = request.file.volume
         if not volume.is_copied or service.run is Run.EVERYWHERE:
-            return self._ask_node(self._only_node(volume), file, more)
+            return self._ask_node(self._only_node(volume), request)
         holder = self._holder(service)
-        if holder in volume.nodes and not (answer := self._ask_node(holder, file, more)).get("closed"):
+        if holder in volume.nodes and not (answer := self._ask_node(holder, request)).is_closed:
             return answer
         if not view_of(self._cluster.snapshot(), service.name).stopped:
             self.stopped = True
             change(self._cluster, "stop", service.name)
-        commands = {do: [*VOLUME_CLIENT.split(), do, volume.name, service.name] for do in ("open", "close")}
-        answer = self._ask_node(self._bring_to_data(file), file, {**more, **commands})
-        if answer.get("closed"):
+        answer = self._ask_node(self._bring_to_data(request.file), replace(request, opens_volume=True))
+        if answer.is_closed:
             raise ProvisionError(f"the volume {volume.name} cannot be mounted on {self.node}. See picluster doctor")
         return answer
 
@@ -119,9 +151,9 @@ class VolumeFiles:
                 return homes[0]
         raise ProvisionError(f"no node with the data of {service.name} holds its address. See picluster services")
 
-    def _ask_node(self, name: str, file: VolumeFile, more: Mapping[str, object]) -> Answer:
+    def _ask_node(self, name: str, request: AccessFile) -> FileAnswer:
         self.node, nodes = name, [node for node in self._inventory.nodes if node.name == name]
-        outcome = self._pool.each(nodes, lambda _node, shell: ask_file(shell, file, more), math.inf, quietly=True)[name]
+        outcome = send_quietly(self._pool, nodes, request)[name]
         if outcome.value is None:
             raise ProvisionError(f"{name}: {outcome.failure}")
         return outcome.value

@@ -7,7 +7,6 @@ from picluster.backup.restoring import targets_of
 from picluster.backup.system.data_stamps import DataStamps
 from picluster.backup.versions import Content
 from picluster.controller.cluster.installed_inventory import installed_on
-from picluster.controller.edits.guard import ask_holdings
 from picluster.controller.edits.verdict import needs_up
 from picluster.controller.recovery import procedure
 from picluster.controller.recovery.decision import has_steps
@@ -15,8 +14,8 @@ from picluster.controller.recovery.found import NOT_YET, asked_of, found_with, w
 from picluster.controller.recovery.text import findings
 from picluster.errors import BackupError, PiclusterError, ProvisionError
 from picluster.inventory.editing import with_copy
-from picluster.provision.nodes.calls import ask
-from picluster.provision.nodes.edit_steps import hold_request
+from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.edit_steps import AwaitRestores
 from picluster.provision.remote.edits import folders
 from picluster.provision.versions import CONSENT, Version
 from picluster.volumes.rules.folders import plain_volumes
@@ -146,7 +145,7 @@ class Actions:
         home = self.home
         self.installed = installed_on(map(self.verbs.holdings, home.agents), self.owner.text.encode())
         inventory = self._merged()[0]
-        nodes = {pi.name: ask_holdings(pi, **asked_of(inventory, pi.name)) for pi in home.pis.values() if pi.is_on}
+        nodes = {pi.name: send(pi, asked_of(inventory, pi.name)) for pi in home.pis.values() if pi.is_on}
         found = found_with(parsed(self.owner.text), inventory, self.installed, nodes, self.choices)
         listed = dict.fromkeys(nodes, NOT_YET)
         for pi in (pi for pi in home.agents if any(not one.data_elsewhere(pi.name) for one in inventory.services)):
@@ -162,7 +161,7 @@ class Actions:
 
     def hold(self, held, released):
         for name in {*held, *released}:
-            ask(self._pi(name), {"do": "edit", "step": "await", **hold_request(held.get(name, ()), released.get(name, ()))})
+            send(self._pi(name), AwaitRestores("recover", held.get(name, ()), released.get(name, ())))
 
     def _up(self, names, only, lost):
         inventory, content = self._merged()

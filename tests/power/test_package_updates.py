@@ -9,7 +9,8 @@ import pytest
 
 from picluster.errors import ProvisionError
 from picluster.lab.booted import apt_repository
-from picluster.power.package_updates import Package, Updates, ask_updates
+from picluster.power.package_updates import Package, UpdatePackages, Updates
+from picluster.provision.nodes.calls import send
 from picluster.provision.system import apt_settings
 from tests.controller.shells import Answering
 from tests.provision.remote.stage import Session
@@ -59,7 +60,7 @@ class Pi:
     def ask(self, action):
         with Session(self.environment) as session:
             answers = session.ask({"do": "updates", "action": action, "root": str(self.root)})
-        return ask_updates(Answering(answers), action, "me", lambda _line: None)
+        return send(Answering(answers), UpdatePackages(action, "me"))
 
 
 @pytest.fixture

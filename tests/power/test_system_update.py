@@ -31,7 +31,7 @@ class Pis:
 
     def open(self, node):
         shell = Answering(program=lambda line, _root: self._run(node.name, line))
-        shell.talk = lambda request: self._apt(node.name, request["action"])
+        shell.talk = lambda request, _blobs: self._apt(node.name, request["action"])
         return shell
 
     def _apt(self, name, action):

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import json
 import shlex
-from typing import Any
+from collections.abc import Mapping
+from typing import Any, TypeVar
 
 from picluster.agent.requests import GetStatus
 from picluster.core.model.status import AgentStatus, read_status
 from picluster.errors import ControlError
-from picluster.provision.nodes.privileges import COMMANDS_AGENT, NOT_ENOUGH
-from picluster.provision.nodes.shell import Shell
+from picluster.provision.nodes.privileges import Rights
+from picluster.provision.nodes.requests import RelayedRequest, Reply
 
 RELAY = """import json, socket, sys
 print(flush=True)
@@ -32,17 +33,41 @@ for request in sys.stdin.buffer:
 COMMAND = f"python3 -IS -c {shlex.quote(RELAY)}"
 """`-IS`, as for the node program: nothing is imported from the login's home, and Python starts sooner."""
 ANSWER_S = 30.0
+Value = TypeVar("Value")
 
 
-def ask_agent(shell: Shell, **request: str) -> dict[str, Any]:
-    """The agent's answer to one request. Raises ControlError, with the agent's reason, if it refuses or does not answer;
-    AccessError if the node is not reached."""
-    lines: list[str] = []
-    line, as_login = json.dumps(request), f"{COMMANDS_AGENT} || exit {NOT_ENOUGH}; {COMMAND}"
-    code = shell.exchange(as_login, line, lines.append, timeout_s=ANSWER_S)
-    if code == NOT_ENOUGH:
-        code = shell.exchange(COMMAND, line, lines.append, root=True, timeout_s=ANSWER_S)
-    said = lines[-1] if lines else f"nothing, and exit code {code}"
+class AgentRequest(RelayedRequest[Value]):
+    """A request to a node's agent. Sending it raises ControlError if the agent refuses or does not answer."""
+
+    rights = Rights.AGENT
+    timeout_s = ANSWER_S
+
+    def command(self) -> str:
+        return COMMAND
+
+
+class AskAgent(AgentRequest[dict[str, Any]]):
+    """Relay one of `picluster.agent.requests`."""
+
+    request: Mapping[str, str]
+
+    def line(self) -> str:
+        return json.dumps(dict(self.request))
+
+    def read(self, reply: Reply) -> dict[str, Any]:
+        return _read_answer(reply)
+
+
+class GetAgentStatus(AgentRequest[AgentStatus]):
+    def line(self) -> str:
+        return json.dumps(dict(GetStatus()))
+
+    def read(self, reply: Reply) -> AgentStatus:
+        return read_status(_read_answer(reply).get("status"))
+
+
+def _read_answer(reply: Reply) -> dict[str, Any]:
+    said = reply.lines[-1] if reply.lines else f"nothing, and exit code {reply.code}"
     try:
         answer = json.loads(said)
     except ValueError:
@@ -52,8 +77,3 @@ def ask_agent(shell: Shell, **request: str) -> dict[str, Any]:
     if not answer.get("ok"):
         raise ControlError(str(answer.get("error", "its agent refuses, without a reason")))
     return answer
-
-
-def ask_status(shell: Shell) -> AgentStatus:
-    """Raises ControlError if the agent does not answer, AccessError if the node is not reached."""
-    return read_status(ask_agent(shell, **GetStatus()).get("status"))

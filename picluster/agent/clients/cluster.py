@@ -18,7 +18,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import contextmanager, suppress
 from typing import Any, TypeVar
 
-from picluster.agent.clients.agent_client import ask_agent, ask_status
+from picluster.agent.clients.agent_client import AskAgent, GetAgentStatus
 from picluster.agent.clients.agents import CHANGE_S, NOTICE_S, Agents
 from picluster.agent.clients.health import Account, ClusterHealth, abandoned, account_of, judge, spared
 from picluster.agent.clients.restart_order import sort_for_restart
@@ -32,8 +32,10 @@ from picluster.core.texts.services import describe_refusal
 from picluster.core.units import NS_PER_MS
 from picluster.errors import AccessError, ControlError, PiclusterError, ProvisionError
 from picluster.failover.lease_term import longest_lease_ms
+from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.pool import NodePool, Outcome, Task
 from picluster.provision.nodes.progress import Kind, Progress
+from picluster.provision.nodes.requests import CommandRequest, Reply
 from picluster.provision.nodes.shell import Shell
 
 Value = TypeVar("Value")
@@ -77,7 +79,7 @@ class Cluster(Agents):
     def statuses(self) -> dict[str, AgentStatus]:
         """Of all agents that answer."""
         asked = [node for node in self.inventory.nodes if node.name not in self._lost]
-        outcomes = self.pool.each(asked, lambda _node, shell: ask_status(shell), ANSWER_S, quietly=True)
+        outcomes = send_quietly(self.pool, asked, GetAgentStatus(), ANSWER_S)
         self._lost |= {name for name, outcome in outcomes.items() if isinstance(outcome.failure, AccessError)}
         for name, outcome in outcomes.items():
             if outcome.ok:
@@ -99,7 +101,7 @@ class Cluster(Agents):
                     return self._send(self._informant, request)
                 self._informant = ""
             name = self._informant = self._informant or self._best_informant()
-        return self._on(name, lambda _node, shell: ask_agent(shell, **request))
+        return self._on(name, lambda _node, shell: send(shell, AskAgent(request)))
 
     def _on(self, name: str, task: Task[Value]) -> Value:
         node = self._nodes[name]
@@ -153,7 +155,7 @@ class Cluster(Agents):
         """As `before_restart`, for those of the services whose units cannot reload, and are restarted instead."""
 
         def restarted(_node: Node, shell: Shell) -> list[str]:
-            return [service.name for service in services if service.address and not _can_reload(shell, service.unit)]
+            return [service.name for service in services if service.address and not send(shell, CanReload(service.unit))]
 
         with suppress(ControlError):  # the reload will tell that the node is not reached
             self.before_restart(node, self._on(node, restarted))
@@ -338,10 +340,17 @@ def silent_s(inventory: Inventory) -> float:
     return grant_length_ns(longest_lease_ms(inventory.configuration) * NS_PER_MS) / 1e9 if has_service else 0.0
 
 
-def _can_reload(shell: Shell, unit: str) -> bool:
-    lines: list[str] = []
-    shell.run(f"systemctl show --property=CanReload -- {shlex.quote(unit)}", lines.append, timeout_s=ANSWER_S)
-    return "CanReload=no" not in lines
+class CanReload(CommandRequest[bool]):
+    """Ask systemd whether a unit reloads without a restart."""
+
+    timeout_s = ANSWER_S
+    unit: str
+
+    def command(self) -> str:
+        return f"systemctl show --property=CanReload -- {shlex.quote(self.unit)}"
+
+    def read(self, reply: Reply) -> bool:
+        return "CanReload=no" not in reply.lines
 
 
 def _uptime_s(status: AgentStatus | None) -> float:

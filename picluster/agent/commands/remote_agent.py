@@ -9,11 +9,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from picluster.agent.clients.agent_client import ask_agent
+from picluster.agent.clients.agent_client import AskAgent
 from picluster.errors import PiclusterError
 from picluster.provision.commands.chosen_nodes import chosen, open_inventory
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import Session, open_session
+from picluster.provision.nodes.calls import send
 
 HAND_OVER_S = 60.0
 """How long a node may be silent while it hands over its addresses."""
@@ -34,7 +35,7 @@ def connect_to_agent(inventory_path: Path | None, name: str) -> Iterator[Callabl
 def ask_in(session: Session, name: str, **request: str) -> dict[str, Any]:
     """Send a request to the agent of this node, within an open session."""
     nodes, is_poll = chosen(session.inventory, (name,)), request.get("do") == "status"
-    outcome = session.pool.each(nodes, lambda _, shell: ask_agent(shell, **request), HAND_OVER_S, quietly=is_poll)[name]
+    outcome = session.pool.each(nodes, lambda _, shell: send(shell, AskAgent(request)), HAND_OVER_S, quietly=is_poll)[name]
     if outcome.value is None:
         raise PiclusterError(f"{name}: {outcome.failure}")
     return outcome.value

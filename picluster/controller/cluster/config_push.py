@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from picluster import __version__
-from picluster.agent.clients.agent_client import ask_agent, ask_status
+from picluster.agent.clients.agent_client import AskAgent, GetAgentStatus
 from picluster.agent.clients.waiting import Wait
 from picluster.agent.install.agent import PART, UNIT, configuration
 from picluster.agent.requests import Reload
@@ -34,8 +34,10 @@ from picluster.provision import steps
 from picluster.provision.compare import compare, question
 from picluster.provision.facts import AgentFact, Facts
 from picluster.provision.node_context import Material, NodeContext, text_of
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.node_client import apply_steps, ask_facts, labelled
 from picluster.provision.nodes.pool import NodePool, Outcome
+from picluster.provision.nodes.requests import CommandRequest, Reply
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
 from picluster.provision.resources import Resource, TextFile
@@ -58,6 +60,21 @@ REFUSED = 2
 """The exit code of `picluster check` for an inventory with mistakes."""
 CHECK_S = 60.0
 REPLICATOR = Service(PART, replicator.UNIT)
+
+
+class CheckInventory(CommandRequest[str | None]):
+    """Have the node's release read an inventory. The answer is its first mistake, or None if it finds none."""
+
+    timeout_s = CHECK_S
+    text: bytes
+
+    def command(self) -> str:
+        return CHECK.format(text=base64.b64encode(self.text).decode())
+
+    def read(self, reply: Reply) -> str | None:
+        if reply.code != REFUSED:
+            return None
+        return reply.lines[0].partition("/dev/stdin:")[2] if reply.lines else ""
 
 
 def electorate(configuration: Configuration) -> Electorate:
@@ -204,10 +221,7 @@ class _Load:
         version = "" if facts.agent is None else facts.agent.version
         if version == __version__ or _is_there(self._inventory, facts):
             return
-        said: list[str] = []
-        text = base64.b64encode(self._cargo.text).decode()
-        if shell.run(CHECK.format(text=text), said.append, timeout_s=CHECK_S) == REFUSED:
-            why = said[0].partition("/dev/stdin:")[2] if said else ""
+        if (why := send(shell, CheckInventory(self._cargo.text))) is not None:
             fix = "Upgrade its software first: picluster upgrade"
             raise ProvisionError(f"its picluster {version} cannot read this inventory (line {why.rstrip('.')}). {fix}")
 
@@ -268,9 +282,9 @@ def _what_is_else(digest: str, shell: Shell) -> str:
     """Why the agent does not run with the files yet; empty if it does. The signal to reload gives no answer, so the reload
     is requested again through the control socket, which reports a refusal."""
     try:
-        if ask_status(shell).configuration == digest:
+        if send(shell, GetAgentStatus()).configuration == digest:
             return ""
-        ask_agent(shell, **Reload())
+        send(shell, AskAgent(Reload()))
     except ControlError as error:
         return f"its agent keeps its old files: {error}"
     return "its agent runs with different files than these"

@@ -16,7 +16,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from picluster.controller.commands.up import read
 from picluster.controller.recovery.commands.lost_controller import unpacked
 from picluster.controller.recovery.commands.steps import Recovery, RecoverySettings
 from picluster.controller.recovery.decision import has_steps
@@ -27,6 +26,7 @@ from picluster.core.console.dialogue import show_lines, show_message
 from picluster.core.console.options import InvalidValueError, YesOption, flag, option, repeated
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory, inventories
+from picluster.inventory.files import read_for_nodes
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import alone, open_session
 
@@ -63,7 +63,7 @@ def run(options: RecoverOptions) -> int:
         raise PiclusterError(
             "no inventory is here. On a new computer, run: picluster recover --from PLACE-OF-THE-BACKUPS"
         ) from error
-    inventory = read(path)[0]
+    inventory = read_for_nodes(path)[0]
     settings = RecoverySettings(
         dict(options.use), options.wheels, with_edits=options.with_edits, dry_run=options.dry_run, yes=options.yes
     )

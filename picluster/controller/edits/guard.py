@@ -15,17 +15,25 @@ from picluster.agent.clients.agents import Agents, bring_address
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import StartService
 from picluster.controller.edits.findings import listed, stay_stopped
-from picluster.controller.edits.holdings import Holdings, Journal, Situation, read_holdings, runners
+from picluster.controller.edits.holdings import Holdings, Journal, Situation, runners
 from picluster.controller.edits.needs import FolderNeeds
 from picluster.controller.edits.node_notes import NodeNotes, unmarked
+from picluster.controller.edits.requests import (
+    DataCopy,
+    GetHoldings,
+    HoldUnits,
+    MakeCopies,
+    ReleaseUnits,
+    RememberVolumes,
+    SwitchVolumes,
+)
 from picluster.controller.edits.verdict import Verdict, is_edited, judge, paths_to_look_at
 from picluster.core.model.inventory import Inventory, Node
-from picluster.core.model.serialization import plain
 from picluster.core.model.services import Run
 from picluster.errors import ControlError, PiclusterError, ProvisionError
 from picluster.power.last_copies import await_copies, stop_running
-from picluster.provision.nodes.calls import ask_for
-from picluster.provision.nodes.edit_steps import edit_step
+from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.edit_steps import EditStep, run_edit_step
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
@@ -80,7 +88,9 @@ class EditGuard:
         self._now = Situation(self.inventory, seen, changeable, unable, self.text, self.lost, self.moving_apps)
         self.verdict = judge(self._now)
         if not self.verdict.refusals:
-            self.notes = NodeNotes(self._now, planned, self.expects_data, lambda names: self._look(names)[0], self._step)
+            self.notes = NodeNotes(
+                self._now, planned, self.expects_data, lambda names: self._look(names)[0], self._step, self.who
+            )
             return Plan(nodes, (*self.verdict.notices, *dict.fromkeys(self.notes.notices())))
         return Plan(tuple(NodePlan(node.node, problem=node.problem or REFUSED) for node in nodes), (), self.verdict.refusals)
 
@@ -93,8 +103,8 @@ class EditGuard:
             self._check(now)  # a service may have moved while the user read the plan
         self._freed = self.notes.before_services() if self.notes else ()
         if verdict.removed or verdict.returned:
-            volumes = {volume.name: plain(volume) for volume in verdict.removed}
-            self._step("remember", sorted(now.changeable), lambda _node: {"volumes": volumes, "forget": verdict.returned})
+            volumes = {volume.name: volume for volume in verdict.removed}
+            self._step(sorted(now.changeable), lambda _node: RememberVolumes(self.who, volumes, verdict.returned))
         self._stopped = tuple(name for has in now.seen.values() if has.journal for name in has.journal.stopped)
         if verdict.nodes and not verdict.resumes:
             self._prepare(now)
@@ -106,9 +116,7 @@ class EditGuard:
                 volume.name for carry in verdict.carries if not carry.folders for volume in (carry.home.volume, carry.to)
             ]
             try:
-                self._step(
-                    "switch", verdict.nodes, lambda node: {"names": names, "inventory": self.text, **self._disks(node)}
-                )
+                self._step(verdict.nodes, lambda node: SwitchVolumes(self.who, names, self.text, self._disks(node)))
             except ProvisionError as error:
                 raise ProvisionError(f"{error}\n{self._unfinished()}") from error
         return True
@@ -166,13 +174,13 @@ class EditGuard:
             by_hand = self._by_hand() & {service.name for service in now.services()}
             self._stopped = tuple(name for name in verdict.stops if name in self._stopped or name not in by_hand)
             # The journal comes first, so that the next run knows what to start if this one is interrupted.
-            edit = plain(Journal(verdict.nodes, self._stopped, verdict.carries, verdict.first_starts))
-            self._step("hold", verdict.nodes, lambda _node: {"units": [], "edit": edit})
+            edit = Journal(verdict.nodes, self._stopped, verdict.carries, verdict.first_starts)
+            self._step(verdict.nodes, lambda _node: HoldUnits(self.who, edit))
             self._order("stop", verdict.stops[::-1])
-            self._step("hold", verdict.nodes, lambda _node: {"units": [service.unit for service in services], "edit": edit})
+            self._step(verdict.nodes, lambda _node: HoldUnits(self.who, edit, [service.unit for service in services]))
             self._check(now)
             if verdict.carries:
-                self._step("copy", verdict.nodes, self._copies)
+                self._step(verdict.nodes, self._copies, "moving data")
         except PiclusterError as error:
             result = self._unfinished()
             with suppress(PiclusterError):  # then the next run finds the journal
@@ -196,18 +204,18 @@ class EditGuard:
             service for service in self.inventory.services if service.run is Run.EVERYWHERE and service.name in self._stopped
         ]
 
-        def units(node: str) -> dict[str, object]:
+        def units(node: str) -> ReleaseUnits:
             here = (
                 service
                 for service in everywhere
                 if node in runners(self.inventory, service) and (node, service.name) not in now.unable
             )
-            return {"enable": [service.unit for service in here if is_applied]}
+            return ReleaseUnits(self.who, [service.unit for service in here if is_applied])
 
         for first in self.verdict.first_starts if is_applied else ():
             bring_address(self._agents(self.verdict.nodes), first.address, first.node)
         try:
-            self._step("release", self.verdict.nodes, units)
+            self._step(self.verdict.nodes, units)
         finally:  # a node that has kept its journal starts nothing, and may never return to tell what was stopped
             self._order("start", self._stopped)
 
@@ -237,18 +245,17 @@ class EditGuard:
         waiting = stay_stopped(self.verdict.stops) if self.verdict.stops else "the edit is not complete"
         return f"{waiting} until picluster up has succeeded on {listed(self.verdict.nodes)}. No data is lost"
 
-    def _copies(self, node: str) -> dict[str, object]:
+    def _copies(self, node: str) -> MakeCopies:
         mine = sorted((carry for carry in self.verdict.carries if node in carry.copiers), key=lambda carry: carry.folders)
         copies = [
-            {"name": old.name, "path": old.path, "kind": carry.home.kind, "disk": old.disk_on(node)}
-            | {"to": carry.to.path, "folders": carry.folders}
+            DataCopy(old.name, old.path, carry.home.kind, old.disk_on(node), carry.to.path, carry.folders)
             for carry in mine
             for old in (carry.home.volume,)
         ]
-        return {"copies": copies, **self._disks(node)}
+        return MakeCopies(self.who, copies, self._disks(node))
 
-    def _disks(self, node: str) -> dict[str, object]:
-        return {"disks": sorted({carry.home.volume.disk_on(node) for carry in self.verdict.carries} - {""})}
+    def _disks(self, node: str) -> list[str]:
+        return sorted({carry.home.volume.disk_on(node) for carry in self.verdict.carries} - {""})
 
     def _look(
         self, names: Collection[str], known: Mapping[str, Holdings] | None = None
@@ -257,19 +264,19 @@ class EditGuard:
         paths, needs = paths_to_look_at(self.inventory, known) if known else (), FolderNeeds(self.inventory, known or {})
 
         def task(node: Node, shell: Shell) -> Holdings:
-            return ask_holdings(shell, paths=list(paths), folders=[volume.path for volume in needs.volumes(node.name)])
+            return send(shell, GetHoldings(list(paths), [volume.path for volume in needs.volumes(node.name)]))
 
         outcomes = self.pool.each(self._nodes(names), task, ANSWER_S, quietly=True)
         seen = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
         return seen, {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}
 
-    def _step(self, step: str, names: Collection[str], more: Callable[[str], Mapping[str, object]]) -> None:
-        edit_step(self.pool, self._nodes(names), self.who, step, more)
+    def _step(self, names: Collection[str], step_for: Callable[[str], EditStep], doing: str = "") -> None:
+        run_edit_step(self.pool, self._nodes(names), step_for, doing)
 
     def _nodes(self, names: Collection[str]) -> list[Node]:
         return [node for node in self.inventory.nodes if node.name in names]
 
 
-def ask_holdings(shell: Shell, **more: object) -> Holdings:
+def ask_holdings(shell: Shell) -> Holdings:
     """Raises ProvisionError."""
-    return read_holdings(ask_for(shell, {"do": "holdings", **more}))
+    return send(shell, GetHoldings())

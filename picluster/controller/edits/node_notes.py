@@ -16,13 +16,13 @@ from picluster.controller.cluster.installed_inventory import undone_sections
 from picluster.controller.edits.holdings import Holdings, Situation, volumes_of
 from picluster.controller.edits.needs import FolderNeeds
 from picluster.controller.edits.renames import successors_of
+from picluster.controller.edits.requests import NoteNeeds, NoteUndoneUpdates
 from picluster.controller.edits.verdict import is_edited
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
-from picluster.core.model.serialization import plain
 from picluster.core.model.services import Run, Service
 from picluster.errors import ProvisionError
-from picluster.provision.nodes.edit_steps import hold_request
+from picluster.provision.nodes.edit_steps import AwaitRestores, EditStep
 from picluster.volumes.rules.folders import Folder, FolderNeed, plain_volumes
 
 Seen = Mapping[str, Holdings]
@@ -38,8 +38,9 @@ class NodeNotes:
     """The nodes that it changes."""
     expects_data: bool
     look: Callable[[Collection[str]], Seen]
-    step: Callable[[str, Collection[str], Callable[[str], Mapping[str, object]]], None]
+    step: Callable[[Collection[str], Callable[[str], EditStep]], None]
     """Has these nodes carry a step out. Raises ProvisionError."""
+    who: str
 
     def notices(self) -> Iterator[str]:
         for node in (node for node in self.planned if node in self.now.seen):
@@ -53,7 +54,7 @@ class NodeNotes:
         renamed = {old.name: new.name for old, new in successors_of(self.now).items() if old.name != new.name}
         self._tell(seen, {*self.planned, *(node for node, _ in guessed)}, renamed=renamed)
         held = {node: some for node in self.planned if node in seen and (some := [*self._held(), *self._held_heirs(node)])}
-        self.step("await", held, lambda node: hold_request(held[node], ()))
+        self.step(held, lambda node: AwaitRestores(self.who, held[node]))
         freed = {path for node, path in guessed if path not in needs.binding(node)}
         return [service.name for service in self.now.asked.services if freed & {one.path for one in service.volumes}]
 
@@ -64,7 +65,8 @@ class NodeNotes:
         sections = noted | undone_sections(now.seen.values(), failed, now.text)
         with suppress(ProvisionError):  # a new card would get the failed version, and not start it
             self.step(
-                "undone", [n for n in now.changeable if now.seen[n].undone != sections], lambda _: {"sections": sections}
+                [n for n in now.changeable if now.seen[n].undone != sections],
+                lambda _: NoteUndoneUpdates(self.who, sections),
             )
 
     def after_starts(self, *, has_updated: bool) -> tuple[str, ...]:
@@ -85,7 +87,7 @@ class NodeNotes:
     def _tell(
         self, seen: Seen, names: Collection[str], *, claims: bool = False, renamed: Mapping[str, str] | None = None
     ) -> None:
-        needs, inventory, requests = self._needs(seen), self.now.asked, dict[str, dict[str, object]]()
+        needs, inventory, requests = self._needs(seen), self.now.asked, dict[str, NoteNeeds]()
         noted = {node: some for node in inventory.node_names if (some := needs.noted(node))}
         has_folders = any(map(needs.volumes, inventory.node_names))
         earlier = frozenset().union(*(has.earlier_images for has in seen.values()))
@@ -94,15 +96,9 @@ class NodeNotes:
             claim = [path for path in unmarked(inventory, seen).get(node, ()) if claims and path not in own]
             is_told = (own, others, earlier) == (has.needs or {}, has.others_needs, has.earlier_images)
             if claim or renamed or not is_told or (has_folders and has.needs is None):
-                requests[node] = {
-                    "own": _plain_each(own),
-                    "others": {name: _plain_each(some) for name, some in others.items()},
-                    "paths": [volume.path for volume in needs.volumes(node)],
-                    "claim": claim,
-                    "earlier_images": sorted(earlier),
-                    "renamed": renamed or {},
-                }
-        self.step("needs", requests, requests.__getitem__)
+                paths = [volume.path for volume in needs.volumes(node)]
+                requests[node] = NoteNeeds(self.who, own, others, paths, claim, sorted(earlier), renamed or {})
+        self.step(requests, requests.__getitem__)
 
     def _held(self) -> list[Service]:
         """The services that must not start on a new card before `recover` has given them their data."""
@@ -140,7 +136,3 @@ def unmarked(inventory: Inventory, seen: Seen) -> dict[str, list[str]]:
 
     found = {node: [v.path for v in plain_volumes(inventory.services, node) if is_due(has, v)] for node, has in seen.items()}
     return {node: paths for node, paths in found.items() if paths}
-
-
-def _plain_each(needs: Mapping[str, FolderNeed]) -> dict[str, object]:
-    return {path: plain(need) for path, need in needs.items()}

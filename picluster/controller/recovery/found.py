@@ -13,6 +13,7 @@ from picluster.backup.versions import Content, Version
 from picluster.controller.cluster.installed_inventory import Installed
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.needs import FolderNeeds
+from picluster.controller.edits.requests import GetHoldings
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Run, Service
@@ -204,10 +205,11 @@ class Found:
         return volume.path in self.nodes[node].folders and self.nodes[node].folders[volume.path].is_filled
 
 
-def asked_of(inventory: Inventory, node: str) -> dict[str, list[str]]:
-    """What a node has to look at, for the request `holdings`."""
+def asked_of(inventory: Inventory, node: str) -> GetHoldings:
+    """Return the request for what a node has of the inventory's volumes."""
     volumes = [volume for service in inventory.services for volume in service.volumes if node in volume.nodes]
-    return {"folders": sorted({one.path for one in volumes}), "disks": sorted({one.disk_on(node) for one in volumes} - {""})}
+    disks = {volume.disk_on(node) for volume in volumes} - {""}
+    return GetHoldings(folders=sorted({volume.path for volume in volumes}), disks=sorted(disks))
 
 
 def found_with(

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from picluster.agent.clients.agent_client import ask_status
+from picluster.agent.clients.agent_client import GetAgentStatus
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot
@@ -20,7 +20,9 @@ from picluster.core.units import US_PER_S
 from picluster.errors import AccessError, ControlError
 from picluster.monitoring.history.events import HISTORY, JOURNAL, Once, Told, read_told
 from picluster.monitoring.history.takeovers import happened_us
-from picluster.provision.nodes.privileges import READS_JOURNAL, run_with_rights
+from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.privileges import Rights
+from picluster.provision.nodes.requests import CommandRequest, Reply
 from picluster.provision.nodes.shell import Shell
 
 CLOCK = "cat /proc/sys/kernel/random/boot_id /proc/uptime"
@@ -48,6 +50,52 @@ class Past:
     """Up to then the reports of all nodes are complete."""
 
 
+class ReadJournalEvents(CommandRequest[tuple[str, ...]]):
+    """Read the journal's entries that are events."""
+
+    rights = Rights.JOURNAL
+    timeout_s = PATIENCE_S
+
+    def command(self) -> str:
+        return JOURNAL
+
+    def read(self, reply: Reply) -> tuple[str, ...]:
+        if reply.code:
+            raise AccessError(
+                f"its journal cannot be read: {reply.lines[-1] if reply.lines else 'journalctl gives no reason'}"
+            )
+        return reply.lines
+
+
+class ReadStoredEvents(CommandRequest[tuple[str, ...]]):
+    """Read the events that outlast a reboot. Nodes of early releases have none."""
+
+    rights = Rights.JOURNAL
+    timeout_s = PATIENCE_S
+
+    def command(self) -> str:
+        return HISTORY
+
+    def read(self, reply: Reply) -> tuple[str, ...]:
+        return reply.lines
+
+
+class GetBootClock(CommandRequest[tuple[str, int]]):
+    """Get the boot id in the journal's format, and the uptime in microseconds."""
+
+    timeout_s = PATIENCE_S
+
+    def command(self) -> str:
+        return CLOCK
+
+    def read(self, reply: Reply) -> tuple[str, int]:
+        try:
+            boot, uptime = reply.lines
+            return boot.replace("-", ""), round(float(uptime.split()[0]) * US_PER_S)
+        except (ValueError, IndexError):
+            return "none", 0
+
+
 def together(recollections: Sequence[NodeHistory]) -> Past:
     """Merge the histories of one or more nodes."""
     story = tuple(sorted(told for recollection in recollections for told in recollection.told))
@@ -58,15 +106,10 @@ def together(recollections: Sequence[NodeHistory]) -> Past:
 
 def recall(shell: Shell, node: str) -> NodeHistory:
     """Read one node's history. Raises AccessError if its journal cannot be read."""
-    lines: list[str] = []
-    if run_with_rights(shell, JOURNAL, lines.append, READS_JOURNAL, timeout_s=PATIENCE_S):
-        raise AccessError(f"its journal cannot be read: {lines[-1] if lines else 'journalctl gives no reason'}")
-    kept: list[str] = []
-    run_with_rights(shell, HISTORY, kept.append, READS_JOURNAL, timeout_s=PATIENCE_S)
-    clock: list[str] = []
-    shell.run(CLOCK, clock.append, timeout_s=PATIENCE_S)
+    lines = send(shell, ReadJournalEvents())
+    kept = send(shell, ReadStoredEvents())
+    boot, uptime_us = send(shell, GetBootClock())
     now_us = round(time.time() * US_PER_S)
-    boot, uptime_us = _read_clock(clock)
     once = Once()
     events = [told for line in (*kept, *lines) if (told := read_told(node, line)) is not None and once.is_new(told)]
     # Events about a board's power are no sign of its agent.
@@ -74,18 +117,9 @@ def recall(shell: Shell, node: str) -> NodeHistory:
     named = [replace(told, boot=once.boots.get(told.boot, told.boot)) for told in by_agents]
     past = _dated(named, {boot: now_us - uptime_us})
     with suppress(ControlError):
-        present = _present(ask_status(shell).cluster, node)
+        present = _present(send(shell, GetAgentStatus()).cluster, node)
         past += [Told(now_us, node, event, boot, uptime_us) for event in present]
     return NodeHistory(tuple(past), now_us)
-
-
-def _read_clock(lines: Sequence[str]) -> tuple[str, int]:
-    """The boot id in the journal's format, and the uptime (µs)."""
-    try:
-        boot, uptime = lines
-        return boot.replace("-", ""), round(float(uptime.split()[0]) * US_PER_S)
-    except (ValueError, IndexError):
-        return "none", 0
 
 
 def _dated(events: Sequence[Told], booted_us: Mapping[str, int]) -> list[Told]:

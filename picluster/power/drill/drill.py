@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol
 
-from picluster.agent.clients.agent_client import ask_status
+from picluster.agent.clients.agent_client import GetAgentStatus
 from picluster.agent.clients.cluster import ANSWER_S, Cluster
 from picluster.agent.clients.health import ClusterHealth, account_of, judge, spared
 from picluster.agent.clients.waiting import Wait
@@ -34,8 +34,11 @@ from picluster.core.units import NS_PER_S
 from picluster.errors import AccessError, PowerError, ProvisionError, TrustError
 from picluster.power.drill.outage import Outage, Verdict, judge_outage, longest_outage, round_trip_ms
 from picluster.power.outlets import Darkness, Outlet, Pace, together
-from picluster.power.reboots import BOOT_S, boot_id
+from picluster.power.reboots import BOOT_S, GetBootId
+from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.pool import NodePool, Task
+from picluster.provision.nodes.privileges import Rights
+from picluster.provision.nodes.requests import CommandRequest, Reply
 from picluster.provision.nodes.shell import Shell
 
 FIT = frozenset({NodeState.READY, NodeState.HOLDER})
@@ -150,6 +153,34 @@ class Return:
         return self.heard_s is not None and not self.troubles
 
 
+class SyncFiles(CommandRequest[int]):
+    """Write all files to the card. The answer is the exit code, since a slow card is no reason to end a drill."""
+
+    rights = Rights.ROOT
+    timeout_s = CUT_S
+
+    def command(self) -> str:
+        return SYNC
+
+    def read(self, reply: Reply) -> int:
+        return reply.code
+
+
+class CrashNode(CommandRequest[None]):
+    """Have the kernel reboot in a moment, without stopping anything."""
+
+    rights = Rights.ROOT
+    timeout_s = CUT_S
+    node: str
+
+    def command(self) -> str:
+        return CUT
+
+    def read(self, reply: Reply) -> None:
+        if reply.code:
+            raise ProvisionError(f"{self.node} was not cut: {' '.join(reply.lines) or reply.problem}")
+
+
 class Drill:
     """One drill. Call `survey`, `measure` and `wait_for_return` in this order."""
 
@@ -219,13 +250,13 @@ class Drill:
 
     def _ask(self, nodes: Iterable[Node]) -> tuple[dict[str, ClusterSnapshot], dict[str, str]]:
         """The cluster as each agent sees it, and why others do not answer."""
-        outcomes = self._pool.each(nodes, lambda _, shell: ask_status(shell).cluster, ANSWER_S, quietly=True)
+        outcomes = self._pool.each(nodes, lambda _, shell: send(shell, GetAgentStatus()).cluster, ANSWER_S, quietly=True)
         told = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
         return told, {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}
 
     def _boot_id(self, node: Node) -> str:
         """Raises the node's failure."""
-        [outcome] = self._pool.each([node], lambda _node, shell: boot_id(shell), ANSWER_S, quietly=True).values()
+        [outcome] = send_quietly(self._pool, [node], GetBootId(), ANSWER_S).values()
         if outcome.failure is not None:
             raise outcome.failure
         return outcome.value or ""
@@ -277,7 +308,7 @@ class Drill:
         """Sync the holder's files to its card, and close the connection."""
 
         def task(_node: Node, shell: Shell) -> int:
-            return shell.run(SYNC, lambda _line: None, root=True, timeout_s=CUT_S)
+            return send(shell, SyncFiles())
 
         self._on_holder(holder, task)
 
@@ -285,10 +316,7 @@ class Drill:
         """Reboot the holder by its kernel; returns when it had received the command."""
 
         def task(_node: Node, shell: Shell) -> int:
-            lines: list[str] = []
-            code = shell.run(CUT, lines.append, root=True, timeout_s=CUT_S)
-            if code:
-                raise ProvisionError(f"{holder.name} was not cut: {' '.join(lines) or f'exit code {code}'}")
+            send(shell, CrashNode(holder.name))
             return prober.now_ns()
 
         return self._on_holder(holder, task)

@@ -15,11 +15,13 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from picluster.agent.clients.agent_client import ask_agent
+from picluster.agent.clients.agent_client import AskAgent
 from picluster.agent.requests import FollowEvents
 from picluster.core.model.events import EventKind
 from picluster.core.model.services import Run, Service
 from picluster.errors import ControlError
+from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.requests import CommandRequest, Reply
 from picluster.provision.nodes.shell import Shell
 
 ANSWER_S = 10.0
@@ -64,12 +66,13 @@ class _Command:
 def ask_start(shell: Shell, service: Service, others: Sequence[Service], cut: str, now_ns: Callable[[], int]) -> Start:
     """`others` are the services that it starts after, `cut` is the holder before, and `now_ns` the drill's clock. What the
     node does not tell is left out. Raises AccessError if it is not reached."""
-    began_ns, active_ns = _unit_times(shell, service.unit) if service.run is Run.ONCE else (None, None)
+    began_ns, active_ns = send(shell, GetUnitTimes(service.unit)) if service.run is Run.ONCE else (None, None)
     start = Start(_offset_ns(shell, now_ns), _took_ns(shell, service.address or "", cut))
     if began_ns is None:
         return start
     conditions, before, main, after = (
-        [command for command in commands if command.began_ns >= began_ns] for commands in _commands(shell, service.unit)
+        [command for command in commands if command.began_ns >= began_ns]
+        for commands in send(shell, GetUnitCommands(service.unit))
     )
     if service.container is None or service.container.oneshot:
         program_ns = main[0].began_ns if main else None
@@ -79,7 +82,7 @@ def ask_start(shell: Shell, service: Service, others: Sequence[Service], cut: st
         program_ns = active_ns if main or not service.container.ready else None  # conmon reports that the container runs
     # The program that opens a volume, and its kind of command, differ between releases; its arguments do not.
     openings = {("open", volume.name, service.name) for volume in service.volumes}
-    others_ns = [_unit_times(shell, other.unit)[1] for other in others]
+    others_ns = [send(shell, GetUnitTimes(other.unit))[1] for other in others]
     return replace(
         start,
         others_ns=max((at_ns for at_ns in others_ns if at_ns is not None and at_ns <= began_ns), default=None),
@@ -94,10 +97,16 @@ def ask_start(shell: Shell, service: Service, others: Sequence[Service], cut: st
     )
 
 
-def _output(shell: Shell, command: str) -> list[str]:
-    """Nothing if it fails."""
-    lines: list[str] = []
-    return [] if shell.run(command, lines.append, timeout_s=ANSWER_S) else lines
+class PrintClock(CommandRequest[bool]):
+    """Print the node's clock a few times. The answer tells whether that has worked."""
+
+    timeout_s = ANSWER_S
+
+    def command(self) -> str:
+        return f"python3 -c {shlex.quote(CLOCK)}"
+
+    def read(self, reply: Reply) -> bool:
+        return reply.code == 0
 
 
 def _offset_ns(shell: Shell, now_ns: Callable[[], int]) -> int | None:
@@ -107,39 +116,54 @@ def _offset_ns(shell: Shell, now_ns: Callable[[], int]) -> int | None:
         with suppress(ValueError):
             offsets_ns.append(now_ns() - int(line))
 
-    shell.run(f"python3 -c {shlex.quote(CLOCK)}", note, timeout_s=ANSWER_S)
-    return min(offsets_ns, default=None)
+    return min(offsets_ns, default=None) if send(shell, PrintClock(), note) else None
 
 
 def _took_ns(shell: Shell, address: str, cut: str) -> int | None:
     with suppress(ControlError, KeyError, TypeError):
-        for logged in reversed(ask_agent(shell, **FollowEvents(past=True))["past"]):
+        for logged in reversed(send(shell, AskAgent(FollowEvents(past=True)))["past"]):
             event = logged["event"]
             if (event["kind"], event["address"]) == (EventKind.TOOK.value, address):
                 return int(logged["uptime_us"]) * NS_PER_US if event["node"] == cut else None
     return None
 
 
-def _unit_times(shell: Shell, unit: str) -> tuple[int | None, int | None]:
-    """When its present start began, and when it was active."""
-    found = dict(line.split("=", 1) for line in _output(shell, f"{SHOW} {shlex.quote(unit)}") if "=" in line)
-    with suppress(KeyError, ValueError):
-        began_ns = int(found["InactiveExitTimestampMonotonic"]) * NS_PER_US
-        active_ns = int(found["ActiveEnterTimestampMonotonic"]) * NS_PER_US
-        if began_ns and found["ActiveState"] in ("activating", "active", "reloading"):
-            return began_ns, active_ns if active_ns >= began_ns else None
-    return None, None
+class GetUnitTimes(CommandRequest[tuple[int | None, int | None]]):
+    """Ask when a unit's present start began, and when it was active."""
+
+    timeout_s = ANSWER_S
+    unit: str
+
+    def command(self) -> str:
+        return f"{SHOW} {shlex.quote(self.unit)}"
+
+    def read(self, reply: Reply) -> tuple[int | None, int | None]:
+        properties = dict(line.split("=", 1) for line in reply.lines if "=" in line)
+        with suppress(KeyError, ValueError):
+            began_ns = int(properties["InactiveExitTimestampMonotonic"]) * NS_PER_US
+            active_ns = int(properties["ActiveEnterTimestampMonotonic"]) * NS_PER_US
+            if not reply.code and began_ns and properties["ActiveState"] in ("activating", "active", "reloading"):
+                return began_ns, active_ns if active_ns >= began_ns else None
+        return None, None
 
 
-def _commands(shell: Shell, unit: str) -> list[list[_Command]]:
-    """The unit's commands, for each of `COMMANDS`."""
-    label = re.sub(r"^[0-9]|[^A-Za-z0-9]", lambda found: f"_{ord(found.group()):02x}", unit)  # man 3 sd_bus_path_encode
-    where = f"org.freedesktop.systemd1 /org/freedesktop/systemd1/unit/{label} org.freedesktop.systemd1.Service"
-    lines = _output(shell, f"busctl --json=short get-property {where} {' '.join(COMMANDS)}")
-    with suppress(KeyError, TypeError, ValueError):
-        if len(lines) == len(COMMANDS):
-            return [[_command(*fields) for fields in json.loads(line)["data"]] for line in lines]
-    return [[] for _ in COMMANDS]
+class GetUnitCommands(CommandRequest[list[list[_Command]]]):
+    """Get a unit's commands with their times, for each of `COMMANDS`."""
+
+    timeout_s = ANSWER_S
+    unit: str
+
+    def command(self) -> str:
+        # The unit's name is escaped as in sd_bus_path_encode(3).
+        label = re.sub(r"^[0-9]|[^A-Za-z0-9]", lambda match: f"_{ord(match.group()):02x}", self.unit)
+        where = f"org.freedesktop.systemd1 /org/freedesktop/systemd1/unit/{label} org.freedesktop.systemd1.Service"
+        return f"busctl --json=short get-property {where} {' '.join(COMMANDS)}"
+
+    def read(self, reply: Reply) -> list[list[_Command]]:
+        with suppress(KeyError, TypeError, ValueError):
+            if not reply.code and len(reply.lines) == len(COMMANDS):
+                return [[_command(*fields) for fields in json.loads(line)["data"]] for line in reply.lines]
+        return [[] for _ in COMMANDS]
 
 
 def _command(_path: str, words: Sequence[str], _may_fail: bool, *numbers: int) -> _Command:

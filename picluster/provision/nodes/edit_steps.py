@@ -42,8 +42,8 @@ class AwaitRestores(EditStep):
     """Keep some services from starting until their data is restored, and release others."""
 
     step = "await"
-    held: tuple[Service, ...] = ()
-    released: tuple[Service, ...] = ()
+    held: Sequence[Service] = ()
+    released: Sequence[Service] = ()
 
     def message(self) -> Mapping[str, object]:
         return {"step": self.step, "who": self.who, **hold_request(self.held, self.released)}

@@ -32,17 +32,6 @@ class Rights(Enum):
     ROOT = "false"
 
 
-def run_with_rights(
-    shell: Shell, command: str, emit: Callable[[str], None], enough: str, *, timeout_s: float | None = None
-) -> int:
-    """Run a shell line; `enough` is one that succeeds if the login user may run it. Returns and raises as `Shell.run`.
-
-    The user's login shell runs both, so they have to work in bash, zsh and fish.
-    """
-    code = shell.run(f"{enough} || exit {NOT_ENOUGH}; {command}", emit, timeout_s=timeout_s)
-    return shell.run(command, emit, root=True, timeout_s=timeout_s) if code == NOT_ENOUGH else code
-
-
 def inspect(shell: Shell, words: Sequence[str], emit: Callable[[str], None], timeout_s: float | None = None) -> int | None:
     """Ask a question of `picluster.cli.inspection`; returns its exit code. None if this node does not answer it without a
     password, as before its first `up` with this version. Then `emit` gets nothing. Raises as `Shell.run`."""

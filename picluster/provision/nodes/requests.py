@@ -155,9 +155,9 @@ class RelayedRequest(CommandRequest[Value]):
         """Return the line for the daemon."""
 
 
-def last_answer(answers: Iterable[Answer], kind: str) -> Answer:
-    """Return the last answer of this kind, or raise ProvisionError."""
-    matching = [answer for answer in answers if answer.get("kind") == kind]
+def last_answer(answers: Iterable[Answer], kind: str = "") -> Answer:
+    """Return the last answer, of this kind if one is given. Raises ProvisionError if there is none."""
+    matching = [answer for answer in answers if kind in ("", answer.get("kind"))]
     if not matching:
         raise ProvisionError(NO_RESULT)
     return matching[-1]

@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from picluster.agent.clients.agent_client import ask_status
+from picluster.agent.clients.agent_client import GetAgentStatus
 from picluster.agent.clients.health import Account, account_of
 from picluster.errors import ControlError
+from picluster.provision.nodes.calls import send
 from tests.controller.shells import Answering, Status, inventory_of
 
 PIS = inventory_of("pi1", "pi2", "pi3")
@@ -21,7 +22,9 @@ PIS = inventory_of("pi1", "pi2", "pi3")
 def test_an_agent_that_lets_only_root_in_is_asked_at_its_control_socket_by_root() -> None:
     status = Status(PIS, "pi2")
     shell = Answering(program=lambda _line, root: status.of("pi1") if root else (77, []))
-    assert account_of("pi1", ask_status(shell).cluster) == Account("pi1", frozenset(PIS.node_names), {"web": "pi2"})
+    assert account_of("pi1", send(shell, GetAgentStatus()).cluster) == Account(
+        "pi1", frozenset(PIS.node_names), {"web": "pi2"}
+    )
     assert all("agent.sock" in line for line in shell.commands)
 
 
@@ -29,7 +32,7 @@ def test_modules_in_the_home_of_the_login_are_not_imported(tmp_path: Path) -> No
     """The line runs there, and as root where the login may not ask."""
     status = Status(PIS, "pi2")
     shell = Answering(program=lambda *_: status.of("pi1"))
-    ask_status(shell)
+    send(shell, GetAgentStatus())
     (tmp_path / "socket.py").write_text("open('imported', 'w')")
     line = shell.commands[0].replace("/run/picluster/agent.sock", "nobody.sock").partition("; ")[2]
     line = line.replace("python3", shlex.quote(sys.executable), 1)
@@ -55,5 +58,5 @@ def test_modules_in_the_home_of_the_login_are_not_imported(tmp_path: Path) -> No
 )
 def test_an_agent_that_does_not_tell_is_an_error_in_words(lines: tuple[str, ...], said: str) -> None:
     with pytest.raises(ControlError) as error:
-        ask_status(Answering(program=lambda *_: (1, lines)))
+        send(Answering(program=lambda *_: (1, lines)), GetAgentStatus())
     assert str(error.value).startswith(said)

@@ -8,7 +8,7 @@ import pytest
 from picluster.backup.commands.sheet import sheet
 from picluster.backup.places import CLUSTER_FILES
 from picluster.backup.system.password import decrypted
-from picluster.controller.commands.up import note_data
+from picluster.controller.commands.up_run import note_data
 from picluster.controller.recovery.commands.lost_controller import fetched_archive, host_in
 from picluster.controller.recovery.system.controller_files import unpack
 from picluster.errors import BackupError

@@ -9,7 +9,7 @@ import pytest
 
 from picluster.agent.journal import line_of
 from picluster.core.model.events import Event, EventKind, Severity
-from picluster.monitoring.commands.events import EventPrinter, choice
+from picluster.monitoring.commands.events import EventPrinter, StreamEvents
 from picluster.provision.nodes.progress import Kind, Progress
 from tests.controller.shells import nodes_of
 from tests.patience import until
@@ -67,5 +67,5 @@ def test_what_is_missing_of_the_time_that_was_asked_for_is_told(capsys: pytest.C
 
 def test_of_a_time_everything_is_asked_for() -> None:
     since = datetime.fromtimestamp(1_700_000_000.4, UTC)
-    assert list(choice(50, None, follow=False)) == ["--lines=500"]
-    assert list(choice(None, since, follow=True)) == ["--no-tail", "--since=@1700000000", "--follow"]
+    assert StreamEvents(50, None, follow=False).command().endswith(" --lines=500")
+    assert StreamEvents(None, since, follow=True).command().endswith(" --no-tail --since=@1700000000 --follow")

@@ -7,8 +7,11 @@ from collections.abc import Sequence
 
 import pytest
 
-from picluster.agent.clients.agent_client import ask_agent
-from picluster.provision.nodes.privileges import run_with_rights
+from picluster.agent.clients.agent_client import AskAgent
+from picluster.agent.requests import Activate
+from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.privileges import Rights
+from picluster.provision.nodes.requests import CommandRequest, Reply
 from tests.controller.shells import Answering
 
 
@@ -18,11 +21,28 @@ def bash(line: str, root: bool) -> tuple[int, Sequence[str]]:
     return done.returncode, done.stdout.splitlines()
 
 
-@pytest.mark.parametrize(("enough", "asked"), [("true", ["False"]), ("false", ["True"]), ("false || true", ["False"])])
-def test_root_is_asked_only_where_the_login_may_not(enough: str, asked: list[str]) -> None:
-    lines: list[str] = []
-    assert run_with_rights(Answering(program=bash), "echo $ROOT; exit 3", lines.append, enough) == 3
-    assert lines == asked
+@pytest.mark.parametrize(
+    ("needed", "groups", "as_root"),
+    [
+        (Rights.LOGIN, "pi", False),
+        (Rights.JOURNAL, "pi adm picluster", False),
+        (Rights.JOURNAL, "pi adm", True),
+        (Rights.JOURNAL, "pi picluster", True),
+        (Rights.ROOT, "pi adm picluster", True),
+    ],
+)
+def test_root_is_asked_only_where_the_login_may_not(needed: Rights, groups: str, as_root: bool) -> None:
+    class WhoRuns(CommandRequest[Reply]):
+        rights = needed
+
+        def command(self) -> str:
+            return "echo $ROOT; exit 3"
+
+        def read(self, reply: Reply) -> Reply:
+            return reply
+
+    shell = Answering(program=lambda line, root: bash(f"id() {{ echo {groups}; }}; {line}", root))
+    assert send(shell, WhoRuns()) == Reply(3, lines=(str(as_root),))
 
 
 def test_an_agent_that_lets_the_login_in_needs_no_sudo() -> None:
@@ -32,5 +52,5 @@ def test_an_agent_that_lets_the_login_in_needs_no_sudo() -> None:
         as_root.append(root)
         return 0, ['{"ok": true}']
 
-    assert ask_agent(Answering(program=program), do="active") == {"ok": True}
+    assert send(Answering(program=program), AskAgent(Activate())) == {"ok": True}
     assert as_root == [False]

@@ -8,15 +8,18 @@ from pathlib import Path
 
 from picluster.backup.inventory import KINDS
 from picluster.backup.places import CLUSTER_FILES
-from picluster.controller.commands.up import note_data, read
+from picluster.controller.commands.up_run import note_data
 from picluster.controller.recovery.commands.survey import ASK_S
 from picluster.controller.recovery.system.controller_files import archive_in_repository, unpack
 from picluster.core.console.dialogue import show_lines, show_message, typed
-from picluster.core.model.inventory import DEFAULT_SSH_PORT, Node
+from picluster.core.model.inventory import DEFAULT_SSH_PORT
 from picluster.errors import BackupError, PiclusterError
+from picluster.inventory.files import read_for_nodes
 from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import open_session
-from picluster.provision.nodes.shell import Shell
+from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.privileges import Rights
+from picluster.provision.nodes.requests import CommandRequest, Reply
 
 HOST = re.compile(
     r"""(?:[\w.-]+@)?
@@ -27,6 +30,19 @@ HOST = re.compile(
 """A login before it is of no use: the password opens that of the backups."""
 MADE_UP = re.compile(r"[a-z0-9]{5}(?:-[a-z0-9]{5})+")
 """A word of a password that picluster has made, which has no capitals and no long dashes."""
+
+
+class GetClusterFiles(CommandRequest[bytes]):
+    """Get the encrypted archive of the controller's files. It is empty if the node has none."""
+
+    rights = Rights.ROOT
+    timeout_s = ASK_S
+
+    def command(self) -> str:
+        return f"cat {CLUSTER_FILES}* 2>/dev/null | base64"
+
+    def read(self, reply: Reply) -> bytes:
+        return base64.b64decode("".join(reply.lines))
 
 
 def unpacked(place: str) -> Path:
@@ -50,14 +66,10 @@ def unpacked(place: str) -> Path:
 def archives_of_nodes(path: Path) -> set[bytes]:
     """Nodes that still run have that of the last `up`, which may be later than the last backup."""
 
-    def archive(_node: Node, shell: Shell) -> bytes:
-        lines: list[str] = []
-        shell.run(f"cat {CLUSTER_FILES}* 2>/dev/null | base64", lines.append, root=True, timeout_s=ASK_S)
-        return base64.b64decode("".join(lines))
-
-    inventory = read(path)[0]
+    inventory = read_for_nodes(path)[0]
     with open_session(path, inventory, Quiet(inventory.nodes)) as session:
-        return {outcome.value for outcome in session.pool.each(inventory.nodes, archive, ASK_S).values() if outcome.value}
+        outcomes = session.pool.each(inventory.nodes, lambda _node, shell: send(shell, GetClusterFiles()), ASK_S)
+    return {outcome.value for outcome in outcomes.values() if outcome.value}
 
 
 def asked_line() -> str:

@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Literal
 
 from picluster.agent.clients.agents import CHANGE_S, bring_address
 from picluster.agent.clients.cluster import Cluster
@@ -17,7 +18,7 @@ from picluster.backup.restoring import targets_of
 from picluster.controller.cluster.config_push import Dispatch, PushedFiles
 from picluster.controller.cluster.installed_inventory import Installed
 from picluster.controller.cluster.membership import without_board
-from picluster.controller.commands.up import UpOptions, UpRun, read
+from picluster.controller.commands.up_run import UpRun, UpSettings
 from picluster.controller.edits.holdings import runners
 from picluster.controller.plan.desired_state import PARTS
 from picluster.controller.recovery.commands.survey import ASK_S, survey
@@ -40,13 +41,13 @@ from picluster.core.texts.reasons import by_reason
 from picluster.errors import ImageError, PiclusterError, ProvisionError
 from picluster.failover.configuration_step import recovered_epoch
 from picluster.inventory.editing import with_copy, with_recovery
-from picluster.inventory.files import read_document
+from picluster.inventory.files import read_document, read_for_nodes
 from picluster.provision.commands.ssh_session import Session, who
-from picluster.provision.nodes.calls import Call, call
-from picluster.provision.nodes.edit_steps import edit_step, hold_request
-from picluster.provision.nodes.shell import Shell
+from picluster.provision.nodes.calls import send_quietly
+from picluster.provision.nodes.edit_steps import AwaitRestores, GiveUpFolders, run_edit_step
 from picluster.provision.plan import NodePlan
 from picluster.services.control import change
+from picluster.volumes.node_requests import GiveUpNewerData
 
 AGAIN = "Then run picluster recover again"
 OTHER_IMAGE = "If an image has left its registry, run picluster services update or name another, then: picluster up"
@@ -92,8 +93,8 @@ class Recovery:
 
     def hold(self, held: Mapping[str, Sequence[Service]], released: Mapping[str, Sequence[Service]]) -> None:
         nodes = self._nodes([name for some in (held, released) for name, services in some.items() if services])
-        edit_step(
-            self._session.pool, nodes, who(), "await", lambda node: hold_request(held.get(node, ()), released.get(node, ()))
+        run_edit_step(
+            self._session.pool, nodes, lambda node: AwaitRestores(who(), held.get(node, ()), released.get(node, ()))
         )
 
     def finish_edit(self, found: Found) -> None:
@@ -120,7 +121,7 @@ class Recovery:
             replace_file(path, document.encode(text))
         if voters or found.behind:
             time.sleep(LONGEST_LEASE_MS / 1_000)  # a survivor may have a lease by the votes of the dead
-            files = PushedFiles(*self._installed.merged(*read(path)), self._session.secrets.cluster_key())
+            files = PushedFiles(*self._installed.merged(*read_for_nodes(path)), self._session.secrets.cluster_key())
             dispatch = Dispatch(self._session.pool, who())
             outcomes = dispatch.deliver(files, self._nodes(found.nodes), "taking the new inventory")
             if failures := {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}:
@@ -153,7 +154,7 @@ class Recovery:
         place = ["--also"] if version.id in found.second_place else []
         left = [f"--into={path}=" for path, volume in targets_of(service, version).items() if volume in rescue.kept]
         self._session.watcher.leave()
-        with cluster_at(self._session.path, self._installed.merged(*read(self._session.path))[0]) as backups:
+        with cluster_at(self._session.path, self._installed.merged(*read_for_nodes(self._session.path))[0]) as backups:
             for _ in Wait(CHANGE_S):  # the replicator has to find out that the data is lost
                 listing = backups.run(["backup", service.name, "--list", *place], backups.named([node]))[0]
                 if node not in listing or service.name in listing[node]["able"]:
@@ -193,18 +194,26 @@ class Recovery:
             *([f"✗ {text}" for text in troubles] or [serves]),
             *(f"! {condition}" for condition in warnings if not is_expected(condition)),
             *(choices(found, outcome.decision) if outcome.is_agreed else ()),
-            *next_steps(found, read(self._session.path)[0].configuration.voters),
+            *next_steps(found, read_for_nodes(self._session.path)[0].configuration.voters),
         )
         return 1 if troubles else 0
 
     def _up(self, names: list[str], only: tuple[str, ...], lost: frozenset[str]) -> Sequence[NodePlan]:
         """That the others are missed is no failure."""
-        options = UpOptions(yes=True, json=True, only=only, wheels=self._settings.wheels, installed=self._installed)
-        options.lost, options.keeps_versions, options.expects_data = lost, not self._settings.with_edits, True
+        settings = UpSettings(
+            yes=True,
+            json=True,
+            only=only,
+            wheels=self._settings.wheels,
+            installed=self._installed,
+            lost=lost,
+            keeps_versions=not self._settings.with_edits,
+            expects_data=True,
+        )
         self._session.watcher.leave()
         show_message(f"setting up {listed(names)}")
         try:
-            done = UpRun(self._session, options).once(names)
+            done = UpRun(self._session, settings).once(names)
         except ImageError as error:
             raise PiclusterError(f"{error}\n{OTHER_IMAGE}\n{AGAIN}") from error
         failures = [f"{refusal.reason}. {refusal.way}" for refusal in done.plan.refusals]
@@ -214,21 +223,17 @@ class Recovery:
             raise ProvisionError("\n".join((*failures, AGAIN)))
         return done.plan.nodes
 
-    def _give_up(self, how: str, volume: Volume, name: str) -> None:
+    def _give_up(self, how: Literal["accept", "start-empty"], volume: Volume, name: str) -> None:
         """The node goes on with what it has of the volume. The lease reaches the replicator a moment after the address."""
 
-        def task(_node: Node, shell: Shell) -> str:
-            reply = call(shell, Call(("volumes", how, volume.name), timeout_s=ASK_S))
-            return (" ".join(reply.lines) or reply.problem) if reply.code else ""
-
         if not volume.is_copied:
-            edit_step(self._session.pool, self._nodes([name]), who(), "give_up", lambda _node: {"paths": [volume.path]})
+            run_edit_step(self._session.pool, self._nodes([name]), lambda _node: GiveUpFolders(who(), (volume.path,)))
             return
         for _ in Wait(ASK_S):
-            outcome = self._session.pool.each(self._nodes([name]), task, ASK_S, quietly=True)[name]
-            if outcome.value == "":
+            outcome = send_quietly(self._session.pool, self._nodes([name]), GiveUpNewerData(how, volume.name), ASK_S)[name]
+            if outcome.ok:
                 return
-        raise ProvisionError(f"{name}: {outcome.failure or outcome.value}")
+        raise ProvisionError(f"{name}: {outcome.failure}")
 
     def _nodes(self, names: Iterable[str]) -> list[Node]:
         return [node for node in self._session.inventory.nodes if node.name in {*names}]

@@ -12,8 +12,6 @@ from picluster.backup.commands.chosen_version import versions_in
 from picluster.backup.commands.over_ssh import cluster_at
 from picluster.backup.versions import Version
 from picluster.controller.cluster.installed_inventory import Installed, installed_on
-from picluster.controller.commands.up import read
-from picluster.controller.edits.guard import ask_holdings
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.recovery.found import NOT_YET, Found, asked_of, found_with, with_backups
 from picluster.core.model.inventory import Inventory
@@ -21,7 +19,9 @@ from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.system.network.tcp_check import answers
 from picluster.core.texts.amounts import listed
 from picluster.errors import AccessError, PiclusterError, TrustError
+from picluster.inventory.files import read_for_nodes
 from picluster.provision.commands.ssh_session import Session
+from picluster.provision.nodes.calls import send
 
 ASK_S = 60.0
 KNOCK_S = 2.0
@@ -29,7 +29,7 @@ KNOCK_S = 2.0
 
 def survey(session: Session, agents: Cluster, choices: Mapping[str, str], *, with_edits: bool) -> Found:
     """Raises PiclusterError if a node that cannot be asked may be alive, or if the inventory has an old epoch."""
-    own, content = read(session.path)
+    own, content = read_for_nodes(session.path)
     seen, snapshots = _answering(session, agents, own)
     installed = Installed() if with_edits else installed_on(seen.values(), content)
     inventory = installed.merged(own, content)[0]
@@ -48,7 +48,7 @@ def _answering(
     session: Session, agents: Cluster, inventory: Inventory
 ) -> tuple[dict[str, Holdings], dict[str, ClusterSnapshot]]:
     outcomes = session.pool.each(
-        inventory.nodes, lambda node, shell: ask_holdings(shell, **asked_of(inventory, node.name)), ASK_S, "asking"
+        inventory.nodes, lambda node, shell: send(shell, asked_of(inventory, node.name)), ASK_S, "asking"
     )
     seen = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
     agents.leave_out(outcomes.keys() - seen.keys())

@@ -1,0 +1,101 @@
+"""The requests by which `up` looks at the data of nodes, and carries an edit out.
+
+`picluster.provision.remote.edits` answers them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from picluster.controller.edits.holdings import Holdings, Journal, read_holdings
+from picluster.core.model.containers import Volume
+from picluster.provision.nodes.edit_steps import EditStep
+from picluster.provision.nodes.requests import RemoteRequest, last_answer
+from picluster.provision.nodes.shell import Answer
+from picluster.volumes.rules.folders import FolderNeed
+
+
+class GetHoldings(RemoteRequest[Holdings]):
+    """Ask what a node has. It measures `paths`, and looks into the volumes without copies at `folders`."""
+
+    do = "holdings"
+    paths: Sequence[str] = ()
+    folders: Sequence[str] = ()
+    disks: Sequence[str] = ()
+    """These are the serial numbers of disks to look at."""
+
+    def read(self, answers: Iterable[Answer]) -> Holdings:
+        return read_holdings(last_answer(answers))
+
+
+class HoldUnits(EditStep):
+    """Write the journal, and stop these units. While the journal exists, systemd starts none of them."""
+
+    step = "hold"
+    edit: Journal
+    units: Sequence[str] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class DataCopy:
+    """The data of an old volume, and the directory `to` from which the new volume begins."""
+
+    name: str
+    path: str
+    kind: str
+    disk: str
+    to: str
+    folders: Sequence[str]
+    """If only a folder moves, these are its paths in the old volume and in the new one."""
+
+
+class MakeCopies(EditStep):
+    """Make the copies, provided that these disks are connected."""
+
+    step = "copy"
+    copies: Sequence[DataCopy]
+    disks: Sequence[str]
+
+
+class SwitchVolumes(EditStep):
+    """Set the files of the volumes with these names aside, and take the new inventory."""
+
+    step = "switch"
+    names: Sequence[str]
+    inventory: str
+    disks: Sequence[str]
+
+
+class ReleaseUnits(EditStep):
+    """Delete the journal, and enable these units."""
+
+    step = "release"
+    enable: Sequence[str]
+
+
+class RememberVolumes(EditStep):
+    """Note the volumes that have left the inventory, and forget those that are back."""
+
+    step = "remember"
+    volumes: Mapping[str, Volume]
+    forget: Sequence[str]
+
+
+class NoteUndoneUpdates(EditStep):
+    """Note the updates that were taken back, so that a new card gets the version that runs."""
+
+    step = "undone"
+    sections: Mapping[str, Sequence[str]]
+
+
+class NoteNeeds(EditStep):
+    """Note which folders have had data, on this node and on the others, and mark the folders in `claim`."""
+
+    step = "needs"
+    own: Mapping[str, FolderNeed]
+    others: Mapping[str, Mapping[str, FolderNeed]]
+    paths: Sequence[str]
+    claim: Sequence[str]
+    earlier_images: Sequence[str]
+    renamed: Mapping[str, str]
