@@ -128,6 +128,7 @@ zoo: $(VENV)/dev
 	@$(BIN)/python -m tests.zoo $(LABS) $(ARGS)
 
 check: $(VENV)/dev
+	@$(BIN)/shellcheck picluster/services/systemd/picluster-step
 	@$(BIN)/ruff format --check . && $(BIN)/ruff check . && $(BIN)/mypy && $(BIN)/python -m tests.portable.check_types
 
 format: $(VENV)/dev
@@ -160,7 +161,7 @@ bench-idle: $(VENV)/dev
 
 bench-app-edit: $(VENV)/dev
 	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd dnsmasq
-	@$(BIN)/python -m benchmarks.programs.app_edit $(ARGS)
+	@$(BIN)/python -m benchmarks.apps.edit $(ARGS)
 
 bench-provisioning: $(VENV)/console
 	@$(BIN)/python -m benchmarks.provisioning $(ARGS)

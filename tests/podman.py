@@ -11,10 +11,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from picluster.inventory import load
-from picluster.services.containers.container_mounts import STARTER, STARTER_TEXT
 from picluster.services.containers.install import unit_text
 from tests.patience import until
 from tests.provision.example_nodes import INVENTORY
+from tests.support.step_script import StepScript
 
 OWNER = 1234
 """Of /data and all in it, in the image."""
@@ -63,9 +63,7 @@ class Podman:
             "CONTAINERS_CONF": str(place / "containers.conf"),
             "CONTAINERS_STORAGE_CONF": str(place / "storage.conf"),
         }
-        self.starter = place / "starter"
-        self.starter.write_text(STARTER_TEXT.replace("/run/picluster-mounts", str(place / "mounts")))
-        self.starter.chmod(0o755)
+        self.script = StepScript(place / "node")
 
     def run(self, *command, content=None):
         command = (*ONE_HIERARCHY, *command)
@@ -78,14 +76,13 @@ class Podman:
         options = [f"--change={change}" for change in (f"ENTRYPOINT={json.dumps(['/busybox'])}", *changes)]
         return self.run("podman", "import", "--quiet", *options, "-", content=layer()).strip().removeprefix("sha256:")
 
-    def start(self, text, number, declared=(), before_podman=()):
+    def start(self, text, number, declared=(), before_podman=""):
         """Runs the unit's command for the last service of this part of an inventory, in the foreground, and without the
-        network and the journal. Returns its output. `before_podman` is a command that runs Podman's."""
-        command = words(unit_of(text, number, declared), "ExecStart")
-        at = command.index("/usr/bin/podman")
-        command[at:at] = before_podman
+        network and the journal. Returns its output. `before_podman` is a shell line that runs just before Podman."""
+        command = words(self.script.redirect(unit_of(text, number, declared)), "ExecStart")
+        self.script.stand_in("late-podman", f'{before_podman}\nexec podman "$@"')
         here = {
-            STARTER: str(self.starter),
+            "/usr/bin/podman": "late-podman",
             "--detach": "--network=none",
             "--sdnotify=conmon": "--sdnotify=ignore",
             "--log-driver=journald": "--log-driver=none",

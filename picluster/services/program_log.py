@@ -14,6 +14,8 @@ SEARCHED_LINES = 10_000
 LINES = 8
 MANAGERS = ("systemd", "podman")
 """They write to the journal of a unit, too."""
+STARTERS = (" picluster-step", " picluster-start-")
+"""The script that starts a container, and that of 0.5.0. It reports its own end if the container has ended first."""
 NOISE = re.compile(r"conmon \w+ <.*|[0-9a-f]{64}|\S+: (open already|turn \d+, .*|1: printf: printf: I/O error)")
 """Podman's monitor, the ID of a container, the opening of a volume, and a health check that came too late."""
 COPY_LOGS = "/run/picluster-rehearsal/logs"
@@ -41,7 +43,7 @@ def program_lines(journal: Sequence[str], *, only_own: bool = False, most: int =
             text = line.strip()  # the next line of the same message
         else:
             is_manager = head.partition(" ")[2].partition("[")[0] in MANAGERS or bool(NOISE.fullmatch(text))
-            is_manager = is_manager or (text == "Terminated" and " picluster-start-" in head)  # its container was quicker
+            is_manager = is_manager or (text == "Terminated" and any(name in head for name in STARTERS))
             kept = others if is_manager else own
         if text.strip():
             kept.append("".join(letter for letter in text.rstrip() if letter.isprintable())[:300])

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from picluster.core.model.inventory import Inventory, IPAddress
+from picluster.core.unit_steps import UnitStep, format_step
 from picluster.services.name_records import is_pihole
 from picluster.sites import pihole_page
 from picluster.sites.backends import Server, servers
@@ -115,9 +116,6 @@ SAVE_STATE = (
     "import socket; s = socket.socket(socket.AF_UNIX); s.connect('{socket}'); s.sendall(b'show servers state\\\\n'); "
     "open('{state}', 'wb').write(b''.join(iter(lambda: s.recv(65536), b'')))"
 )
-SHUTDOWN = 'test "$$(systemctl is-system-running)" = stopping'
-HOLDS = 'systemctl show --property=ActiveState picluster.service | grep -Eq "=(active|deactivating)"'
-"""Whether the agent still runs; it ends when it has handed its addresses over."""
 
 
 def unit_settings() -> str:
@@ -131,7 +129,7 @@ def unit_settings() -> str:
         "ExecReload=/usr/sbin/haproxy -Ws -f $CONFIG -c -q $EXTRAOPTS",
         f'ExecReload=-/usr/bin/python3 -c "{save}"',
         "ExecReload=/bin/kill -USR2 $MAINPID",
-        f"ExecStop=/bin/sh -c '{SHUTDOWN} || exit 0; for turn in $$(seq 200); do {HOLDS} || exit 0; sleep 0.1; done'",
+        f"ExecStop={format_step(UnitStep.AWAIT_HANDOVER)}",
     )
     return "".join(f"{line}\n" for line in lines)
 

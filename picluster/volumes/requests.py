@@ -26,6 +26,14 @@ class CloseVolume(Request, do="close"):
     """The one that has stopped. Without it the volume is closed in any case."""
 
 
+class AdmitFolders(Request, do="admit-folders"):
+    """It is refused unless the service may start on its volumes that are not copied."""
+
+    service: str
+    folders: str
+    """Each line is VOLUME=PATH."""
+
+
 class CheckVolume(Request, do="check"):
     """Read all of the copy. The answer has `damaged`."""
 
@@ -60,4 +68,4 @@ class DiscardCopy(Request, do="discard"):
     volume: str
 
 
-KINDS = tuple(kind for kind in Request.__subclasses__() if kind.__module__ == __name__)
+KINDS = tuple(kind for kind in Request.__subclasses__() if kind.__module__ == __name__ and kind is not AdmitFolders)

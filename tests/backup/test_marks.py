@@ -25,6 +25,7 @@ from tests.backup.test_job import Desk, Unpausable
 from tests.loops import MISSING, small_file_system
 from tests.patience import until as wait_until
 from tests.support.restic_keys import make_repository
+from tests.support.step_script import StepScript
 
 MB = 1_000_000
 with_restic = pytest.mark.needs("restic")
@@ -108,7 +109,8 @@ def test_data_with_a_rotten_block_gives_an_incomplete_version_and_can_be_replace
 def test_the_start_condition_fails_while_the_marker_exists(tmp_path):
     [line] = restore_conditions("home", [str(tmp_path)])
     command = line.removeprefix("ExecCondition=+").replace("$$", "$").replace("%%", "%")
-    command, note = command.replace("/run/picluster-notes", f'"{tmp_path}"'), tmp_path / "home.start/note"
+    command = StepScript(tmp_path).redirect(command)
+    note = tmp_path / "run/picluster-notes/home.start/note"
     assert subprocess.run(["sh", "-c", command], check=False).returncode == 0
     (tmp_path / RESTORING).touch()
     done = subprocess.run(["sh", "-c", command], capture_output=True, text=True, check=False)

@@ -11,7 +11,7 @@ from picluster.services.install.draining import drain_path, drain_text, is_drain
     [
         ({}, []),
         ({"answers_at": "192.0.2.50"}, ["front_door_drain 192.0.2.50"]),
-        ({"drained_ports": (80, 81)}, ["mkdir", "touch /run/picluster-drain/wiki", "sleep", "sport = :80 or sport = :81"]),
+        ({"drained_ports": (80, 81)}, ["drain wiki 80 81"]),
     ],
     ids=["no site", "the front door", "behind the front door"],
 )

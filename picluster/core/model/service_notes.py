@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from posixpath import dirname
 
 from picluster.core.conditions.reasons import Code
+from picluster.core.unit_steps import UnitStep, format_step
 
 NOTE_BYTES = 2_000
 """So much of the file is read."""
@@ -37,13 +37,6 @@ def exit_code(note: str) -> int | None:
 
 
 def start_check(service: str, markers: Iterable[str], code: Code, message: str, *, is_last: bool = True) -> str:
-    """A command for a unit, where $ and % are doubled. While one of these files exists it fails, and tells the executor why,
-    so that this counts as no crash. The last check of a unit removes that note."""
-    note = note_path(start_note(service))
-    now = "$${up%%.*}$${up#*.}9999999"  # /proc/uptime has hundredths of a second
-    noting = f"read up rest </proc/uptime; mkdir -p {dirname(note)} && echo {now} refused {code.value} >{note}"
-    script = f'for marker; do test ! -e "$$marker" || {{ echo "{message}" >&2; {noting}; exit 1; }}; done'
-    if is_last:
-        script += f"; test ! -e {note} || rm -f {note}"
-    files = " ".join(f'"{marker}"' for marker in markers).replace("%", "%%").replace("$", "$$")
-    return f"/bin/sh -c '{script}' - {files}"
+    """Return a command for a unit. While one of these files exists it fails, and tells the executor why, so that this counts
+    as no crash. The last check of a unit removes that note."""
+    return format_step(UnitStep.CHECK_MARKERS, service, code.value, message, "last" if is_last else "more", *markers)

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from picluster.agent.install.companion import PART, UNITS
+from picluster.core.unit_steps import UnitStep, format_step
 from picluster.provision.node_context import NodeContext
 from picluster.provision.resources import Resource, TextFile, ours
 from picluster.provision.restarts import Service
-from picluster.services.card.places import DROP_IN, HAS_ROOM, PROGRAMS, UNIT
+from picluster.services.card.places import DROP_IN, UNIT
 
 TRIGGER = UNIT.replace(".service", ".path")
-AFTER_A_STOP = f'{HAS_ROOM} || exec {PROGRAMS}.care "$0"'.replace("%", "%%").replace("$", "$$")
-DROP_IN_TEXT = f"[Service]\nExecStopPost=-/bin/sh -c '{AFTER_A_STOP}' %n\n"
+DROP_IN_TEXT = f"[Service]\nExecStopPost=-{format_step(UnitStep.MAKE_ROOM)} %n\n"
 
 
 def card_resources(context: NodeContext) -> Iterator[Resource]:

@@ -24,7 +24,7 @@ from picluster.provision.settings import Packages
 from picluster.provision.steps import SMALL_BYTES
 from picluster.provision.versions import stamp_name
 from picluster.services.containers import docker_defaults
-from picluster.services.containers.container_mounts import STARTER, STARTER_TEXT, mounts_of
+from picluster.services.containers.container_mounts import mounts_of
 from picluster.services.containers.image import RELEASE_LINE
 from picluster.services.containers.install import (
     UNKNOWN,
@@ -37,7 +37,7 @@ from picluster.services.containers.install import (
     unit_text,
 )
 from picluster.services.containers.inventory import IMAGE_CHECK
-from picluster.services.containers.name_server import DNSMASQ, HOOK, has_name_server, hook_text
+from picluster.services.containers.name_server import DNSMASQ, HOOK, has_name_server
 from picluster.services.install.draining import drain_path, drain_text, is_drained
 from picluster.services.install.service_files import seed_name
 from picluster.services.install.service_resources import (
@@ -55,8 +55,11 @@ from picluster.services.install.service_resources import (
     orders_drop_in_path,
     orders_drop_in_text,
     unit_entry,
+    updates_drop_in_path,
+    updates_drop_in_text,
 )
 from picluster.services.install.slurm_limits import is_unavailable
+from picluster.services.install.step_script import format_network_hook, list_script_resources
 from picluster.services.updates.versions import Content, GroupVersion
 from picluster.volumes.install import disk_formatting, volume_space
 from picluster.volumes.install.volume_space import COPIES
@@ -92,7 +95,11 @@ def needed_modules(inventory: Inventory, node: Node) -> tuple[str, ...]:
 def conditions(context: NodeContext) -> Iterator[Resource]:
     """Drop-ins that prevent services from starting without their lease or their data, and what the inventory says of other
     units of their packages. They must exist before the packages are installed, which start all of their units."""
+    yield from list_script_resources(context, has_services=bool(_able(context)))
     for service in _able(context):
+        if _has_update_condition(service):
+            text = updates_drop_in_text().encode()
+            yield StartCondition(PART, updates_drop_in_path(service.unit), text, unit=service.unit)
         if service.run is Run.ONCE:
             yield _drop_in(context, service)
         if _is_started_by_systemd(service):
@@ -123,12 +130,10 @@ def files(context: NodeContext) -> Iterator[Resource]:
     able = _able(context)
     yield from (disk_formatting.VolumeDisk(PART, serial) for serial in disk_formatting.serials(able, context.node.name))
     yield from (DataDirectory(PART, path) for path in dict.fromkeys(volume.path for some in able for volume in some.volumes))
-    if any(service.container for service in able):
-        yield TextFile(PART, STARTER, STARTER_TEXT.encode(), 0o755)
     if any(service.app for service in able):
         yield from (TextFile(PART, path, text.encode()) for path, text in docker_defaults.FILES.items())
     if any(map(has_name_server, able)):
-        yield TextFile(PART, HOOK, hook_text().encode())
+        yield TextFile(PART, HOOK, format_network_hook().encode())
     yield from _images(context)
     for service in able:
         yield from (file for file in _files(context, service) if not _is_of_another_unit(file))
@@ -270,12 +275,18 @@ def _is_started_by_systemd(service: Service) -> bool:
     return service.run is Run.EVERYWHERE and service.unit.endswith(".service")
 
 
+def _has_update_condition(service: Service) -> bool:
+    return service.container is not None and service.container.like_docker
+
+
 def _entries(service: Service) -> Iterator[str]:
     yield unit_entry(service.unit)
     if service.run is Run.ONCE:
         yield file_entry(drop_in_path(service.unit))
     if _is_started_by_systemd(service):
         yield file_entry(orders_drop_in_path(service.unit))
+    if _has_update_condition(service):
+        yield file_entry(updates_drop_in_path(service.unit))
     if service.container:
         yield file_entry(unit_path(service))
     yield from (file_entry(_path(service, path)) for path, _ in (*service.files, *service.secrets))

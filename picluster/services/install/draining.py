@@ -14,11 +14,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from picluster.core.model.services import LEAVING, Service, drain_unit
+from picluster.core.unit_steps import UnitStep, format_step
 
-NOTICED_S = 1.5
-"""Each HAProxy asks twice a second."""
-BUSY = 'ss -Htn state established "{ports}" | grep -q .'
-"""Whether the service has open connections (man 8 ss)."""
 DOOR = "-/opt/picluster/bin/python3 -m picluster.sites.system.front_door_drain"
 TEXT = """\
 [Unit]
@@ -53,10 +50,6 @@ def drain_text(service: Service) -> str:
 
 def _commands(service: Service) -> Iterator[str]:
     if service.drained_ports:
-        yield f"/bin/mkdir -p {LEAVING}"
-        yield f"/bin/touch {LEAVING}/{service.name}"
-        yield f"/bin/sleep {NOTICED_S}"
-        busy = BUSY.format(ports=" or ".join(f"sport = :{port}" for port in service.drained_ports))
-        yield f"/bin/sh -c 'for turn in $$(seq 20); do {busy} || exit 0; sleep 0.5; done'"
+        yield format_step(UnitStep.DRAIN, service.name, *service.drained_ports)
     if service.answers_at:
         yield f"{DOOR} {service.answers_at}"

@@ -15,8 +15,9 @@ from dataclasses import dataclass, replace
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model import services as model
 from picluster.core.model.backup import REFILLING, restore_conditions
-from picluster.core.model.containers import VOLUME_CLIENT, Volume, service_of
+from picluster.core.model.containers import Volume, service_of
 from picluster.core.model.service_notes import start_check
+from picluster.core.unit_steps import UnitStep, format_step
 from picluster.provision import steps
 from picluster.provision.facts import Facts, Question, UnitFact
 from picluster.provision.plan import Change
@@ -27,7 +28,6 @@ from picluster.services.containers.install import start_limit
 
 LIST = "services"
 LEAVES = "is no longer needed here"
-FOLDER_GATE = "/opt/picluster/bin/python3 -m picluster.volumes.system.folder_gate"
 ORDERS = f"/run/picluster/{model.ORDERS_FILE_NAME}"
 
 
@@ -40,22 +40,21 @@ def drop_in_text(service: model.Service, *, has_folders: bool = False) -> str:
     refill_check = start_check(service.name, markers, Code.REFILL_UNFINISHED, str(Reason(Code.REFILL_UNFINISHED)))
     lines = (
         "[Service]",
-        f"ExecCondition=+{model.start_condition(service.name)}",
+        f"ExecCondition=+{format_step(UnitStep.CHECK_PERMIT, service.name)}",
         f"Slice={model.slice_of(service.name)}",
         f"TimeoutStartSec={start_limit(service)}",
         f"TimeoutStopSec={service.stop_s}",
-        *(f"ExecCondition=+{VOLUME_CLIENT} open {volume} {service.name}" for volume in copied),
+        *(f"ExecCondition=+{format_step(UnitStep.OPEN, volume, service.name)}" for volume in copied),
         *restore_conditions(service.name, (volume.path for volume in service.volumes), is_last=not (markers or has_folders)),
         *([f"ExecStartPre=+{refill_check}"] if markers else []),
-        *(f"ExecStopPost=+{VOLUME_CLIENT} close {volume} {service.name}" for volume in copied),
+        *(f"ExecStopPost=+{format_step(UnitStep.CLOSE, volume, service.name)}" for volume in copied),
     )
     return HEADING + "".join(f"{line}\n" for line in lines)
 
 
 def folders_drop_in_text(service: model.Service, folders: Sequence[Volume]) -> str:
-    """The start condition for its volumes without copies. Python exits with 1 while a node has an earlier release."""
-    words = " ".join(f'"{volume.name}={volume.path}"' for volume in folders).replace("%", "%%").replace("$", "$$")
-    gate = f"""/bin/sh -c '{FOLDER_GATE} "$$@"; test $$? -le 1' - {service.name} {words}"""
+    """Return the start condition for its volumes without copies."""
+    gate = format_step(UnitStep.CHECK_FOLDERS, service.name, *(f"{volume.name}={volume.path}" for volume in folders))
     paths = (volume.path for volume in folders if service.run is model.Run.EVERYWHERE)
     lines = ("[Service]", *restore_conditions(service.name, paths, is_last=False), f"ExecCondition=+{gate}")
     return HEADING + "".join(f"{line}\n" for line in lines)
@@ -67,17 +66,33 @@ def folders_drop_in_path(unit: str) -> str:
 
 
 def orders_drop_in_text(service: model.Service) -> str:
-    """Keeps systemd from starting a stopped service that runs everywhere, as it would at a boot. The agent's file is newer
-    than that on the card. In maintenance the owner may start the service."""
-    is_stopped = f'grep -qsx "[0-9]* stopped {service.name}" {model.ORDERS_DIR}/{model.ORDERS_FILE_NAME}'
-    is_started = f'grep -qsx "[0-9]* started {service.name}" {ORDERS}'
-    is_maintained = 'grep -qs "^[0-9]* on " /run/picluster/maintenance'
-    return f"{HEADING}[Service]\nExecCondition=+/bin/sh -c '! {is_stopped} || {is_started} || {is_maintained}'\n"
+    """Keeps systemd from starting a stopped service that runs everywhere, as it would at a boot."""
+    return f"{HEADING}[Service]\nExecCondition=+{format_step(UnitStep.CHECK_ORDERS, service.name)}\n"
 
 
 def orders_drop_in_path(unit: str) -> str:
     """It is read before our other drop-ins."""
     return f"/etc/systemd/system/{unit}.d/picluster-orders.conf"
+
+
+def updates_drop_in_text() -> str:
+    """This condition stays between updates, so that an update needs no reload of systemd to add and remove it."""
+    return f"{HEADING}[Service]\nExecCondition=+{format_step(UnitStep.PREPARE_UPDATE)} %n\n"
+
+
+def updates_drop_in_path(unit: str) -> str:
+    """It is read after our other drop-ins."""
+    return f"/etc/systemd/system/{unit}.d/picluster.updates.conf"
+
+
+class Listing(steps.Stamp):
+    """The step that writes the node's list."""
+
+    entries: frozenset[str]
+
+    def __init__(self, entries: frozenset[str]) -> None:
+        super().__init__(LIST, "\n".join(sorted(entries)))
+        object.__setattr__(self, "entries", entries)
 
 
 def unit_entry(unit: str) -> str:
@@ -229,7 +244,7 @@ class Leftovers:
                 done: tuple[Step, ...] = (steps.ChangeUnit(name, enabled=False, state="stopped"), *images)
             else:
                 done = (steps.Restore(name),)
-            yield Change(self.part, name, LEAVES, (*done, _list(there)))
+            yield Change(self.part, name, LEAVES, (*done, Listing(there)))
 
 
 def _stopped_by_hand(facts: Facts) -> frozenset[str]:
@@ -253,8 +268,4 @@ def _dependencies(service: Service) -> Mapping[str, tuple[Dependency, ...]]:
 def _listing(change: Change, facts: Facts, *entries: str) -> Change:
     """The change, with a step before it that lists what it adds."""
     there = listed(facts)
-    return change if there.issuperset(entries) else replace(change, steps=(_list(there.union(entries)), *change.steps))
-
-
-def _list(entries: frozenset[str]) -> Step:
-    return steps.Stamp(LIST, "\n".join(sorted(entries)))
+    return change if there.issuperset(entries) else replace(change, steps=(Listing(there.union(entries)), *change.steps))

@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from picluster.core.model.containers import Container, Mount, NetworkMode, Port, health_file, is_within
 from picluster.core.model.services import Check, CheckKind, Run, Service
+from picluster.core.unit_steps import UnitStep, format_step
 
 NAME = "picluster-rehearsal"
 UNIT = f"{NAME}.service"
@@ -100,7 +101,7 @@ def unit_copy(texts: Iterable[str], service: Service, shown: Mapping[str, str], 
     body = re.sub(r"(?<!%)%n", service.unit, re.sub(r"(?<!%)%[Np]", name, body))
     run = [f"/run/{folder}" for folder in shown.get("RuntimeDirectory", "").split()]
     owner = f"{shown.get('User') or 'root'}:{shown.get('Group') or ''}"
-    made = [f"ExecStartPre=!/bin/sh -c 'mkdir -p {path} && chown {owner} {path}'" for path in run]
+    made = [f"ExecStartPre=!{format_step(UnitStep.MAKE_FOLDERS, owner, *run)}"] if run else []
     own = [
         f"RootDirectory={root}",
         "MountAPIVFS=yes",

@@ -6,20 +6,15 @@ AllowedIPs in a device's own settings limits nothing, since its user can change 
 from __future__ import annotations
 
 from picluster.core.model.inventory import Inventory
+from picluster.core.unit_steps import UnitStep, format_step
 
 LIMIT, TABLE = "/etc/wireguard/picluster-limit.nft", "ip picluster_vpn_limit"
-ALLOW = (
-    'tr -cd "[:print:][:space:]" <{template} | grep -i "^[[:space:]]*AllowedIPs" | cut -d "#" -f 1'
-    ' | grep -Eo "([0-9]+[.]){{3}}[0-9]+(/[0-9]+)?"'
-    f" | xargs -r -I NET /usr/sbin/nft add rule {TABLE} allowed ct original ip daddr NET accept || true"
-)
-"""Adds the networks of the template. A wrong one is reported in the journal, and stays closed."""
 UNIT_TEXT = f"""\
 [Service]
 ExecStartPre=/usr/sbin/nft -f {LIMIT}
-ExecStartPre=/bin/sh -c '{ALLOW}'
+ExecStartPre={{allow}}
 ExecReload=/usr/sbin/nft -f {LIMIT}
-ExecReload=/bin/sh -c '{ALLOW}'
+ExecReload={{allow}}
 ExecStopPost=-/usr/sbin/nft delete table {TABLE}
 """
 RULES_TEXT = """\
@@ -42,7 +37,8 @@ def limit_files(inventory: Inventory, unit: str, interface: str, template: str) 
     """The rules and the unit's drop-in, each with its path."""
     subnet = inventory.subnet
     home = f"        ct original ip daddr {subnet} accept\n" if subnet and subnet.version == 4 else ""
+    allow = format_step(UnitStep.ALLOW_VPN_NETWORKS, template)
     return (
         (LIMIT, RULES_TEXT.format(table=TABLE, home=home, interface=interface)),
-        (f"/etc/systemd/system/{unit}.d/limit.conf", UNIT_TEXT.format(template=template)),
+        (f"/etc/systemd/system/{unit}.d/limit.conf", UNIT_TEXT.format(allow=allow)),
     )

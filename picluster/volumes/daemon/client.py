@@ -1,9 +1,9 @@
-"""Opens and closes a volume for the unit of its service, and answers DRBD:
+"""Asks the replicator on behalf of DRBD, of the controller's commands, and of the units that 0.5.0 has installed:
 
     python3 -m picluster.volumes.daemon.client open home SERVICE
 
-A takeover waits for this program twice, and writes wait for it if a node falls silent. So it imports little, and not the
-command line with all verbs, nor the classes of `picluster.volumes.requests`.
+Writes wait for this program if a node falls silent. So it imports little, and not the command line with all verbs, nor the
+classes of `picluster.volumes.requests`.
 """
 
 from __future__ import annotations

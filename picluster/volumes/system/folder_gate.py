@@ -2,20 +2,22 @@
 
     python3 -m picluster.volumes.system.folder_gate SERVICE VOLUME=PATH…
 
-The replicator does the same for copied volumes when it opens them.
+A unit asks the replicator first, which calls `admit_folders`. It runs this program on a node without one, and to report a
+refusal.
 """
 
 from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.serialization import rebuilt
 from picluster.core.model.service_notes import note_path, start_note
 from picluster.core.model.volume_notes import opening_text
+from picluster.errors import VolumeError
 from picluster.provision.remote.edits import folders
 from picluster.provision.remote.edits.places import read
 from picluster.provision.remote.failure import Failure
@@ -51,12 +53,27 @@ def refusal(node: Node, service: str, paths: Mapping[str, str]) -> Code | None:
     return None
 
 
+def admit_folders(node: Node, service: str, volumes: Iterable[str]) -> None:
+    """Raise VolumeError or OSError unless the service may start. Each of `volumes` is VOLUME=PATH."""
+    try:
+        code = refusal(node, service, _read_paths(volumes))
+    except Failure as error:
+        raise VolumeError(str(error)) from error
+    if code is not None:
+        raise VolumeError(str(Reason(code)))
+    node.at(note_path(start_note(service))).unlink(missing_ok=True)
+
+
+def _read_paths(volumes: Iterable[str]) -> dict[str, str]:
+    return {name: path for name, _, path in (word.partition("=") for word in volumes)}
+
+
 def main(service: str, *volumes: str) -> int:
     """The note tells the executor that a refusal is no crash."""
     node = Node()
     note = node.at(note_path(start_note(service)))
     try:
-        code = refusal(node, service, {name: path for name, _, path in (word.partition("=") for word in volumes)})
+        code = refusal(node, service, _read_paths(volumes))
     except (OSError, Failure) as error:
         print(error, file=sys.stderr)
         code = Code.DATA_MISSING

@@ -15,7 +15,8 @@ import time
 
 import pytest
 
-from picluster.core.model.services import slice_of, start_condition
+from picluster.core.model.services import slice_of
+from picluster.core.unit_steps import SCRIPT, SCRIPT_NAME, UnitStep, format_step
 from picluster.lab.booted import disk
 from picluster.lab.booted.hardware import USUAL
 from picluster.lab.booted.machines import CONTROLLER, MachineWorld, run_world
@@ -58,7 +59,7 @@ TimeoutStopSec=3s
 WantedBy=multi-user.target
 """
 DROP_IN = f"""[Service]
-ExecCondition={start_condition("writer")}
+ExecCondition={format_step(UnitStep.CHECK_PERMIT, "writer")}
 Slice={slice_of("writer")}
 """
 EXECUTOR = "picluster-executor.service"
@@ -72,6 +73,8 @@ class ServicesWorld(MachineWorld):
         super()._write_shared()
         units = self._shared / "etc/systemd/system"
         disk.put(self._shared / "opt/writer.py", PROGRAM)
+        disk.put(self._shared / SCRIPT[1:], unit_files()[SCRIPT_NAME])
+        (self._shared / SCRIPT[1:]).chmod(0o755)
         disk.put(units / "writer.service", UNIT)
         disk.put(units / "writer.service.d/picluster.conf", DROP_IN)
         disk.put(units / EXECUTOR, unit_files()[EXECUTOR])

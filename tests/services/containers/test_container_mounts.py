@@ -142,7 +142,7 @@ def test_a_folder_that_becomes_a_link_after_the_check_is_still_the_one_mounted(p
     (volume / "new").mkdir()
     (volume / "new/name").write_text("inside\n")
     (outside / "name").write_text("outside\n")
-    swap = ("sh", "-c", f'mv {volume}/new {volume}/old && ln -s {outside} {volume}/new && exec "$@"', "-")
+    swap = f"mv {volume}/new {volume}/old && ln -s {outside} {volume}/new || exit"
     assert podman.start(service("cat /new/name", ((volume, "/new:/new"),)), image, before_podman=swap) == "inside\n"
 
 
@@ -152,14 +152,15 @@ def test_the_volume_itself_may_be_a_link_and_no_mount_is_left(podman, image, pla
     text = service("cat /data/db/version", ((link, "/my app/data:/data"),))
     assert podman.start(text, image, ["/data/db"]) == "1"
     assert rights(outside / "my app/data") == (OWNER, OWNER, 0o750)
-    assert not any((podman.place / "mounts/app").iterdir())
+    assert not any((podman.script.root / "run/picluster-mounts/app").iterdir())
 
 
 def test_a_disk_inside_a_mounted_folder_is_seen_and_stays_mounted(podman, places):
+    podman.script.stand_in("reader", f"cat {podman.script.root}/run/picluster-mounts/app/1/disk/file")
     volume, _ = places
     script = f"""set -e
         mount -t tmpfs volume {volume}; mount --make-shared {volume}; mkdir -p {volume}/media/disk
         mount -t tmpfs disk {volume}/media/disk; echo film >{volume}/media/disk/file
-        {podman.starter} app image '' -- sh -c 'word=${{0#*=}}; cat "${{word%:*}}/disk/file"' --volume={volume}/./media:/m
+        {podman.script.path} start app image '' pin {volume}/./media 1 -- reader run
         cat {volume}/media/disk/file"""
     assert podman.run("sh", "-c", script) == "film\nfilm\n"

@@ -6,10 +6,11 @@ from dataclasses import replace
 import pytest
 
 from picluster.controller.plan.node_planner import plan_for
+from picluster.core.unit_steps import SCRIPT
 from picluster.inventory import load
 from picluster.provision.node_context import CONTROLLERS, NodeImage, Source
 from picluster.provision.steps import Blob, LoadImage, MakeDirectory, RefreshUnit, RemoveImages, Write
-from picluster.services.containers.container_mounts import STARTER, paths_without_volume
+from picluster.services.containers.container_mounts import paths_without_volume
 from picluster.services.containers.image import read_health_check
 from picluster.services.containers.install import image_marker, unit_text
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S, a_file, apply_steps
@@ -64,8 +65,8 @@ def test_the_image_and_the_data_come_before_the_unit():
 
 def test_the_unit_runs_the_container_in_its_own_control_group():
     text = unit_text(SERVICE, SERVICE.container, READY.number)
-    assert words(text, "ExecStart")[:7] == [STARTER, "notes", READY.number, "", "/srv/notes", "/data", "--"]
-    assert words(text, "ExecStart")[14:] == [
+    assert words(text, "ExecStart")[:9] == [SCRIPT, "start", "notes", READY.number, "", "fill", "/srv/notes", "/data", "--"]
+    assert words(text, "ExecStart")[16:] == [
         "--cgroups=disabled",
         "--pull=never",
         "--log-driver=journald",
@@ -145,7 +146,7 @@ def test_a_container_that_starts_at_boot_waits_for_the_network():
 def test_ready_can_be_the_health_check_of_the_image():
     configuration = b'{"config": {"Healthcheck": {"Test": ["CMD-SHELL", "pg_isready || exit 1"]}}}'
     plan = plan_with('ready = ["HEALTHCHECK"]', replace(READY, health=read_health_check(configuration)))
-    assert words(unit_in(plan), "ExecStartPost")[3:] == ["notes", "60", "/bin/sh", "-c", "pg_isready || exit 1"]
+    assert words(unit_in(plan), "ExecStartPost")[1:] == ["await-ready", "60", "/bin/sh", "-c", "pg_isready || exit 1"]
     plan = plan_with('ready = ["HEALTHCHECK"]')
     assert "ExecStartPost" not in unit_in(plan)
     assert any("has no HEALTHCHECK" in note for note in plan.notes)

@@ -3,7 +3,6 @@
 import os
 import signal
 import subprocess
-import sys
 import tempfile
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -11,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from picluster.core.model.containers import Container
-from picluster.services.containers.name_server import HOOKS, add_name_server, hook_text
+from picluster.services.containers.name_server import HOOKS, add_name_server
 from picluster.services.containers.option_reader import read_options
 from picluster.services.containers.podman_command import write_options
-from picluster.services.system.container_names import settings
+from picluster.services.install.step_script import format_network_hook
 from tests.podman import own_podman, unit_of, words
 
 APP = '[services.app]\nimage = "app:1"\naddress = "web"\n'
@@ -47,11 +46,14 @@ def network():
                         os.kill(int(link.parts[2]), signal.SIGKILL)
 
 
-def said_in_container(script, *options, python=sys.executable):
+def said_in_container(script, *options, is_broken=False):
     """The container has ended by then, and so has its conmon, for which systemd waits."""
-    with tempfile.TemporaryDirectory() as place, network() as path, own_podman(Path(place)) as podman:
+    with tempfile.TemporaryDirectory() as place, own_podman(Path(place)) as podman, network() as path:
         (hooks := Path(place, "hooks")).mkdir()
-        (hooks / "names.json").write_text(hook_text(python))
+        (hooks / "names.json").write_text(format_network_hook(str(podman.script.path)))
+        if is_broken:
+            podman.script.stand_in("dnsmasq", "exit 2")
+            podman.script.stand_in("logger")
         container = read_options(Container("app"), ("--add-host=db:10.88.144.9", *options))
         own = [f"--hooks-dir={hooks}", *write_options(add_name_server(container))]
         common = ("--cgroups=disabled", "--log-driver=none", f"--network=ns:{path}")
@@ -70,12 +72,4 @@ def test_it_answers_the_names_of_containers_and_forwards_others():
 @REAL
 def test_the_container_does_not_start_without_it():
     with pytest.raises(AssertionError, match="hook"):
-        said_in_container("true", python="/none")
-
-
-@pytest.mark.parametrize(
-    ("resolvers", "server"),
-    [("nameserver 127.0.0.53\n\nnameserver 192.0.2.1", "192.0.2.1"), ("nameserver ::1", "10.88.0.1")],
-)
-def test_it_forwards_to_the_name_servers_of_the_node(resolvers, server):
-    assert [line for line in settings({}, resolvers) if line.startswith("server=")] == [f"server={server}"]
+        said_in_container("true", is_broken=True)

@@ -14,6 +14,7 @@ from picluster.inventory import load
 from picluster.inventory.loader import warnings_of
 from tests.apps.compose.folder import HOME
 from tests.podman import ONE_HIERARCHY, own_podman, unit_of, words
+from tests.support.step_script import StepScript
 
 APP = '[services.app]\nimage = "app:1"\naddress = "web"\n'
 
@@ -49,9 +50,11 @@ sys.exit(waiting.wait())
 
 
 @pytest.mark.needs("root", "unshare")
-def test_a_container_waits_until_the_front_door_has_left_its_port():
+def test_a_container_waits_until_the_front_door_has_left_its_port(tmp_path):
     unit = unit_of(f'{APP}ports = ["80"]\nports_at = "address"', "id")
-    [line] = [line.replace("=-", "=", 1) for line in unit.splitlines() if "waiting for" in line]
+    [line] = [
+        line.replace("=-", "=", 1) for line in StepScript(tmp_path).redirect(unit).splitlines() if "await-port" in line
+    ]
     subprocess.run(["unshare", "--net", sys.executable, "-c", DOOR, *words(line, "ExecStartPre")], check=True, timeout=100)
 
 
@@ -97,8 +100,9 @@ def test_a_container_has_its_share_mounted_first():
 
 @pytest.mark.needs("unshare")  # util-linux, which has findmnt
 @pytest.mark.parametrize(("path", "code"), [("/proc/sys", 0), ("/etc", 1), ("/no such share", 1), ("/dev/shm", 1)])  # noqa: S108
-def test_a_container_starts_only_if_its_share_is_mounted(path, code):
-    [line] = [line for line in unit_of(f'{APP}shares = ["{path}"]', "id").splitlines() if "findmnt" in line]
+def test_a_container_starts_only_if_its_share_is_mounted(path, code, tmp_path):
+    [line] = [line for line in unit_of(f'{APP}shares = ["{path}"]', "id").splitlines() if "check-shares" in line]
+    line = StepScript(tmp_path).redirect(line)
     done = subprocess.run(words(line, "ExecStartPre"), capture_output=True, text=True, check=False, timeout=60)
     assert (done.returncode, path in done.stdout) == (code, bool(code))
 
@@ -130,7 +134,7 @@ def test_a_check_inside_runs_as_the_container_does_and_its_result_needs_no_privi
         podman.run(
             "podman", "run", *options, "--env=WORD=hello", "--workdir=/data", "--user=1234", podman.image(), "sleep", "600"
         )
-        command = [*ONE_HIERARCHY, *watch]
+        command = [*ONE_HIERARCHY, *map(podman.script.redirect, watch)]
         conmon = podman.run("podman", "inspect", "--format={{.State.ConmonPid}}", "app").strip()
         with subprocess.Popen(
             command, env={**podman.environment, "MAINPID": conmon}, stdout=subprocess.PIPE, text=True, start_new_session=True

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from picluster.services.containers.container_mounts import STARTER
 from tests.podman import ONE_HIERARCHY, own_podman, unit_of, words
 
 pytestmark = pytest.mark.needs(
@@ -36,7 +35,9 @@ def conmon_of(podman):
 
 def begun(podman, command, **environment):
     environment = {**podman.environment, **environment}
-    return subprocess.Popen([*ONE_HIERARCHY, *command], env=environment, stdout=subprocess.PIPE, text=True)
+    return subprocess.Popen(
+        [*ONE_HIERARCHY, *map(podman.script.redirect, command)], env=environment, stdout=subprocess.PIPE, text=True
+    )
 
 
 def test_the_start_lasts_until_the_command_passes_or_the_container_ends(podman, image):
@@ -76,7 +77,7 @@ def test_a_systemd_that_reads_late_can_still_tell_whose_container_is_ready(podma
     """It looks the sender up when it reads a message, and knows the process that it has started (man 3 sd_notify)."""
     volume = f'[volumes.data]\nnodes = ["pi1"]\npath = "{tmp_path}"\n'
     unit = unit_of(f'{volume}{APP}volumes = ["data/db:/data"]\ncommand = ["sleep", "600"]', image)
-    here = {STARTER: str(podman.starter), "--log-driver=journald": "--log-driver=none"}
+    here = {"--log-driver=journald": "--log-driver=none"}
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         systemd.bind(str(podman.place / "late"))

@@ -11,7 +11,8 @@ import pytest
 from picluster.controller.plan.desired_state import questions
 from picluster.controller.plan.node_planner import unasked
 from picluster.core.model.inventory import Inventory
-from picluster.core.model.services import slice_of, start_condition
+from picluster.core.model.services import slice_of
+from picluster.core.unit_steps import SCRIPT
 from picluster.inventory import load
 from picluster.provision.facts import Facts, UnitFact
 from picluster.provision.node_context import Source
@@ -103,7 +104,7 @@ def test_nothing_but_the_lease_may_start_what_runs_once() -> None:
     found = planned(BOOKWORM, HOME)
     assert written(found)[DROP_IN].splitlines()[1:] == [
         "[Service]",
-        f"ExecCondition=+{start_condition('home')}",
+        f"ExecCondition=+{SCRIPT} check-permit home",
         f"Slice={slice_of('home')}",
         "TimeoutStartSec=90",
         "TimeoutStopSec=20",

@@ -12,6 +12,7 @@ from picluster.core.model.containers import Volume
 from picluster.core.model.services import Run, Service
 from picluster.services.install.service_resources import drop_in_text
 from picluster.services.rules.start_blockers import Obstacles
+from tests.support.step_script import StepScript
 
 WORD = re.compile(r'"((?:\\.|[^"\\])*)"|(\S+)')
 """In systemd's dump of a unit."""
@@ -30,18 +31,17 @@ def commands_of(text, folder):
 
 @pytest.mark.needs("systemd-analyze")
 def test_an_unfinished_restore_and_a_half_refilled_mirror_are_told_apart(tmp_path):
-    data, note = tmp_path / "100% of $data", tmp_path / "home.start/note"
+    data, note = tmp_path / "100% of $data", tmp_path / "run/picluster-notes/home.start/note"
     data.mkdir()
     mirror = Volume("home", str(data), ("pi1", "pi2"), mirrored=True)
     text = drop_in_text(Service("home", "home.service", Run.ONCE, "web", volumes=(mirror,)))
-    checks = [words for words in commands_of(text, tmp_path) if "refused" in " ".join(words)]
+    checks = [words for words in commands_of(StepScript(tmp_path).redirect(text), tmp_path) if "check-markers" in words]
     assert len(checks) == 2
 
     def start():
         """The cause that the executor finds, if a check fails."""
         for check in checks:
-            words = [word.replace("/run/picluster-notes", f'"{tmp_path}"') for word in check]
-            if subprocess.run(words, capture_output=True, check=False).returncode:
+            if subprocess.run(check, capture_output=True, check=False).returncode:
                 obstacles = Obstacles()
                 obstacles.update(0, None, (), note.read_text())
                 return obstacles.cause.code

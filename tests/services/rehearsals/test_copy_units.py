@@ -40,7 +40,7 @@ def test_a_unit_writes_to_a_system_that_is_forgotten():
     assert "other.service" not in text
     assert "Alias" not in text
     assert text.rindex("RuntimeDirectory=\n") > text.rindex("RuntimeDirectory=home")
-    assert "mkdir -p /run/home && chown anna: /run/home" in text
+    assert "make-folders anna: /run/home" in text
 
 
 def test_checks_ask_the_ports_of_the_container():

@@ -9,10 +9,10 @@ import pytest
 
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.inventory import load
-from picluster.services.install.container_firewall import CLOSE_UNPUBLISHED
 from picluster.sites.vpn.forwarding import LIMIT
 from picluster.sites.vpn.service import TEMPLATE, vpn_service
 from tests.sites.outside import run
+from tests.support.step_script import StepScript
 
 pytestmark = pytest.mark.needs("root", "nft", "ip")
 
@@ -63,10 +63,10 @@ def networks():
         yield Networks(stack)
 
 
-def test_only_published_ports_of_containers_are_reached(networks):
+def test_only_published_ports_of_containers_are_reached(networks, tmp_path):
     assert networks.reaches("eth0", "10.88.0.2")
     for _ in range(2):
-        run(networks.pi, "sh", "-c", CLOSE_UNPUBLISHED)
+        run(networks.pi, StepScript(tmp_path).path, "prepare-firewall")
     assert networks.reaches("eth0", "10.77.0.100", 8080)
     assert networks.reaches("podman0", "10.77.0.2")
     assert networks.reaches("eth0", "192.168.5.2"), "other forwarding is the owner's matter"
@@ -81,7 +81,7 @@ def test_devices_reach_the_home_and_what_the_template_adds(networks, tmp_path):
 
     def start(text, encoding="utf-8"):
         template.write_text(text, encoding)
-        for command in re.findall("^ExecStartPre=(.*)", unit, re.MULTILINE):
+        for command in re.findall("^ExecStartPre=(.*)", StepScript(tmp_path).redirect(unit), re.MULTILINE):
             run(networks.pi, "sh", "-c", command)
 
     start("AllowedIPs = 172.16.0.0/12\r\nallowedips=999.1.1.1, 192.168.5.1/24, ::/0\r\n", "utf-16")

@@ -22,6 +22,7 @@ from picluster.sites.vpn.forwarding import LIMIT
 from picluster.sites.vpn.service import RULES, TEMPLATE, vpn_service
 from tests.patience import until
 from tests.sites.outside import DNS, PUBLIC, ROUTER, ROUTER_MAC, SWITCH, VPN, interface_name, phone_beyond, run, tunnel
+from tests.support.step_script import StepScript
 
 WEB = "10.77.0.100"
 HOME = f"""
@@ -52,6 +53,7 @@ class Pi:
             rules = directory / f"{self.name}-{name}.nft"
             rules.write_text(made_files[path].replace('"picluster"', f'"{self.name}"'))
             unit = unit.replace(path, str(rules))
+        unit = StepScript(directory / self.name).redirect(unit)
         self.unit, self.stack = unit.replace("%i", self.name), stack
         self.unit = self.unit.replace(TEMPLATE, str(directory / "wireguard/device.conf"))
         with self.network.entered():

@@ -1,0 +1,62 @@
+"""The steps that units of services call, and the command lines that call them.
+
+The shell script `picluster/services/systemd/picluster-step` carries them out, and describes their arguments.
+"""
+
+from __future__ import annotations
+
+import re
+from enum import StrEnum
+
+from picluster.core.model.containers import SECRET_WORD
+
+SCRIPT_NAME = "picluster-step"
+SCRIPT = f"/usr/local/libexec/{SCRIPT_NAME}"
+PLAIN_WORD = re.compile(r"[A-Za-z0-9_@+=:,./-]+")
+
+
+class UnitStep(StrEnum):
+    """A rollback brings back the units of an earlier release, so no step is ever renamed or removed."""
+
+    CHECK_PERMIT = "check-permit"
+    CHECK_ORDERS = "check-orders"
+    CHECK_MARKERS = "check-markers"
+    CHECK_FOLDERS = "check-folders"
+    CHECK_SHARES = "check-shares"
+    PREPARE_UPDATE = "prepare-update"
+    OPEN = "open"
+    CLOSE = "close"
+    PLANT_SEED = "plant-seed"
+    MAKE_FOLDERS = "make-folders"
+    PREPARE_FIREWALL = "prepare-firewall"
+    RESERVE_PORTS = "reserve-ports"
+    AWAIT_PORT = "await-port"
+    NETWORK_HOOK = "network-hook"
+    START = "start"
+    RUN_ONCE = "run-once"
+    STOP = "stop"
+    CLEAN_UP = "clean-up"
+    MAKE_ROOM = "make-room"
+    AWAIT_READY = "await-ready"
+    WATCH_HEALTH = "watch-health"
+    DRAIN = "drain"
+    AWAIT_HANDOVER = "await-handover"
+    ENABLE_FORWARDING = "enable-forwarding"
+    ALLOW_VPN_NETWORKS = "allow-vpn-networks"
+    ROUTE_VPN_DEVICES = "route-vpn-devices"
+
+
+def format_step(step: UnitStep, *arguments: str | int) -> str:
+    """Return the command line by which a unit calls this step."""
+    return " ".join(_quote_word(str(word)) for word in (SCRIPT, step, *arguments))
+
+
+def _quote_word(word: str) -> str:
+    """systemd replaces percent signs and variables, and removes quotes (man 5 systemd.service)."""
+    if SECRET_WORD.fullmatch(word):
+        return word
+    word = word.replace("%", "%%").replace("$", "$$")
+    if PLAIN_WORD.fullmatch(word):
+        return word
+    escaped = word.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n").replace("\r", "\\r").replace("\t", "\\t")
+    return f'"{escaped}"'

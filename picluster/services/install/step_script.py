@@ -1,0 +1,44 @@
+"""Installs the script that carries out the steps in the units of services (`picluster.core.unit_steps`).
+
+No restart and no version of a service depends on it. Units of 0.5.0, which a rollback brings back, call
+/usr/local/libexec/picluster-start-container instead, so that file stays on the nodes that have it.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+from picluster.core.unit_steps import SCRIPT, SCRIPT_NAME, UnitStep
+from picluster.provision.facts import Facts, Question
+from picluster.provision.node_context import NodeContext
+from picluster.provision.plan import Change
+from picluster.provision.resources import TextFile
+
+
+@dataclass(frozen=True, slots=True)
+class StepScript(TextFile):
+    """It is software, so it is compared by its digest, and `picluster upgrade` brings it too."""
+
+    @property
+    def question(self) -> Question:
+        return Question(secrets=(self.path,))
+
+    def changes(self, facts: Facts) -> Iterator[Change]:
+        for change in TextFile.changes(self, facts):
+            yield replace(change, diff="", needed_by=("agent",))
+
+
+def list_script_resources(context: NodeContext, *, has_services: bool) -> Iterator[StepScript]:
+    """A node whose last service has left still needs the script to stop it."""
+    if context.inventory.services:
+        part = "services" if has_services else "agent"
+        yield StepScript(part, SCRIPT, context.material.units[SCRIPT_NAME].encode(), 0o755)
+
+
+def format_network_hook(script: str = SCRIPT) -> str:
+    """Return Podman's hook for apps. Hooks of later stages are children of conmon, which would wait for the name server."""
+    search_path = "PATH=/usr/sbin:/usr/bin:/sbin:/bin"
+    hook = {"path": script, "args": [script, UnitStep.NETWORK_HOOK], "env": [search_path], "timeout": 60}
+    return json.dumps({"version": "1.0.0", "hook": hook, "when": {"always": True}, "stages": ["precreate"]}) + "\n"

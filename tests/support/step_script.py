@@ -1,0 +1,50 @@
+"""A copy of the units' script that keeps all of its files in a folder, and can be given stand-ins for programs."""
+
+import re
+import shlex
+import subprocess
+
+from picluster.core.unit_steps import SCRIPT, SCRIPT_NAME
+from picluster.provision.software.unit_files import unit_files
+from picluster.services.containers.container_mounts import PINS
+
+NODE_PATH = re.compile(r"/(?:run/|var/lib/|opt/|sys/class/|etc/resolv)")
+BEGINNING = "set -u\n"
+
+
+class StepScript:
+    def __init__(self, root):
+        """`root` stands for the node's root folder. Its path needs no quotes."""
+        self.root = root
+        self.path = root / SCRIPT_NAME
+        for folder in ("run/picluster-volumes", "opt/picluster/bin"):
+            (root / folder).mkdir(parents=True, exist_ok=True)
+        text = NODE_PATH.sub(lambda path: f"{root}{path[0]}", unit_files()[SCRIPT_NAME])
+        self.path.write_text(text.replace(BEGINNING, f"{BEGINNING}PATH={root}/opt/picluster/bin:$PATH\n"))
+        self.path.chmod(0o755)
+
+    def run(self, *words, prefix=(), **variables):
+        command = [*prefix, "env", *(f"{name}={value}" for name, value in variables.items()), self.path, *words]
+        return subprocess.run(list(map(str, command)), capture_output=True, encoding="utf-8", timeout=120, check=False)
+
+    def redirect(self, unit_text):
+        """Return the text of a unit that calls this copy."""
+        return unit_text.replace(SCRIPT, str(self.path)).replace(PINS, f"{self.root}{PINS}")
+
+    def write(self, path, text=""):
+        file = self.root / path
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+        return file
+
+    def stand_in(self, program, line=":"):
+        """Replace a program by a shell line. Its calls are recorded."""
+        record = f'echo "{program} $*" >>{shlex.quote(str(self.root / "calls"))}'
+        self.write(f"opt/picluster/bin/{program}", f"#!/bin/sh\n{record}\n{line}\n").chmod(0o755)
+
+    def take_calls(self):
+        """Return the calls of stand-ins since the last time."""
+        file = self.root / "calls"
+        calls = file.read_text().splitlines() if file.exists() else []
+        file.unlink(missing_ok=True)
+        return calls
